@@ -124,6 +124,24 @@ struct GatewayTests {
     }
   }
 
+  @Test("a gateway follows the trash rule from above", arguments: [false, true])
+  func inheritedTrash(isDelegated: Bool) async throws {
+    try await DaemonCluster.with(1) { cluster in
+      try await cluster.btrpc("trash", "keep", "/", "1d")
+      try await cluster.withClient { client in _ = try await client.makeDirectory("/dir") }
+      if isDelegated { try await cluster.add(1, to: "/dir", services: "sector") }
+      let gateway = try await cluster.addGateway(to: "/dir")
+      let owner = try cluster.profile(Profile(contentsOf: cluster.profileDirectory), startingFrom: [gateway])
+      try await withClient(owner) { client in
+        try await client.write([1], to: "/dir/file")
+        try await client.discard("/dir/file")
+        let item = try #require(try await client.trash(of: "/dir").first)
+        try await client.rename("/dir/\(item.name)", to: "/dir/file")
+        try await Self.expect("/dir/file", client, has: [1])
+      }
+    }
+  }
+
   @Test("an upload through a gateway continues when the only process that stores the data restarts")
   func restartDuringUpload() async throws {
     try await DaemonCluster.with(1) { cluster in

@@ -35,6 +35,16 @@ extension Filesystem {
     return member.credentials.processes(in: directory).filter { $0.directory == directoryID }.map(\.process)
   }
 
+  /// The directories with a gateway whose credential this process stores.
+  var gatewayDirectories: [TreePath] {
+    guard let credentials = self.member?.credentials else { return [] }
+    return credentials.processDirectories.filter { directory in
+      credentials.processes(in: directory).map(\.process.services).contains {
+        $0.contains(.filesystem) && !$0.contains(.sector)
+      }
+    }
+  }
+
   func requireLeadingMember() async throws(FilesystemError) {
     let member = try await self.requireMember()
     do { try await member.requireLeadingTerm() } catch {

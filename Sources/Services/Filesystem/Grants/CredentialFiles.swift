@@ -58,7 +58,9 @@ package struct CredentialFiles: Sendable {
           becomesOwner: becomesOwner)
       }
     }
-    if verified.services.contains(.sector) { try? await InheritedTrashRules(filesystem: self.core).update(directory) }
+    if verified.services.contains(.sector) || verified.services.contains(.filesystem) {
+      try? await InheritedTrashRules(filesystem: self.core).update(directory)
+    }
     // If this fails, the task that replaces the person's keys does it later.
     if !mustBeNew { try? await DeviceCredentials(keys: self.keys).removeOrphans(of: verified.credential.path) }
     return joinData

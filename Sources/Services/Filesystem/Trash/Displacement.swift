@@ -333,9 +333,8 @@ final class Displacement: Sendable {
       if mayDelete || retention.prefersTrash { return nil }
       throw .limitReached("name in the trash")
     }
-    // The cluster must know about the trash before it contains anything. A gateway passes the request on here.
     if [.removal, .restoration].contains(self.retention.cause), !self.retention.prefersTrash {
-      try await self.trash.ledger.register()
+      try await self.trash.ledger.prepareForItem(mayRedirect: !self.retention.mayDeleteInstead)
     }
     self.state.withLock { $0.hasKeptFile = true }
     if self.retention.mayDeleteInstead, draft.currentAttributes?.rules.owner == edit.caller.path {

@@ -6,8 +6,8 @@ internal import Support
 internal import Transport
 internal import Trust
 
-/// Copies the trash rule from above to each delegated directory that has no rule of its own. The processes of such a
-/// directory have no keys for the directories above, so they cannot read the rule there.
+/// Copies the trash rule from above to each directory that is delegated or has a gateway, and has no rule of its own.
+/// The processes of such a directory have no keys for the directories above, so they cannot read the rule there.
 ///
 /// The copy stays when the directory is taken back, and is ignored from then on.
 struct InheritedTrashRules: Sendable {
@@ -25,11 +25,12 @@ struct InheritedTrashRules: Sendable {
     }
   }
 
-  /// Updates the copies in the delegated directories that this cluster stores. Tries all of them before it throws.
+  /// Updates the copies in the directories that this cluster stores. Tries all of them before it throws.
   func update(atOrBelow path: TreePath) async throws {
     let directories: Set<TreePath> = self.filesystem.member?.credentials.sectorHostDirectories ?? []
     var failure: (any Error)?
-    for directory in directories.sorted() where path.isSameOrAncestor(of: directory) {
+    for directory in directories.union(self.filesystem.gatewayDirectories).sorted()
+    where path.isSameOrAncestor(of: directory) {
       do {
         try await self.update(directory)
       } catch FilesystemError.noKey {

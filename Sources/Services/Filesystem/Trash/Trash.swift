@@ -26,19 +26,9 @@ struct Trash: Sendable {
         throw .keyOutdated(directory.fileID)
       }
       let rule: TrashRule? = try Self.trashRule(of: directory, record)?.applying(to: record, in: self.filesystem.home)
-      // A rule from above must not make removals fail in a cluster that cannot have a trash.
-      if rule?.isInherited == true, await self.membersOnlyStore() { return nil }
       if let seconds = rule?.keptSeconds { return seconds }
     }
     return nil
-  }
-
-  /// Whether this process is a gateway to a cluster whose members cannot read directories.
-  private func membersOnlyStore() async -> Bool {
-    do throws(FilesystemError) { _ = try await self.filesystem.requireMember() } catch {
-      guard case .sector(.notLeader) = error else { return true }
-    }
-    return false
   }
 
   /// The trash rule of a directory; nil if it has none.
@@ -61,18 +51,14 @@ struct Trash: Sendable {
     at place: ResolvedPath, _ retention: Retention, restoring restored: TrashName? = nil, _ request: OperationContext
   ) async -> Displacement {
     var keptSeconds: Result<UInt32?, FilesystemError> = .success(nil)
-    // A gateway cannot keep files. It passes on the requests that must not delete one.
     let isMember = self.filesystem.member != nil
-    let needsMember = restored != nil || retention.cause == .removal && !retention.mayDeleteInstead
-    // The caller may be unable to reach a member. The gateway then moves the file, if the members can delete it later.
-    let actsForMembers = retention.prefersTrash && !isMember ? await !self.membersOnlyStore() : false
-    if retention.policy != .nothing, isMember || needsMember || actsForMembers {
+    // A gateway keeps no replaced files. It does not know which are open, and would need to copy each one.
+    if retention.policy != .nothing, isMember || restored != nil || retention.cause == .removal {
       do throws(FilesystemError) {
         let seconds = try await self.retentionSeconds(at: place) ?? request.defaultSecondsInTrash
         keptSeconds = .success(seconds > 0 ? min(seconds, TrashName.keptSecondsMax) : restored?.keptSeconds)
         // This may fail on a follower. Then the trash was registered when the directory got its rule.
         if seconds > 0, isMember { try? await self.ledger.register() }
-        if seconds > 0, actsForMembers { await self.ledger.reportChange() }
       } catch {
         keptSeconds = .failure(error)
       }

@@ -27,15 +27,20 @@ struct TrashLedger: Sendable {
     self.observer.didRegisterTrash()
   }
 
+  /// Registers the trash before it gets an item. A gateway redirects to a member instead, if its cluster has one that
+  /// can read directories. Otherwise the gateway adds the item, and the next regular check finds it.
+  func prepareForItem(mayRedirect: Bool) async throws(FilesystemError) {
+    if self.member != nil { return try await self.register() }
+    guard mayRedirect else { return }
+    do throws(FilesystemError) { _ = try await self.filesystem.requireMember() } catch {
+      if case .sector(.notLeader) = error { throw error }
+    }
+  }
+
   /// Tells the leader that items were added, restored or deleted, so that it counts them again soon.
   func requestScan() async {
     self.observer.didChangeItems()
     guard let member, !member.isLeading, self.record != nil, !self.hasChangeReport else { return }
-    await self.reportChange()
-  }
-
-  /// Asks the leader to check the trash. Unlike ``register()``, this works in a gateway.
-  func reportChange() async {
     // If this fails, the leader still checks a registered trash once an hour.
     try? await self.filesystem.setTask(ClusterTrashRecord.changeID, [1])
   }

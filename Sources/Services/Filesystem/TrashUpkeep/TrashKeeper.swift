@@ -50,6 +50,9 @@ package struct TrashKeeper: Sendable {
     return scan
   }
 
+  /// Gateways add items without registering the trash.
+  private var hasGateways: Bool { !self.filesystem.gatewayDirectories.isEmpty }
+
   private var isPostponable: Bool { (try? self.member?.tasks.all())?[ClusterTrashRecord.postponableID] != nil }
 
   /// Manages the trash until the task is cancelled.
@@ -74,7 +77,9 @@ package struct TrashKeeper: Sendable {
       }
       moment = self.member?.stateRevision
       await jobs.attempt("registering the trash") {
-        if self.member?.isLeading == true, self.ledger.hasChangeReport { try await self.ledger.register() }
+        if self.member?.isLeading == true, self.ledger.hasChangeReport || self.hasGateways {
+          try await self.ledger.register()
+        }
       }
       guard let member, member.isLeading, self.ledger.record != nil else {
         if let member { self.state.fullDisk.noteRefusalsHandled(of: member) }

@@ -15,7 +15,7 @@ struct DelegationNotes: Sendable {
       let info = try? await client.stat(self.directory), info.servedByGeneration != nil,
       case .kept(let seconds)? = info.trash, seconds > 0
     {
-      self.notes.append("a gateway keeps no versions, and removed files only if another process has both services")
+      self.notes.append("a gateway keeps removed files, but no versions of replaced files")
     }
     guard services.contains("sector"), let path = process.parent, path.parent != nil,
       let info = try? await client.stat(path.text), info.servedByGeneration == nil,
