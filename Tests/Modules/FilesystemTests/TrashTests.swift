@@ -475,6 +475,26 @@ struct TrashTests {
 
   // MARK: Several clusters
 
+  @Test("The parent cluster deletes the expired items of a site only if its members cannot", arguments: [false, true])
+  func expiredInSite(onlyStores: Bool) async throws {
+    try await DelegatedSite.with(services: onlyStores ? [.sector] : [.sector, .filesystem]) { site in
+      let filesystem = onlyStores ? site.rootFilesystem : site.siteFilesystem
+      try await site.rootFilesystem.keep("/", for: Self.month)
+      try await filesystem.makeDirectory("/site/sub")
+      for file in ["/site/file", "/site/sub/file"] {
+        try await filesystem.put(file, [1])
+        #expect(try await filesystem.discard(file) != nil)
+      }
+      for days: Int64 in [29, 31] {
+        let clock = TrashClock(now: filesystem.now() / 1_000_000_000 + days * 86_400)
+        var scan = TrashScan(site.rootFilesystem, clock, visiting: nil, entersSites: true)
+        try await scan.countAndPurge()
+        let expected: Int = onlyStores && days > 30 ? 2 : 0
+        #expect(scan.itemCount == 0 && scan.removedCount == expected)
+      }
+    }
+  }
+
   @Test("The trash works in a delegated directory, and survives a drain")
   func delegated() async throws {
     try await DelegatedSite.with { site in

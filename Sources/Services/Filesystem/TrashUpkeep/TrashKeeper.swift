@@ -30,15 +30,18 @@ package struct TrashKeeper: Sendable {
 
   /// Counts the items in the trash, and deletes expired ones.
   ///
-  /// - Parameter elapsed: seconds since this process's last check; nil if another process did the last one.
+  /// - Parameters:
+  ///   - elapsedSeconds: seconds since this process's last check; nil if another process did the last one.
+  ///   - entersSites: whether to check the delegated directories whose members only store, too.
   /// - Returns: the findings; nil if nothing was checked, because there is no trash, this process does not lead, or the
   ///   cluster accepts no changes.
-  func scan(elapsed elapsedSeconds: Int64?) async throws(FilesystemError) -> TrashScan? {
+  func scan(elapsed elapsedSeconds: Int64?, entersSites: Bool = true) async throws(FilesystemError) -> TrashScan? {
     guard let member, member.isLeading, member.freeze == .open, var record = self.ledger.record else { return nil }
     record.clock.recordCheck(at: self.ledger.nowSeconds, elapsed: elapsedSeconds)
     if self.ledger.hasChangeReport { try await self.filesystem.setTask(ClusterTrashRecord.changeID, []) }
     self.state.changeFlag.forgetChanges()
-    var scan = TrashScan(self.filesystem, record.clock, visiting: try? await MarkedDirectories(member.store))
+    var scan = TrashScan(
+      self.filesystem, record.clock, visiting: try? await MarkedDirectories(member.store), entersSites: entersSites)
     try await scan.countAndPurge()
     (record.itemCount, record.byteCount) = (scan.itemCount, scan.byteCount)
     try await self.filesystem.setTask(ClusterTrashRecord.id, record.bytes)
@@ -67,13 +70,16 @@ package struct TrashKeeper: Sendable {
     let job: String = "deleting expired files from the trash"
     let endOfStart = ContinuousClock.now + TrashSchedule.startDelay
     var last: PreviousTrashScan?
+    // Sites are read over the network, so changes in this cluster do not bring their check forward.
+    var nextSiteCheck: ContinuousClock.Instant = .now
     var moment: SectorCluster.StateRevision?
     while !Task.isCancelled {
-      let (former, seen) = (last, moment)
+      let (former, seen, siteCheck) = (last, moment, nextSiteCheck)
       try? await ProcessWideTimer.next(every: .seconds(8)) {
         guard let former else { return self.member?.stateRevision != seen }
         guard let member = self.member, member.isLeading else { return true }
-        return self.isScanDue(after: former) || self.state.fullDisk.hasUnhandledRefusals(of: member)
+        return siteCheck <= .now || self.isScanDue(after: former)
+          || self.state.fullDisk.hasUnhandledRefusals(of: member)
       }
       moment = self.member?.stateRevision
       await jobs.attempt("registering the trash") {
@@ -89,7 +95,8 @@ package struct TrashKeeper: Sendable {
       }
       await RoomMaker(keeper: self, member: member).makeRoomForUnknownWriters()
       if self.ledger.hasChangeReport { self.state.changeFlag.noteChange() }
-      if let last, !self.isScanDue(after: last) { continue }
+      let entersSites: Bool = siteCheck <= .now
+      if let last, !entersSites, !self.isScanDue(after: last) { continue }
       let begin = ContinuousClock.now
       if last == nil, begin < endOfStart, !self.state.changeFlag.isChanged, self.isPostponable,
         member.store.scrubPassByteCount >= TrashSchedule.largeStoreByteCountMin
@@ -99,7 +106,8 @@ package struct TrashKeeper: Sendable {
       let level: FormatLevel = member.formatLevel
       var scan: TrashScan?
       let hasSucceeded: Bool = await jobs.attempt(job) {
-        scan = try await self.scan(elapsed: last.map { $0.begin.duration(to: begin).components.seconds })
+        scan = try await self.scan(
+          elapsed: last.map { $0.begin.duration(to: begin).components.seconds }, entersSites: entersSites)
       }
       if !hasSucceeded {
         // The check's own changes must not displace any items.
@@ -108,6 +116,11 @@ package struct TrashKeeper: Sendable {
       }
       last = PreviousTrashScan(
         begin: begin, end: .now, formatLevel: level, shortestRetentionSeconds: scan?.shortestRetentionSeconds)
+      if entersSites, let last {
+        let pause: Duration = TrashSchedule.pause(
+          shortest: last.shortestRetentionSeconds, duration: last.end - last.begin, isChanged: false)
+        nextSiteCheck = last.end + pause
+      }
       if let scan, scan.removedCount > 0 { reportExpired(scan.removedCount) }
     }
   }

@@ -14,6 +14,10 @@ struct TrashScan: Sendable {
   let clock: TrashClock
   /// The directories to visit; nil for all.
   private let marked: MarkedDirectories?
+  /// Whether to enter the delegated directories whose members cannot read them.
+  private let entersSites: Bool
+  /// The clusters that did not answer. Each further directory there would wait for another timeout.
+  private var unreachable: Set<Generation> = []
   /// The records from the home to the directory that is being visited.
   private var way: [InodeRecord] = []
   /// Number of visited directories.
@@ -34,7 +38,8 @@ struct TrashScan: Sendable {
   private static let pause = Duration.microseconds(500)
   private static let depthMax = TreePath.byteCountMax / 2
 
-  init(_ filesystem: Filesystem, _ clock: TrashClock, visiting marked: MarkedDirectories?) {
+  init(_ filesystem: Filesystem, _ clock: TrashClock, visiting marked: MarkedDirectories?, entersSites: Bool = false) {
+    self.entersSites = entersSites
     self.marked = marked
     self.filesystem = filesystem
     self.clock = clock
@@ -89,14 +94,17 @@ struct TrashScan: Sendable {
     self.directoryCount += 1
     do throws(FilesystemError) {
       guard let known = try await self.filesystem.newestVersion(directory) else { return }
-      // Skip a directory that another cluster serves: that cluster checks its trash.
-      let served = known.record.attributes.part.servedByGeneration
-      guard served == nil || directory.fileID == self.filesystem.home.fileID else { return }
+      let isSite: Bool =
+        known.record.attributes.part.servedByGeneration != nil && directory.fileID != self.filesystem.home.fileID
+      if isSite, !self.enterSite(known.record) { return }
+      // The items of a site take no space in this cluster.
+      let counts: (UInt64, UInt64) = (self.itemCount, self.byteCount)
+      defer { if isSite { (self.itemCount, self.byteCount) = counts } }
       self.way = self.way.prefix(depth) + [known.record]
       if isInTrash { self.addBytes(of: known.record) }
       let ownSeconds = self.filesystem.info(of: known.record, key: directory.key).trash?.keptSeconds
       let kept = ownSeconds ?? keptSeconds
-      var needsVisits = ownSeconds ?? 0 > 0
+      var needsVisits = isSite || ownSeconds ?? 0 > 0
       self.updateShortest(kept)
       let superfluous = try await self.superfluousVersions(in: directory, keptSeconds: kept)
       var scan = DirectoryScan(directory)
@@ -107,6 +115,7 @@ struct TrashScan: Sendable {
         var expired: [DirectoryEntry] = []
         for entry in page.entries where entry.type != .credential {
           if entry.name.isInTrash || !self.isStoredHere(entry.fileID) { needsVisits = true }
+          if self.unreachable.contains(entry.fileID.generation) { continue }
           do throws(FilesystemError) {
             if superfluous.contains(entry.name) {
               expired.append(entry)
@@ -119,21 +128,43 @@ struct TrashScan: Sendable {
             }
           } catch {
             // Continue with the other entries.
-            if case .taskStopped = error { throw error }
+            try self.noteFailure(error)
           }
         }
         for entry in expired {
           do throws(FilesystemError) {
             if try await self.deleter.delete(entry, from: directory) { self.removedCount += 1 }
           } catch {
-            if case .taskStopped = error { throw error }
+            try self.noteFailure(error)
           }
         }
       }
       if !needsVisits, self.isStoredHere(directory.fileID) { self.marked?.unmark(directory.fileID.inode.rawValue) }
     } catch {
-      if case .taskStopped = error { throw error }
+      try self.noteFailure(error)
     }
+  }
+
+  /// Throws the error if it ends the check.
+  private mutating func noteFailure(_ error: FilesystemError) throws(FilesystemError) {
+    if case .taskStopped = error { throw error }
+    if case .sector(.unreachable(let generation)) = error { self.unreachable.insert(generation) }
+  }
+
+  /// Prepares the visit of a delegated directory. Returns false to skip it, as when its own cluster checks its trash.
+  private func enterSite(_ record: InodeRecord) -> Bool {
+    guard self.entersSites, let generation = record.attributes.part.servedByGeneration,
+      let credentials = self.filesystem.member?.credentials
+    else { return false }
+    for path in credentials.sectorHostDirectories {
+      let members = credentials.processes(in: path).filter {
+        $0.directory == record.fileID && $0.process.services.contains(.sector)
+      }
+      if members.isEmpty || members.contains(where: { $0.process.services.contains(.filesystem) }) { continue }
+      self.filesystem.volumes.note(generation, serving: path, record.fileID)
+      return true
+    }
+    return false
   }
 
   /// Whether this cluster stores an inode. Only such directories have marks.
