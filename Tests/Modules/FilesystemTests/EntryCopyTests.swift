@@ -69,6 +69,25 @@ struct EntryCopyTests {
     }
   }
 
+  @Test(
+    "A scan removes the name of a missing file only from the trash",
+    arguments: ["lost", ".trash-1798622484906-2592000-4845251-v"])
+  func dangling(name: String) async throws {
+    try await DelegatedSite.with { site in
+      try await site.siteFilesystem.put("/site/a", [1])
+      let component: PathComponent = try PathComponent(name)
+      try await Self.change("a", in: site) {
+        $0.name = component
+        $0.fileID = FileID(generation: DelegatedSite.generation, inode: InodeNumber(99_999))
+      }
+      let core: Filesystem = try await site.anotherSiteFilesystem()
+      var scan: SiteEntryScan = SiteEntryScan(core)
+      _ = try await scan.run()
+      let entry: DirectoryEntry? = try await core.newestEntry(component, in: core.homeDirectory)?.entry
+      #expect((entry != nil) == (name == "lost"))
+    }
+  }
+
   @Test("Keys above a cut-off site open no copy", arguments: [false, true])
   func readers(isCutOff: Bool) async throws {
     try await DelegatedSite.with { site in

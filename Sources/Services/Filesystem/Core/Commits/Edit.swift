@@ -238,14 +238,15 @@ struct Edit: Sendable {
       of: directory, list: { $0.update(entry) }, tree: { tree throws(DirectoryTreeError) in try tree.put(entry) })
   }
 
-  /// Replaces existing entries by one entry, and changes no inode.
-  mutating func replaceEntries(_ names: Set<PathComponent>, by entry: DirectoryEntry, in directory: InodeState)
+  /// Replaces existing entries by at most one entry, and changes no inode.
+  mutating func replaceEntries(_ names: Set<PathComponent>, by entry: DirectoryEntry?, in directory: InodeState)
     async throws(FilesystemError)
   {
     for name in names.sorted() {
       try await self.changeEntries(
         of: directory, list: { $0.remove(name) }, tree: { tree throws(DirectoryTreeError) in try tree.remove(name) })
     }
+    guard let entry else { return }
     try await self.changeEntries(
       of: directory, list: { $0.insertUnchecked(entry) },
       tree: { tree throws(DirectoryTreeError) in try tree.put(entry) })

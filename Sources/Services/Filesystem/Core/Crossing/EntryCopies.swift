@@ -158,6 +158,17 @@ struct EntryCopies: Sendable {
     return isIntact ? .intact : .repaired
   }
 
+  /// Makes one attempt to remove an entry if its inode does not exist.
+  func removeIfDangling(_ entry: DirectoryEntry, in directory: InodeState) async throws(FilesystemError) -> Outcome {
+    var edit: Edit = Edit(self.core, caller: .principal(self.core.identity.path))
+    try await edit.openDirectory(directory)
+    guard try await edit.entry(entry.name, in: directory)?.fileID == entry.fileID,
+      try await self.core.newestRecord(entry.fileID) == nil
+    else { return .intact }
+    try await edit.replaceEntries([entry.name], by: nil, in: directory)
+    return try await self.core.commit(&edit) == nil ? .conflict : .repaired
+  }
+
   /// Whether an entry has the inode's key, and the name in its copy.
   static func agrees(_ entry: DirectoryEntry?, with record: InodeRecord) -> Bool {
     guard let entry, let key = record.key(in: entry) else { return false }

@@ -130,6 +130,12 @@ package struct SiteEntryScan: Sendable {
     where file.generation == volume.generation && entry.name.isInTrash && !stored.contains(file) {
       outcomes[file] = try await self.removeIfDangling(entry, from: directory)
     }
+    let stored: Set<FileID> = Set(files)
+    for (file, entry) in listed where file.generation == volume.generation && !stored.contains(file) {
+      // Other names stay, so that `btrpc check` can report the lost files.
+      guard entry.name.isInTrash else { continue }
+      outcomes[file] = try await EntryCopies(core: self.core).removeIfDangling(entry, in: directory)
+    }
     var renames: Bool = false
     while !files.isEmpty {
       for file in files {
