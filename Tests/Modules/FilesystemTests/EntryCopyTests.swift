@@ -88,6 +88,21 @@ struct EntryCopyTests {
     }
   }
 
+  @Test("A drain that a restored parent repeats brings back later names")
+  func retired() async throws {
+    try await DelegatedSite.with { site in
+      try await site.siteFilesystem.put("/site/late", [1])
+      try await Self.change("late", in: site) {
+        $0.name = try PathComponent("removed")
+        $0.fileID = FileID(generation: DelegatedSite.generation, inode: InodeNumber(99_999))
+      }
+      try await site.site.setFreeze(.frozen, by: path("/node1"))
+      try await site.site.setFreeze(.retired, by: path("/node1"))
+      try await site.drain()
+      #expect(try await site.rootFilesystem.get("/site/late") == [1])
+    }
+  }
+
   @Test("Keys above a cut-off site open no copy", arguments: [false, true])
   func readers(isCutOff: Bool) async throws {
     try await DelegatedSite.with { site in

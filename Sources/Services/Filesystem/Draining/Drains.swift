@@ -268,6 +268,11 @@ package struct Drains: Sendable {
     func translate(_ error: SectorError) -> FilesystemError { FilesystemError(error, sectorSize: volume.sectorSize) }
     var state: FreezeState
     do { state = try await volume.freezeState() } catch { throw translate(error) }
+    var problem: String?
+    if state == .retired, try await staging.find() == nil {
+      // This cluster was restored to a time before the drain, so its entries are outdated.
+      problem = try await SiteEntryScan.repair(retired: volume, serving: directory, at: path, in: self.core)
+    }
     let space = DrainSpaceCheck(
       filesystem: self.core, member: try await self.core.requireMember(), directory: directory, generation: generation)
     let target: InodeState =
@@ -323,6 +328,7 @@ package struct Drains: Sendable {
     progress.set(step: "removing what is left")
     try await staging.remove()
     try await space.finishCounting(progress)
+    if let problem { return problem }
     if pass.copiesMissingReadcaps.isEmpty { return "" }
     return
       "\(pass.copiesMissingReadcaps.count) files or directories lost some readcaps, as their holders' keys are unknown"

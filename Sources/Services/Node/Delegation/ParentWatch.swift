@@ -42,6 +42,7 @@ struct ParentWatch: PeriodicService {
       await self.jobs.attempt("creating the superblock") { try await self.createSuperblockIfMissing() }
     }
     if round % Self.roundsPerReclaim == 0 {
+      await self.jobs.attempt("returning its directory") { try await self.requireNoUnfinishedDrain() }
       await self.jobs.attempt("reattaching the site") {
         guard self.cluster.isLeading, !self.cluster.isRetired, let home = self.ancestors.records.first,
           home.attributes.part.servedByGeneration != self.cluster.generation
@@ -58,6 +59,15 @@ struct ParentWatch: PeriodicService {
         await self.copies.write(copies, after: &self.written)
       }
     }
+  }
+
+  /// Throws while the parent still sends callers to a retired cluster.
+  private func requireNoUnfinishedDrain() async throws {
+    let own: Generation = self.cluster.generation
+    guard self.cluster.isRetired, self.ancestors.records.first?.attributes.part.servedByGeneration == own,
+      let home = try? await self.parent.homeRecord(), home.attributes.part.servedByGeneration == own
+    else { return }
+    throw NodeError.restoreFailed("the drain is unfinished; run 'btrpc process drain \(self.parent.home.path) --wait'")
   }
 
   /// Creates the cluster's superblock, if this member leads. If that fails, it is retried after the next lookup of

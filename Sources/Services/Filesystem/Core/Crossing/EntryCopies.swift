@@ -11,6 +11,8 @@ internal import Trust
 /// A copy is written only after its key is in the directory, so its readers could already read that key there.
 struct EntryCopies: Sendable {
   let core: Filesystem
+  /// Whether the inodes' cluster is retired, and no drain has replaced entries yet. Then only entries are repaired.
+  var isRetired: Bool = false
 
   final class State: Sendable {
     private static let sealersMax: Int = 64
@@ -129,7 +131,7 @@ struct EntryCopies: Sendable {
     if present?.fileID != file { present = try await edit.entries(of: file, in: directory).first }
     let sealer: EntryCopy.Sealer = try await self.sealer(for: parent)
     let isIntact: Bool = Self.agrees(present, with: record)
-    if isIntact, sealer.hasSameReaders(as: record.entryCopy) { return .intact }
+    if isIntact, self.isRetired || sealer.hasSameReaders(as: record.entryCopy) { return .intact }
     // The entry and the inode must be of one moment, and a drain replaces entries without marking their inodes.
     guard try await self.core.newestRecord(parent.fileID)?.version == parent.version,
       try await self.isServing(file.generation, parent)
@@ -153,6 +155,7 @@ struct EntryCopies: Sendable {
       else { return .nameTaken }
       guard try await self.core.commit(&edit) != nil else { return .conflict }
     }
+    if self.isRetired { return .repaired }
     // The new links part also ends the cached names of all processes.
     guard try await self.storeCopy(of: entry, in: record, sealer) else { return .conflict }
     return isIntact ? .intact : .repaired
@@ -175,11 +178,13 @@ struct EntryCopies: Sendable {
     return record.links.part.count > 1 || (record.copiedName(key: key) ?? entry.name) == entry.name
   }
 
-  /// Whether a generation serves a directory, and accepts changes.
+  /// Whether a generation serves a directory, and no drain is replacing its entries.
   func isServing(_ generation: Generation, _ directory: InodeRecord) async throws(FilesystemError) -> Bool {
     guard directory.attributes.part.servedByGeneration == generation else { return false }
     let volume: any Volume = try await self.core.volumes.volume(of: generation)
-    do { return try await volume.freezeState() == .open } catch { throw .sector(error) }
+    do { return try await volume.freezeState() == (self.isRetired ? FreezeState.retired : FreezeState.open) } catch {
+      throw .sector(error)
+    }
   }
 
   /// Adds an entry. It may displace a name whose inode the site has lost, but never another file.

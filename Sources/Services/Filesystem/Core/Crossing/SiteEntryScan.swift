@@ -33,9 +33,28 @@ package struct SiteEntryScan: Sendable {
   private static let pauseAfterProblem: Duration = .seconds(30)
 
   private let core: Filesystem
+  private var copies: EntryCopies
   private var lastScans: [FileID: LastScan] = [:]
 
-  package init(_ core: Filesystem) { self.core = core }
+  package init(_ core: Filesystem) {
+    self.core = core
+    self.copies = EntryCopies(core: core)
+  }
+
+  /// Repairs the entries that lead to a retired cluster. Call this only before a drain has made copies.
+  ///
+  /// - Returns: for people, the files that cannot be repaired.
+  static func repair(retired volume: any Volume, serving directory: InodeState, at path: TreePath, in core: Filesystem)
+    async throws(FilesystemError) -> String?
+  {
+    var scan: SiteEntryScan = SiteEntryScan(core)
+    scan.copies.isRetired = true
+    guard let known = try await core.newestVersion(directory) else { throw .contended }
+    let sealer: EntryCopy.Sealer = try await scan.copies.sealer(for: known.record)
+    let outcomes: [FileID: EntryCopies.Outcome] = try await scan.scan(directory, volume, sealer)
+    if outcomes.values.contains(.conflict) { throw .contended }
+    return Self.problem(outcomes, at: path)
+  }
 
   /// Scans the directories that are due. One site's error does not delay the others.
   package mutating func run() async throws(FilesystemError) -> Report {
@@ -76,7 +95,7 @@ package struct SiteEntryScan: Sendable {
 
   private mutating func scanIfDue(_ site: FilesystemHome.Cluster, _ report: inout Report) async throws(FilesystemError)
   {
-    let (core, copies): (Filesystem, EntryCopies) = (self.core, EntryCopies(core: self.core))
+    let (core, copies): (Filesystem, EntryCopies) = (self.core, self.copies)
     guard let record = try await core.newestRecord(site.fileID),
       record.attributes.part.servedByGeneration == site.generation
     else { return }
@@ -132,9 +151,9 @@ package struct SiteEntryScan: Sendable {
     }
     let stored: Set<FileID> = Set(files)
     for (file, entry) in listed where file.generation == volume.generation && !stored.contains(file) {
-      // Other names stay, so that `btrpc check` can report the lost files.
-      guard entry.name.isInTrash else { continue }
-      outcomes[file] = try await EntryCopies(core: self.core).removeIfDangling(entry, in: directory)
+      // Other names stay, so that `btrpc check` can report the lost files. A retired cluster answers no check.
+      guard entry.name.isInTrash || self.copies.isRetired else { continue }
+      outcomes[file] = try await self.copies.removeIfDangling(entry, in: directory)
     }
     var renames: Bool = false
     while !files.isEmpty {
@@ -171,7 +190,7 @@ package struct SiteEntryScan: Sendable {
         return .intact
       }
       if EntryCopies.agrees(entry, with: record), sealer.hasSameReaders(as: record.entryCopy) { return .intact }
-      return try await EntryCopies(core: self.core).settle(
+      return try await self.copies.settle(
         file, in: directory, listedAs: entry?.name, renamesIfTaken: renamesIfTaken)
     } catch {
       // Scrubs report damaged records.
