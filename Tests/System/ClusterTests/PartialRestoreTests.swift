@@ -54,6 +54,14 @@ struct PartialRestoreTests {
       try await cluster.changeServices(of: site, to: "sector,filesystem")
       try await Self.btnode(["reattach"], site, cluster)
       try await Self.expectFile(in: cluster)
+
+      try await cluster.btrpc("process", "drain", "/site", "--wait")
+      try await cluster.stop(site)
+      try await Self.restore(0, generation: 1, from: "\(prefix)-first", in: cluster)
+      try await cluster.btrpc("mkdir", "/site")
+      try await cluster.changeServices(of: site, to: "sector,filesystem")
+      try await Self.btnode(["reattach"], site, cluster)
+      try await Self.expectFile(in: cluster)
     }
   }
 

@@ -36,9 +36,11 @@ extension ClusterRestoration {
       path: self.directory.warrant(generation: generation), root: identity.root, generation: generation)
     do {
       let store: SectorStore = try await LocalFile.onThread { try SectorStore.open(at: place) }
-      let lastTerm: UInt64 = store.status().appliedTerm
+      let term: UInt64 = try Self.firstTerm(after: store.status().appliedTerm, of: place)
+      // The parent has also forgotten any drain.
+      try await UnservedStore.thaw(store, term: term)
+      try await store.checkpoint()
       try await store.close()
-      let term: UInt64 = try Self.firstTerm(after: lastTerm, of: place)
       _ = try await self.copyOwnCredential(to: place, term: term)
       var former: FormerCredentials = FormerCredentials()
       let made = try await Self.makeSoleMember(

@@ -13,6 +13,11 @@ package enum UnservedStore {
     try ClusterLog.inodeCounts(store).nextInode - 1
   }
 
+  /// Undoes the freeze of a drain. The caller must make a checkpoint afterwards.
+  package static func thaw(_ store: SectorStore, term: UInt64) async throws(StoreError) {
+    try await self.write([Freeze.open.fact], to: store, term: term)
+  }
+
   /// Records another id for the cluster's directory. The caller must make a checkpoint afterwards.
   package static func setHome(_ home: ClusterHome, of store: SectorStore, term: UInt64) async throws(StoreError) {
     try await self.write([home.fact], to: store, term: term)
