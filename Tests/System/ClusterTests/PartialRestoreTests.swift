@@ -52,6 +52,8 @@ struct PartialRestoreTests {
       try await Self.restore(0, generation: 1, from: "\(prefix)-first", in: cluster)
       for directory in ["/takes-the-id", "/site"] { try await cluster.btrpc("mkdir", directory) }
       try await cluster.changeServices(of: site, to: "sector,filesystem")
+      let early = try await Program.run("btnode", ["run", "--dir", cluster.directory(site)])
+      #expect(early.status != 0)
       try await Self.btnode(["reattach"], site, cluster)
       try await Self.expectFile(in: cluster)
 

@@ -44,6 +44,7 @@ struct GenerationClaim: Sendable {
         try self.recordGeneration(generation)
         return Outcome(generation: generation)
       }
+      try await self.requireNoForgottenStore()
       let generation = try await self.allocateGeneration()
       let volume = try await self.parent.volume()
       try await self.makeStore(generation, sectorSize: volume.sectorSize)
@@ -57,6 +58,22 @@ struct GenerationClaim: Sendable {
         try self.forgetClaim()
         throw SectorError.generationUnknown(refused)
       }
+    }
+  }
+
+  /// Throws if a new, empty cluster would hide the files of a site that its restored parent has forgotten.
+  private func requireNoForgottenStore() async throws {
+    for number in try self.directory.storedGenerations() {
+      // The store of a failed claim was never served, and so lacks this list.
+      guard OwnerOnlyFiles.exists(self.directory.formerCredentials(generation: number)) else { continue }
+      let path: String = self.directory.store(generation: number)
+      let isRetired: Bool = try await self.pool.runIfActive {
+        (try? UnservedStore.isRetired(at: path, files: self.files)) ?? false
+      }
+      if isRetired { continue }
+      throw NodeError.restoreFailed(
+        "the parent cluster does not know the store \(path); run 'btnode reattach' if the parent was restored, or move "
+          + "the store away if the site was drained")
     }
   }
 

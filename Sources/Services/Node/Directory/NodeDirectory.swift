@@ -41,6 +41,13 @@ package struct NodeDirectory: Sendable {
   package func formerCredentials(generation: UInt64) -> String { "\(self.path)/former-\(generation)" }
   package func warrant(generation: UInt64) -> String { "\(self.path)/warrant-\(generation)" }
 
+  /// The generations whose stores are in this directory.
+  func storedGenerations() throws -> [UInt64] {
+    let prefix: String = "generation-"
+    let names: [String] = try OwnerOnlyFiles.list(self.path) ?? []
+    return names.filter { $0.hasPrefix(prefix) }.compactMap { UInt64($0.dropFirst(prefix.count)) }
+  }
+
   /// The identity of a process, with the verified credential file.
   struct Identity: Sendable {
     let root: RootCertificate

@@ -25,7 +25,7 @@ extension ClusterRestoration {
     let state: StoredNodeState = try StoredNodeState(readingFrom: self.directory.stateFile)
     guard let home = try DelegatedHome(state, of: identity.credential.path), state.ownGeneration(in: home) == nil else {
       throw NodeError.restoreFailed(
-        "this process belongs to a cluster; if a restored parent has forgotten its site, join again first")
+        "this process belongs to a cluster; join again first, and if this message repeats, just start it")
     }
     let generation: UInt64 = try self.onlyStoredGeneration()
     let place: String = self.directory.store(generation: generation)
@@ -56,9 +56,7 @@ extension ClusterRestoration {
   }
 
   private func onlyStoredGeneration() throws -> UInt64 {
-    let prefix: String = "generation-"
-    let names: [String] = try OwnerOnlyFiles.list(self.directory.path) ?? []
-    let numbers: [UInt64] = names.filter { $0.hasPrefix(prefix) }.compactMap { UInt64($0.dropFirst(prefix.count)) }
+    let numbers: [UInt64] = try self.directory.storedGenerations()
     guard let number = numbers.first, numbers.count == 1 else {
       throw NodeError.restoreFailed(
         "\(self.directory.path) has \(numbers.count) stores; it must have only the site's, such as generation-2")

@@ -13,6 +13,13 @@ package enum UnservedStore {
     try ClusterLog.inodeCounts(store).nextInode - 1
   }
 
+  /// Whether a drain has retired the store at a path. Applies no log entry, so it can miss a recent drain. Blocks.
+  package static func isRetired(at path: String, files: any FileLayer) throws(StoreError) -> Bool {
+    let store: SectorStore = try SectorStore.open(at: path, files: files, appliesLog: false)
+    defer { store.stopWithoutCheckpoint() }
+    return try Freeze(of: store).state == .retired
+  }
+
   /// Undoes the freeze of a drain. The caller must make a checkpoint afterwards.
   package static func thaw(_ store: SectorStore, term: UInt64) async throws(StoreError) {
     try await self.write([Freeze.open.fact], to: store, term: term)
