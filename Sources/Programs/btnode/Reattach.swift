@@ -8,9 +8,10 @@ struct Reattach: AsyncParsableCommand {
     commandName: "reattach",
     abstract: "Brings back a site that was delegated after the backup from which its parent was restored.",
     discussion: """
-      Stop the site's processes, and choose the one that led last. Make the site's directory again if it is missing, \
-      and set its permissions. Then add the process at its former path, and reattach it before you start it:
+      Stop the site's processes, and choose the one that led last. Make the site's directory private until you have \
+      set its permissions again. Then add the process at its former path, and reattach it before you start it:
 
+        btrpc mkdir -p SITE && btrpc chmod 0700 SITE
         btnode request --dir DIR > request
         btrpc process add PATH --services sector,filesystem --request request > joined
         btnode join --dir DIR --credential joined
@@ -32,6 +33,7 @@ struct Reattach: AsyncParsableCommand {
     for warning in try await ClusterRestoration(directory, rootKey: self.rootKey, place: settings).reattach() {
       Output.line("warning: \(warning)")
     }
+    Output.line("the site's directory has lost its permissions; check them with 'btrpc access' before the start")
     Output.line("the process is the only one of its cluster now; start it, and it serves its directory again")
   }
 }
