@@ -88,16 +88,18 @@ struct EntryCopyTests {
     }
   }
 
-  @Test("A drain that a restored parent repeats brings back later names")
-  func retired() async throws {
+  @Test("A drain after a restore of the parent brings back later names", arguments: [false, true])
+  func drain(isRetired: Bool) async throws {
     try await DelegatedSite.with { site in
       try await site.siteFilesystem.put("/site/late", [1])
       try await Self.change("late", in: site) {
-        $0.name = try PathComponent("removed")
+        $0.name = try PathComponent(isRetired ? "removed" : "late")
         $0.fileID = FileID(generation: DelegatedSite.generation, inode: InodeNumber(99_999))
       }
-      try await site.site.setFreeze(.frozen, by: path("/node1"))
-      try await site.site.setFreeze(.retired, by: path("/node1"))
+      if isRetired {
+        try await site.site.setFreeze(.frozen, by: path("/node1"))
+        try await site.site.setFreeze(.retired, by: path("/node1"))
+      }
       try await site.drain()
       #expect(try await site.rootFilesystem.get("/site/late") == [1])
     }

@@ -269,9 +269,8 @@ package struct Drains: Sendable {
     var state: FreezeState
     do { state = try await volume.freezeState() } catch { throw translate(error) }
     var problem: String?
-    if state == .retired, try await staging.find() == nil {
-      // This cluster was restored to a time before the drain, so its entries are outdated.
-      problem = try await SiteEntryScan.repair(retired: volume, serving: directory, at: path, in: self.core)
+    if try await staging.find() == nil {
+      problem = try await SiteEntryScan.repairBeforeDrain(of: directory, at: path, from: volume, state, in: self.core)
     }
     let space = DrainSpaceCheck(
       filesystem: self.core, member: try await self.core.requireMember(), directory: directory, generation: generation)

@@ -11,8 +11,8 @@ internal import Trust
 /// A copy is written only after its key is in the directory, so its readers could already read that key there.
 struct EntryCopies: Sendable {
   let core: Filesystem
-  /// Whether the inodes' cluster is retired, and no drain has replaced entries yet. Then only entries are repaired.
-  var isRetired: Bool = false
+  /// The state of the inodes' cluster, if a drain is about to copy them. Then only entries are repaired.
+  var stateBeforeDrain: FreezeState?
 
   final class State: Sendable {
     private static let sealersMax: Int = 64
@@ -131,7 +131,7 @@ struct EntryCopies: Sendable {
     if present?.fileID != file { present = try await edit.entries(of: file, in: directory).first }
     let sealer: EntryCopy.Sealer = try await self.sealer(for: parent)
     let isIntact: Bool = Self.agrees(present, with: record)
-    if isIntact, self.isRetired || sealer.hasSameReaders(as: record.entryCopy) { return .intact }
+    if isIntact, self.stateBeforeDrain != nil || sealer.hasSameReaders(as: record.entryCopy) { return .intact }
     // The entry and the inode must be of one moment, and a drain replaces entries without marking their inodes.
     guard try await self.core.newestRecord(parent.fileID)?.version == parent.version,
       try await self.isServing(file.generation, parent)
@@ -142,10 +142,10 @@ struct EntryCopies: Sendable {
       entry = present
       if !isIntact { entry.name = record.copiedName(key: key) ?? present.name }
     } else {
+      if let copy = record.entryCopy, sealer.readers.openDepth > copy.openDepth { return .wasCutOff }
       guard let copied = record.copiedEntry(for: self.core.agreementKey, in: self.core.identity.domain) else {
         return .lost
       }
-      guard sealer.readers.openDepth <= record.entryCopy?.openDepth ?? 0 else { return .wasCutOff }
       entry = copied
       // The lost changes may include revocations.
       entry.isMarkedCompromised = true
@@ -155,7 +155,7 @@ struct EntryCopies: Sendable {
       else { return .nameTaken }
       guard try await self.core.commit(&edit) != nil else { return .conflict }
     }
-    if self.isRetired { return .repaired }
+    if self.stateBeforeDrain != nil { return .repaired }
     // The new links part also ends the cached names of all processes.
     guard try await self.storeCopy(of: entry, in: record, sealer) else { return .conflict }
     return isIntact ? .intact : .repaired
@@ -182,7 +182,7 @@ struct EntryCopies: Sendable {
   func isServing(_ generation: Generation, _ directory: InodeRecord) async throws(FilesystemError) -> Bool {
     guard directory.attributes.part.servedByGeneration == generation else { return false }
     let volume: any Volume = try await self.core.volumes.volume(of: generation)
-    do { return try await volume.freezeState() == (self.isRetired ? FreezeState.retired : FreezeState.open) } catch {
+    do { return try await volume.freezeState() == (self.stateBeforeDrain ?? FreezeState.open) } catch {
       throw .sector(error)
     }
   }

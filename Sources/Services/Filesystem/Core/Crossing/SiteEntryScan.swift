@@ -31,6 +31,7 @@ package struct SiteEntryScan: Sendable {
   private static let pause: Duration = .seconds(3_600)
   /// Another process may be able to open the copies.
   private static let pauseAfterProblem: Duration = .seconds(30)
+  private static let scansBeforeDrainMax: Int = 8
 
   private let core: Filesystem
   private var copies: EntryCopies
@@ -41,19 +42,23 @@ package struct SiteEntryScan: Sendable {
     self.copies = EntryCopies(core: core)
   }
 
-  /// Repairs the entries that lead to a retired cluster. Call this only before a drain has made copies.
+  /// Repairs a directory's entries, because a drain copies only files with names. Call this before it makes copies.
   ///
   /// - Returns: for people, the files that cannot be repaired.
-  static func repair(retired volume: any Volume, serving directory: InodeState, at path: TreePath, in core: Filesystem)
-    async throws(FilesystemError) -> String?
-  {
+  /// - Throws: `drainRefused` if files are hidden until the directory is cut off again.
+  static func repairBeforeDrain(
+    of directory: InodeState, at path: TreePath, from volume: any Volume, _ state: FreezeState, in core: Filesystem
+  ) async throws(FilesystemError) -> String? {
     var scan: SiteEntryScan = SiteEntryScan(core)
-    scan.copies.isRetired = true
+    scan.copies.stateBeforeDrain = state
     guard let known = try await core.newestVersion(directory) else { throw .contended }
     let sealer: EntryCopy.Sealer = try await scan.copies.sealer(for: known.record)
-    let outcomes: [FileID: EntryCopies.Outcome] = try await scan.scan(directory, volume, sealer)
-    if outcomes.values.contains(.conflict) { throw .contended }
-    return Self.problem(outcomes, at: path)
+    for _ in 0..<Self.scansBeforeDrainMax {
+      let outcomes: [FileID: EntryCopies.Outcome] = try await scan.scan(directory, volume, sealer)
+      if state != .retired, outcomes.values.contains(.wasCutOff) { throw .drainRefused(.noKey) }
+      if !outcomes.values.contains(.conflict) { return Self.problem(outcomes, at: path) }
+    }
+    throw .contended
   }
 
   /// Scans the directories that are due. One site's error does not delay the others.
@@ -152,7 +157,7 @@ package struct SiteEntryScan: Sendable {
     let stored: Set<FileID> = Set(files)
     for (file, entry) in listed where file.generation == volume.generation && !stored.contains(file) {
       // Other names stay, so that `btrpc check` can report the lost files. A retired cluster answers no check.
-      guard entry.name.isInTrash || self.copies.isRetired else { continue }
+      guard entry.name.isInTrash || self.copies.stateBeforeDrain == .retired else { continue }
       outcomes[file] = try await self.copies.removeIfDangling(entry, in: directory)
     }
     var renames: Bool = false
