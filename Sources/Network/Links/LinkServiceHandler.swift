@@ -356,7 +356,10 @@ package final class LinkServiceHandler: Blocktree_V1_LinkService.SimpleServicePr
     guard let directory = relay.process.parent, relay.process != self.own,
       directory == self.home || directory.isAncestor(of: self.home)
     else { throw LinkError.invalid(field: "relay") }
-    var addresses = Array(relay.addresses.prefix(LinkLimits.offeredAddressCountMax))
+    // Homes use the same private addresses. A dial to this process itself would succeed, but join no tunnel.
+    let own: [NetworkAddress] = self.linkContext.addresses()
+    var addresses: [NetworkAddress] = Array(relay.addresses.prefix(LinkLimits.offeredAddressCountMax))
+    addresses.removeAll { own.contains($0) }
     let known: NetworkAddress? = self.outboundLinks.connectedAddress(of: relay.process)
     if let known {
       addresses.removeAll { $0 == known }

@@ -263,6 +263,28 @@ struct ConnectTests {
     }
   }
 
+  @Test("A target does not take itself for a relay that has the same address in another home")
+  func sameAddress() async throws {
+    let (relay, target) = try await self.site()
+    try await running([relay, target]) {
+      try await self.keeps(relay, target)
+      let connection: NodeConnection = try #require(relay.kept.connection(to: target.path))
+      let caller: TransportSecurity.Identity = try self.domain.identity(.user, "/ann")
+      let signed: SignedOffer = try SignedOffer(
+        DialBackOffer(to: target.path, token: LinkToken(), at: [], nowMilliseconds: LinkProcess.now()),
+        chain: caller.chain, key: caller.key)
+      var call: ConnectCall = ConnectCall(signed)
+      call.forwardCount = 1
+      call.relay = ConnectCall.TunnelRelay(
+        process: try TreePath(parsing: "/site/nas2"), addresses: [try await target.address], token: LinkToken())
+      let message: Blocktree_V1_ConnectRequest = call.message
+      let error: RPCError? = await #expect(throws: RPCError.self) {
+        _ = try await Blocktree_V1_LinkService.Client(wrapping: connection.client).connect(message)
+      }
+      #expect(StatusDetails(describing: try #require(error)).reason == "CONNECTION_NOT_MADE")
+    }
+  }
+
   /// A listener that counts connections.
   private final class Trap: Sendable {
     let channel: any Channel
