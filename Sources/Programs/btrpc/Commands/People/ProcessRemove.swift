@@ -49,11 +49,12 @@ struct ProcessRemove: ClientCommand {
   private func requireDispensableAsRelay(_ client: Client) async throws {
     guard self.path.names.count == 1 else { return }
     let dependency: RelayDependency = RelayDependency(on: self.path.pathInDomain)
-    let isNeeded: Bool? = try? await withTimeout(.seconds(10)) { try await dependency.exists(client) }
+    let isNeeded: Bool? = try? await dependency.exists(client)
     guard isNeeded == true else { return }
     throw CommandFailure(
       "\(self.path): the other members reach each other only through this process; "
-        + "first add a member that they can dial, or forward a port to one of them and restart it")
+        + "first add a member that they can dial, or forward a port to one of them, set its 'advertise', and restart it"
+    )
   }
 
   func run(_ client: Client) async throws {
