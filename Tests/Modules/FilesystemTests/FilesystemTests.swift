@@ -797,6 +797,33 @@ struct DamageTests {
     }
   }
 
+  @Test("A damaged page of the index marks only its own files in listings")
+  func indexPage() async throws {
+    try await InProcessDomain.with { domain in
+      var body: [UInt8] = []
+      try await domain.withFilesystem { (filesystem: Filesystem) async throws in
+        try await filesystem.makeDirectory("/d")
+        for number in 0..<40 {
+          let file: FileID = try await filesystem.put("/d/f\(number)", [1]).fileID
+          if number == 20 { body = try #require(await filesystem.group.record(file)).content.body }
+        }
+      }
+      let index: URL = URL(filePath: domain.directory + "/index.sqlite")
+      var bytes: Data = try Data(contentsOf: index)
+      let found: Int? = bytes.find(Data(body))?.lowerBound
+      let offset: Int = try #require(found)
+      bytes[offset - offset % 4_096] = 0
+      try bytes.write(to: index)
+      try await domain.withFilesystem { (filesystem: Filesystem) async throws in
+        let page = try await filesystem.list(
+          path("/d"), after: [], count: 100, withInfo: true, for: InProcessDomain.owner)
+        let damaged: [String] = page.entries.filter(\.isDamaged).map(\.name.description)
+        #expect(page.entries.count == 40)
+        #expect(damaged.contains("f20") && damaged.count < 10)
+      }
+    }
+  }
+
   @Test("A missing inode is reported with its file, also when it is replaced, moved or listed")
   func missing() async throws {
     try await InProcessDomain.withFilesystem { (_: InProcessDomain, filesystem: Filesystem) async throws in

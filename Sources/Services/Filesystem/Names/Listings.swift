@@ -147,7 +147,7 @@ package struct Listings: Sendable {
       return nil
     } catch {
       switch error {
-      case .dataLoss: return .damaged
+      case .dataLoss, .sector(.dataLoss): return .damaged
       case .sector(.unreachable): return .unreachable
       // The key was replaced after the directory was read. Without the key, the description lacks only the encrypted
       // attributes.
