@@ -238,6 +238,20 @@ struct DiagnosisTests {
       [(.warning, "/node1 does not answer: no response from 10.0.0.1:7777")])
   }
 
+  @Test("A member that does not know a newer one is named, and keeps its store while no member leads")
+  func outdatedMembership() {
+    var (old, new): (Status, Status) = (Self.status(2, of: 2), Self.status(3))
+    (old.leader.member, new.leader.member) = (0, 0)
+    (new.membershipIndex, new.lastLogIndex) = (9, 9)
+    let stopped: Finding? = Self.diagnosis([Self.process(old), Self.process(new)]).findings.first
+    #expect(stopped?.problem == "/node2 refuses /node3, which joined while it was away")
+    #expect(stopped?.remedy.contains("keep all stores") == true)
+    new.role = .leader
+    new.members.removeFirst(2)
+    let recovered: Finding? = Self.diagnosis([Self.process(old), Self.process(new)]).findings.first
+    #expect(recovered?.remedy.contains("move its store away") == true)
+  }
+
   @Test("If no process is reachable, the diagnosis names the cause")
   func unreachable() {
     let faults: [(ConnectionFault, String, String?)] = [

@@ -82,6 +82,7 @@ package struct Diagnosis: Sendable {
         "firewalls.md#when-an-address-changes",
         facts.staleAddresses.map { $0.finding(profileDirectory: facts.profileDirectory) }
       ),
+      ("recovery.md#a-member-refuses-newer-ones", self.outdatedMemberships(facts, clusters)),
       ("recovery.md#most-processes-are-lost", self.leaderless(clusters)),
       ("clusters.md#lose-one", self.unresponsive(facts, clusters)),
       ("upgrades.md#format-levels", facts.outdatedProcesses.map(\.finding)),

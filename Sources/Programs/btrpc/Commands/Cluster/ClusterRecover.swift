@@ -140,7 +140,8 @@ struct RecoveryTable {
     case .leaderKnown(let process, let leader) where leader == process: "\(process) leads"
     case .leaderKnown(let process, let leader): "\(process) says that \(leader) leads"
     case .majorityAnswers(let count, let all):
-      "\(count) of \(all) processes answer, which is a majority: they continue by themselves when they reach each other"
+      "\(count) of \(all) processes answer, which is a majority: they continue by themselves when they reach each "
+        + "other, unless 'btrpc doctor' says that one refuses another"
     case .longerLog(let process): "\(process) has a longer log"
     case .laterLife(let process, let incarnation):
       "\(process) belongs to incarnation \(incarnation): the cluster was recovered already"

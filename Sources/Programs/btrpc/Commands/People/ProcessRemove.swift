@@ -3,6 +3,7 @@
 internal import Administration
 internal import ArgumentParser
 internal import BlocktreeClient
+internal import BlocktreeSchema
 internal import Support
 internal import Trees
 internal import Trust
@@ -57,9 +58,28 @@ struct ProcessRemove: ClientCommand {
     )
   }
 
+  private static let absenceMillisecondsMin: UInt64 = 1_000
+
+  /// The other members that are away, and have not confirmed the last change of members. Only a leader reports them.
+  private func outdatedMembers(_ client: Client, of directory: String) async throws -> [String] {
+    let cluster: ClusterClient = try await client.cluster(serving: directory)
+    var status: Blocktree_V1_ClusterServiceGetStatusResponse = try await cluster.status()
+    if status.role != .leader, let leader = status.members.first(where: { $0.member == status.leader.member }) {
+      status = try await cluster.status(of: leader)
+    }
+    let others: [Blocktree_V1_ClusterMember] = status.members.filter { $0.process != self.path.pathInDomain }
+    guard others.count < status.members.count else { return [] }
+    return others.filter { (member: Blocktree_V1_ClusterMember) -> Bool in
+      member.progress.silenceMs >= Self.absenceMillisecondsMin && member.progress.matchIndex < status.membershipIndex
+    }.map(\.process)
+  }
+
   func run(_ client: Client) async throws {
     let path: String = self.path.pathInDomain
     let directory: String = self.path.parent?.text ?? "/"
+    let outdated: [String]? = try? await withTimeout(.seconds(2)) {
+      try await self.outdatedMembers(client, of: directory)
+    }
     let removed: Removed = try await withErrorPath(self.path.text) {
       try await CredentialRemoval(client: client, kind: .process).requireKind(of: self.path)
       try await self.requireDispensableAsRelay(client)
@@ -73,6 +93,11 @@ struct ProcessRemove: ClientCommand {
     await self.options.updateProfile { try Profile.removeUnlessOnlyProcess(at: path, in: $0) }
     if self.keysOnly, !removed.keysOnly {
       CommandOutput.printNote("the cluster runs an earlier release, which ignores --keys-only", about: path)
+    }
+    for member in outdated ?? [] {
+      CommandOutput.printNote(
+        "it is away, and may not know the newer members; start it now, because it can catch up and vote only "
+          + "while a member that it knows is running", about: member)
     }
     if self.options.json { return try JSONOutput.print(removed) }
     let amount: String = removed.rewriteBytes.map { ": up to \(Format.size($0))B in its cluster" } ?? ""
