@@ -95,6 +95,8 @@ extension NodeError: CustomStringConvertible {
     case .store(let path, .noSpace): "\(path) cannot be opened, as its disk is full; make room on it"
     case .store(let path, .io(.failed(_, let code))):
       "\(path) cannot be opened: \(String(cString: strerror(code)))"
+    case .store(let path, .io(.notFound)):
+      "\(path) cannot be opened, as a part is missing ('store', 'log' or 'data'); put it back, or see docs/recovery.md"
     case .store(let path, .damaged(let place)):
       "\(path) cannot be opened: damaged(\(place)); \(Self.damageAdvice)"
     case .store(let path, let error): "\(path) cannot be opened: \(error)"

@@ -78,6 +78,15 @@ struct ScrubKeeperTests {
     #expect(node.logText.contains("use 'btnode restore'"), "\(node.logText)")
   }
 
+  @Test("An only member whose store has no header does not wait to join")
+  func missingHeader() async throws {
+    let node: NodeUnderTest = try await self.nodeWithDamagedIndex()
+    try Data(#"{"version": 1, "members": []}"#.utf8).write(to: URL(filePath: NodeDirectory(node.directory).members))
+    try FileManager.default.removeItem(atPath: "\(node.directory)/generation-1/store")
+    #expect(try await node.run(["run", "--dir", node.directory]).status == 1)
+    #expect(node.logText.contains("a part is missing"), "\(node.logText)")
+  }
+
   @Test("The process can be stopped while it asks the other members about its damaged store")
   func stoppedWhileAsking() async throws {
     let node = try await self.nodeWithDamagedIndex()

@@ -13,6 +13,10 @@ internal import Trust
 extension Node {
   /// Waits until the cluster makes this process a member and sends it a snapshot.
   func serveWithoutStore(_ context: NodeContext, _ storage: MemberStorage) async throws {
+    // A store without its header is damaged, and an only member would wait forever for a new one.
+    if storage.storeLocation.hasIndex, MemberListFile.listsNoOtherMember(self.directory) {
+      throw NodeError.store(storage.storeLocation.path, .io(.notFound))
+    }
     let identity = context.identity
     let own = identity.credential.path
     // A copy whose store was set aside as outdated would wait forever, and keep publishing its address.

@@ -25,6 +25,7 @@ struct StoreLocation: Sendable {
   private var replacedStorePath: String { self.prefix + ".outgoing" }
 
   var hasStore: Bool { self.isStore(self.path) }
+  var hasIndex: Bool { OwnerOnlyFiles.exists(self.path + "/index.sqlite") }
   var hasIncomingData: Bool { OwnerOnlyFiles.exists(self.incomingStorePath + "/index.sqlite") }
 
   /// Replaces the store by a complete new one, if there is one. A crash at any point leaves one of the two, and the
