@@ -150,11 +150,6 @@ package struct SiteEntryScan: Sendable {
     var files: [FileID] = numbers.map { FileID(generation: volume.generation, inode: InodeNumber($0)) }
     var outcomes: [FileID: EntryCopies.Outcome] = [:]
     let stored: Set<FileID> = Set(files)
-    for (file, entry) in listed
-    where file.generation == volume.generation && entry.name.isInTrash && !stored.contains(file) {
-      outcomes[file] = try await self.removeIfDangling(entry, from: directory)
-    }
-    let stored: Set<FileID> = Set(files)
     for (file, entry) in listed where file.generation == volume.generation && !stored.contains(file) {
       // Other names stay, so that `btrpc check` can report the lost files. A retired cluster answers no check.
       guard entry.name.isInTrash || self.copies.stateBeforeDrain == .retired else { continue }
@@ -172,19 +167,6 @@ package struct SiteEntryScan: Sendable {
       (renames, files) = (blocked.count == files.count, blocked)
     }
     return outcomes
-  }
-
-  /// Removes a name in the trash whose file a restored site lacks. 'btrpc check' finds only the other names.
-  private func removeIfDangling(_ entry: DirectoryEntry, from directory: InodeState) async throws(FilesystemError)
-    -> EntryCopies.Outcome
-  {
-    var edit: Edit = Edit(self.core, caller: .principal(self.core.identity.path))
-    try await edit.openDirectory(directory)
-    guard try await edit.entry(entry.name, in: directory)?.fileID == entry.fileID,
-      try await edit.originalRecord(entry.fileID) == nil
-    else { return .intact }
-    try await edit.removeEntry(entry.name, in: directory)
-    return try await self.core.commit(&edit) == nil ? .conflict : .repaired
   }
 
   private func check(
