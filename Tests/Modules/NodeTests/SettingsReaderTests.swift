@@ -59,7 +59,7 @@ struct SettingsReaderTests {
     let cases: [String: String] = [
       #"{"log.level": "a",}"#: "a", #"{"log.level": "a", "log.level": "b"}"#: "b",
       #"{"log.level": "a", "log": {"level": "b"}}"#: "b", #"{"log": {"level": "a"}, "log.level": "b"}"#: "a",
-      #"{"log.level": "a", "log": {"level": null}}"#: "a", #"{"log": {"level": "a"}, "log": {}}"#: "next",
+      #"{"log.level": "a", "log": {"level": null}}"#: "a", #"{"log": {"level": "a"}, "log": {}}"#: "a",
       #"{"log.level": "a", "log.level": null}"#: "next", #"{"log": {"level": {"a": 1}, "Level": "a"}}"#: "next",
     ]
     for (json, level) in cases {
