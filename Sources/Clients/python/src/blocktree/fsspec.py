@@ -21,7 +21,7 @@ from fsspec.compression import compr
 from fsspec.core import get_compression
 from fsspec.implementations.local import make_path_posix, trailing_sep
 from fsspec.spec import AbstractFileSystem
-from fsspec.utils import stringify_path
+from fsspec.utils import isfilelike, stringify_path
 
 from ._compressed import adapt_codecs
 from ._copied_access import copy_mode, require_no_more_members
@@ -30,6 +30,7 @@ from ._files import FILE_SIZE_MAX, PIECE, OpenedFile, version_key
 from ._fsspec_files import BlocktreeFile as BlocktreeFile
 from ._fsspec_files import BlocktreeTransaction
 from ._listing import Listing
+from ._local_target import local_target
 from ._move import Move
 from ._pairs import PathLists, Paths, as_list, copy_pairs, move_pairs, searched_pairs
 from ._pending import PendingFile, PendingText
@@ -38,6 +39,7 @@ from ._source import Source, SourceReader
 from ._trees import DomainTree, Entry, LocalTree
 from .v1 import filesystem_pb2 as fs
 from .v1.filesystem_pb2_grpc import FilesystemServiceStub
+from .v1.types_pb2 import FILE_TYPE_DIRECTORY
 
 Result = TypeVar("Result")
 
@@ -371,8 +373,24 @@ class BlocktreeFileSystem(AbstractFileSystem):
     def read_text(self, path: str, *arguments: Any, **options: Any) -> Any:
         return super().read_text(path, *arguments, reads_all=True, **options)
 
-    def get_file(self, rpath: str, *arguments: Any, **options: Any) -> None:
-        super().get_file(rpath, *arguments, reads_all=True, **options)
+    def get_file(
+        self, rpath: str, lpath: Any = None, callback: Callback = DEFAULT_CALLBACK, outfile: Any = None, **options: Any
+    ) -> None:
+        """Leaves no partial file, which the caches of fsspec would take for the whole one."""
+        if outfile is not None or isfilelike(lpath):
+            super().get_file(rpath, lpath, callback, outfile, reads_all=True, **options)
+            return
+        original: fs.FileInfo = self.domain.stat(self._path(rpath))
+        if original.type == FILE_TYPE_DIRECTORY:
+            os.makedirs(lpath, exist_ok=True)
+            return
+        with (
+            self.open(rpath, "rb", reads_all=True, **options) as source,
+            local_target(os.fsdecode(lpath), 0o666) as target,
+        ):
+            callback.set_size(getattr(source, "size", None))
+            while piece := source.read(self.blocksize):
+                callback.relative_update(target.write(piece))
 
     def pipe_file(self, path: str, value: bytes, mode: str = "overwrite", **_: Any) -> None:
         self._write(path, value, mode)
