@@ -61,7 +61,18 @@ class BlocktreeFile(AbstractBufferedFile):
 
 
 class BlocktreeTransaction(Transaction):
-    """Treats the end of its `with` block as a single file does."""
+    """Treats the end of its `with` block as a single file does. A nested block joins the outer one."""
+
+    def __init__(self, fs: AbstractFileSystem, **options: Any) -> None:
+        super().__init__(fs, **options)
+        self._depth: int = 0
+
+    def __enter__(self) -> BlocktreeTransaction:
+        if self.fs._intrans:
+            self._depth += 1
+        else:
+            self.start()
+        return self
 
     def __exit__(self, kind: type[BaseException] | None, exception: BaseException | None, traceback: object) -> None:
         # An interrupted `put` has discarded its file, and a transaction must not store only the others.
@@ -72,7 +83,10 @@ class BlocktreeTransaction(Transaction):
                 file._abandon(f"{kind.__name__} interrupted its transaction")
         else:
             kind = None
-        super().__exit__(kind, exception, traceback)
+        if self._depth:
+            self._depth -= 1
+        else:
+            super().__exit__(kind, exception, traceback)
 
     def complete(self, commit: bool = True) -> None:
         """Stores no file, and raises ValueError, if the content of one is missing."""

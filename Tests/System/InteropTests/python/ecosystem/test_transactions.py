@@ -18,3 +18,12 @@ def test_a_failed_writer_fails_its_transaction(bt: BlocktreeFileSystem, path: st
     with bt.transaction:
         bt.write_text(path, "", compression=compression)
     assert bt.read_text(path, compression=compression) == ""
+
+
+def test_a_nested_transaction_joins_the_outer_one(bt: BlocktreeFileSystem, folder: str) -> None:
+    with bt.transaction:
+        bt.pipe(f"{folder}/outer", b"1")
+        with bt.transaction:
+            bt.pipe(f"{folder}/inner", b"2")
+        assert not bt.ls(folder)
+    assert len(bt.ls(folder)) == 2
