@@ -91,6 +91,11 @@ class BlocktreeTransaction(Transaction):
     def complete(self, commit: bool = True) -> None:
         """Stores no file, and raises ValueError, if the content of one is missing."""
         missing: list[str] = [file.path for file in self.files if commit and file._lacks_content]
-        super().complete(commit and not missing)
+        filesystem: AbstractFileSystem = self.fs
+        try:
+            super().complete(commit and not missing)
+        finally:
+            # After a failure, earlier versions of fsspec would defer all later writes forever.
+            filesystem._intrans, filesystem._transaction = False, None
         if missing:
             raise ValueError(f"the transaction was not stored, because {missing[0]} was discarded or is still open")
