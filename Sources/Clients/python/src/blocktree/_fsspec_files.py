@@ -9,6 +9,7 @@ from fsspec.spec import AbstractBufferedFile, AbstractFileSystem
 from fsspec.transaction import Transaction
 
 from ._files import OpenedFile
+from ._pending import PendingFile
 from ._unwinding import cause_of_exit, is_error
 
 
@@ -66,6 +67,8 @@ class BlocktreeTransaction(Transaction):
     def __init__(self, fs: AbstractFileSystem, **options: Any) -> None:
         super().__init__(fs, **options)
         self._depth: int = 0
+        #: The deferred copies, by the id of their original.
+        self.copies: dict[tuple[int, int], list[PendingFile]] = {}
 
     def __enter__(self) -> BlocktreeTransaction:
         if self.fs._intrans:
@@ -87,6 +90,15 @@ class BlocktreeTransaction(Transaction):
             self._depth -= 1
         else:
             super().__exit__(kind, exception, traceback)
+
+    def store_copies(self, original: tuple[int, int]) -> None:
+        """Must precede the removal of a file, which a failed transaction does not undo."""
+        for copy in self.copies.get(original, []):
+            # Earlier writes to the same path must not replace the copy later.
+            for file in [file for file in self.files if file.path == copy.path]:
+                if copy.info is None:
+                    file.commit()
+                    self.files.remove(file)
 
     def complete(self, commit: bool = True) -> None:
         """Stores no file, and raises ValueError, if the content of one is missing."""

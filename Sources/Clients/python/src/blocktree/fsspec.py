@@ -36,7 +36,7 @@ from ._pairs import PathLists, Paths, as_list, copy_pairs, move_pairs, searched_
 from ._pending import PendingFile, PendingText
 from ._search import Search, depth_limit
 from ._source import Source, SourceReader
-from ._trees import DomainTree, Entry, LocalTree
+from ._trees import DomainTree, Entry, LocalTree, domain_entry
 from .v1 import filesystem_pb2 as fs
 from .v1.filesystem_pb2_grpc import FilesystemServiceStub
 from .v1.types_pb2 import FILE_TYPE_DIRECTORY
@@ -239,6 +239,8 @@ class BlocktreeFileSystem(AbstractFileSystem):
         self.domain.stub(FilesystemServiceStub).Remove(request)
 
     def rm_file(self, path: str) -> None:
+        if self._intrans and self.transaction.copies and (entry := self._names.lookup(self._path(path))):
+            self.transaction.store_copies(entry.id)
         self.domain.remove(self._path(path), permanent=self._permanent)
 
     def rm(self, path: str | list[str], recursive: bool = False, maxdepth: int | None = None) -> None:
@@ -420,6 +422,9 @@ class BlocktreeFileSystem(AbstractFileSystem):
             if self.exists(path2) and self.domain.stat(target).file_id == file.info.file_id:
                 raise shutil.SameFileError(f"{path1} and {path2} are the same file")
             self._write(path2, file, "overwrite", copy_mode(self.domain, file.info, target))
+            if self._intrans:
+                original_id: tuple[int, int] = domain_entry(source, file.info, file.info).id
+                self.transaction.copies.setdefault(original_id, []).append(self.transaction.files[-1])
 
     def _write(self, url: str, source: Source, mode: str, permissions: int | None = None) -> None:
         """`permissions` are the mode bits of a new file."""

@@ -27,3 +27,12 @@ def test_a_nested_transaction_joins_the_outer_one(bt: BlocktreeFileSystem, folde
             bt.pipe(f"{folder}/inner", b"2")
         assert not bt.ls(folder)
     assert len(bt.ls(folder)) == 2
+
+
+def test_a_copy_is_stored_before_its_original_is_removed(bt: BlocktreeFileSystem, folder: str, path: str) -> None:
+    with pytest.raises(KeyError), bt.transaction:
+        bt.pipe({f"{folder}/other": b"new", f"{folder}/copy": b"new"})
+        bt.copy(path, f"{folder}/copy")
+        bt.rm(path)
+        raise KeyError
+    assert bt.cat(f"{folder}/*") == {f"{folder}/copy": b"former"}
