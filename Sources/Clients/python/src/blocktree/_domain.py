@@ -75,7 +75,9 @@ class Domain:
 
     def close(self) -> None:
         """Lets hosted services finish their sent messages. Then releases all locks, and ends connections and calls."""
-        self._services.stop_hosting()
+        self._services.stop_hosting(then=self._disconnect)
+
+    def _disconnect(self) -> None:
         with GUARD.lock:
             locks = list(self._locks)
             self._is_closed = True

@@ -38,13 +38,17 @@ class Workers:
             self._queue.put(work)
         return has_room
 
+    @property
+    def is_current(self) -> bool:
+        return threading.current_thread() in self._threads
+
     def drain(self) -> None:
         """Waits for the queued work of a single thread, while that makes progress."""
         thread: threading.Thread = self._threads[0]
         reached: threading.Event = threading.Event()
         self._queue.put(reached)
         count, since = self._done_count, time.monotonic()
-        while thread.is_alive() and thread is not threading.current_thread() and not reached.wait(0.05):
+        while thread.is_alive() and not self.is_current and not reached.wait(0.05):
             if count != self._done_count:
                 count, since = self._done_count, time.monotonic()
             elif time.monotonic() > since + HANDLER_TIMEOUT:
@@ -75,6 +79,7 @@ class Mailbox:
         self._messages: Workers = Workers(1, "blocktree-messages")
         self._is_refusing: bool = False
         self._is_closed: bool = False
+        self._deferred: Callable[[], None] = lambda: None
         atexit.register(self.drain)
 
     def add_call(self, handle: Callable[[], None], time_left: float) -> None:
@@ -92,9 +97,16 @@ class Mailbox:
         """Waits for the remaining messages, unless a handler hangs or is the caller."""
         self._messages.drain()
 
+    def defer(self, action: Callable[[], None]) -> bool:
+        """If the caller is the handler of a sent message, leaves an action to the end of `close`, and returns True."""
+        if self._messages.is_current:
+            self._deferred = action
+        return self._messages.is_current
+
     def close(self) -> None:
         """Handles the remaining messages, because their senders were told that they have arrived."""
         self._is_closed = True
-        self._calls.close()
         self._messages.close()
+        self._deferred()
+        self._calls.close()
         atexit.unregister(self.drain)

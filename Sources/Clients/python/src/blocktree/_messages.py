@@ -108,13 +108,15 @@ class Services:
         self._streams: set[Any] = set()
         self._mailboxes: weakref.WeakSet[Mailbox] = weakref.WeakSet()
 
-    def stop_hosting(self) -> None:
+    def stop_hosting(self, then: Callable[[], None]) -> None:
         """Takes no further messages, and waits for the confirmed ones, whose handlers may need the connections."""
         self.is_closed = True
         for stream in list(self._streams):
             stream.cancel()
         for mailbox in list(self._mailboxes):
             mailbox.drain()
+        if not any(mailbox.defer(then) for mailbox in list(self._mailboxes)):
+            then()
 
     def close(self) -> None:
         for process in list(self._processes.values()):

@@ -46,3 +46,19 @@ def test_an_expired_call_is_skipped():
     assert current.wait(300)
     mailbox.close()
     assert not expired.is_set()
+
+
+def test_a_handler_can_close_its_domain_before_further_messages(domain, path):
+    def store(message):
+        assert are_sent.wait(300)
+        host.append(path, message.data)
+        host.close()
+
+    def send():
+        for data in b"1", b"2":
+            domain.send("/", "last", data)
+        are_sent.set()
+
+    are_sent, host = threading.Event(), blocktree.connect()
+    host.host("/", {"last": store}, is_hosted=lambda _: threading.Thread(target=send).start())
+    assert (domain.read(path), host._is_closed) == (b"former12", True)
