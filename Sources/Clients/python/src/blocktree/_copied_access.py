@@ -3,6 +3,9 @@
 
 from __future__ import annotations
 
+import os
+import stat
+
 import grpc
 
 from ._domain import Domain
@@ -14,15 +17,28 @@ from .v1.types_pb2 import FILE_TYPE_DIRECTORY, Share
 
 def copy_mode(domain: Domain, original: fs.FileInfo, target: str) -> int | None:
     """The mode of a new copy; None for the default. Modes have no effect in a share."""
-    is_directory: bool = original.type == FILE_TYPE_DIRECTORY
-    if original.HasField("share_permission"):
-        is_open: bool = nearest(domain, target).info.HasField("share_permission")
-    else:
-        needed: int = 0o5 if is_directory else 0o4
-        permissions: list[int] = [original.mode, original.mode >> 3, *(entry.permission for entry in original.access)]
-        is_open = all(permission & needed == needed for permission in permissions)
-    private: int = 0o700 if is_directory else 0o600
-    return None if is_open else private
+    if original.HasField("share_permission") and nearest(domain, target).info.HasField("share_permission"):
+        return None
+    return unshared_mode(original)
+
+
+def unshared_mode(original: fs.FileInfo) -> int | None:
+    """The mode of a new copy outside all shares, such as on the local disk; None for the default."""
+    others: int = 0 if original.HasField("share_permission") else original.mode
+    permissions: list[int] = [others, original.mode >> 3, *(entry.permission for entry in original.access)]
+    return private_mode(original.type == FILE_TYPE_DIRECTORY, permissions)
+
+
+def upload_mode(path: str) -> int | None:
+    """The mode of a new copy of a local file or directory; None for the default."""
+    mode: int = os.stat(path).st_mode
+    return private_mode(stat.S_ISDIR(mode), [mode, mode >> 3])
+
+
+def private_mode(is_directory: bool, permissions: list[int]) -> int | None:
+    """None if all permissions allow reading."""
+    needed, private = (0o5, 0o700) if is_directory else (0o4, 0o600)
+    return None if all(permission & needed == needed for permission in permissions) else private
 
 
 def require_no_more_members(domain: Domain, source: str, original: fs.FileInfo, target: str) -> None:

@@ -24,7 +24,7 @@ from fsspec.spec import AbstractFileSystem
 from fsspec.utils import isfilelike, stringify_path
 
 from ._compressed import adapt_codecs
-from ._copied_access import copy_mode, require_no_more_members
+from ._copied_access import copy_mode, require_no_more_members, unshared_mode, upload_mode
 from ._domain import Domain, connect, warn_stale
 from ._files import FILE_SIZE_MAX, PIECE, OpenedFile, version_key
 from ._fsspec_files import BlocktreeFile as BlocktreeFile
@@ -384,11 +384,11 @@ class BlocktreeFileSystem(AbstractFileSystem):
             return
         original: fs.FileInfo = self.domain.stat(self._path(rpath))
         if original.type == FILE_TYPE_DIRECTORY:
-            os.makedirs(lpath, exist_ok=True)
+            os.makedirs(lpath, unshared_mode(original) or 0o777, exist_ok=True)
             return
         with (
             self.open(rpath, "rb", reads_all=True, **options) as source,
-            local_target(os.fsdecode(lpath), 0o666) as target,
+            local_target(os.fsdecode(lpath), unshared_mode(original) or 0o666) as target,
         ):
             callback.set_size(getattr(source, "size", None))
             while piece := source.read(self.blocksize):
@@ -401,12 +401,12 @@ class BlocktreeFileSystem(AbstractFileSystem):
         self, lpath: str, rpath: str, callback: Callback = DEFAULT_CALLBACK, mode: str = "overwrite", **_: Any
     ) -> None:
         if os.path.isdir(lpath):
-            self.makedirs(rpath, exist_ok=True)
+            self._copy_directory(self._path(rpath), upload_mode(lpath))
             return
         size = os.path.getsize(lpath)
         callback.set_size(size)
         with open(lpath, "rb") as file:
-            self._write(rpath, file, mode)
+            self._write(rpath, file, mode, upload_mode(lpath))
         callback.relative_update(size)
 
     def cp_file(self, path1: str, path2: str, **_: Any) -> None:
@@ -414,9 +414,7 @@ class BlocktreeFileSystem(AbstractFileSystem):
         if self.isdir(path1):
             original: fs.FileInfo = self.domain.stat(source)
             require_no_more_members(self.domain, source, original, target)
-            if not self.isdir(path2):
-                self.makedirs(self._parent(target), exist_ok=True)
-                self.domain.make_directory(target, parents=True, mode=copy_mode(self.domain, original, target))
+            self._copy_directory(target, copy_mode(self.domain, original, target))
             return
         with self.domain._download(source) as file:
             if self.exists(path2) and self.domain.stat(target).file_id == file.info.file_id:
@@ -425,6 +423,11 @@ class BlocktreeFileSystem(AbstractFileSystem):
             if self._intrans:
                 original_id: tuple[int, int] = domain_entry(source, file.info, file.info).id
                 self.transaction.copies.setdefault(original_id, []).append(self.transaction.files[-1])
+
+    def _copy_directory(self, target: str, mode: int | None) -> None:
+        if not self.isdir(target):
+            self.makedirs(self._parent(target), exist_ok=True)
+            self.domain.make_directory(target, parents=True, mode=mode)
 
     def _write(self, url: str, source: Source, mode: str, permissions: int | None = None) -> None:
         """`permissions` are the mode bits of a new file."""

@@ -27,3 +27,11 @@ def test_a_download_reaches_an_open_file(bt: BlocktreeFileSystem, path: str, tmp
     with open(tmp_path / "file") as file:
         bt.get(path, file.name)
         assert file.read() == "former"
+
+
+def test_private_files_stay_private(bt: BlocktreeFileSystem, folder: str, tmp_path: Path) -> None:
+    (tmp_path / "keys").mkdir(0o700)
+    (tmp_path / "keys/key").touch(0o600)
+    bt.put(tmp_path / "keys", f"{folder}/keys", recursive=True)
+    bt.get(f"{folder}/keys", tmp_path / "copy", recursive=True)
+    assert [(tmp_path / name).stat().st_mode & 0o777 for name in ("copy", "copy/key")] == [0o700, 0o600]
