@@ -35,10 +35,11 @@ final class RcloneGuard: Sendable {
     case "COPY", "MOVE":
       guard let text = request.headers["destination"], let target = dav.destination(text, request) else { break }
       self.announcements.withLock { $0.noteArrival(at: target) }
-      guard let runStart, !target.meansDirectory else { break }
-      // Two runs can choose the same name for a conflicting version.
-      let file: Lookup = await Self.file(at: target, dav.site)
-      if let refusal = Self.refusal(toChange: file, inRunFrom: runStart) { return .response(refusal) }
+      guard runStart != nil else { break }
+      // Two runs can choose the same free name for a conflicting version.
+      var exclusive: RequestHead = request
+      exclusive.headers["overwrite"] = "F"
+      return await dav.answer(exclusive, on: path)
     default: break
     }
     return await dav.answer(request, on: path)

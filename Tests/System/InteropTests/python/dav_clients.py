@@ -248,7 +248,8 @@ SEQUENCES = {
     "rclone-runs-share-a-conflict": """
         PUT a 201 | body one
         PROPFIND /dav{dir}/ 207 | {rclone} | X-Sync-Run: 3 | Depth: 1
-        bob PUT a.conflict1 201 | body bob
+        bob MOVE a 201 | to a.conflict1
+        bob PUT a 201 | body bob
         MOVE a 412 | {rclone} | X-Sync-Run: 3 | to a.conflict1
         MOVE a 201 | {rclone} | X-Sync-Run: 3 | to a.conflict2
     """,
