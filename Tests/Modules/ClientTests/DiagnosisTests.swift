@@ -248,6 +248,7 @@ struct DiagnosisTests {
     #expect(stopped?.remedy.contains("keep all stores") == true)
     new.role = .leader
     new.members.removeFirst(2)
+    (new.incarnation, new.membershipIndex) = (2, 0)
     let recovered: Finding? = Self.diagnosis([Self.process(old), Self.process(new)]).findings.first
     #expect(recovered?.remedy.contains("move its store away") == true)
   }

@@ -13,7 +13,8 @@ extension Diagnosis {
 
   private static func outdatedMembership(of process: DomainFacts.Process, in cluster: DomainFacts.Cluster) -> Finding? {
     guard let status = process.status, process.directory.utf8.elementsEqual(cluster.directory.utf8),
-      status.leader.member == 0, status.membershipIndex < cluster.view.membershipIndex
+      status.leader.member == 0,
+      (status.incarnation, status.membershipIndex) < (cluster.view.incarnation, cluster.view.membershipIndex)
     else { return nil }
     let known: Set<UInt64> = Set(status.members.map(\.member)).subtracting([status.member])
     guard !known.isEmpty, !known.contains(cluster.view.member) else { return nil }
