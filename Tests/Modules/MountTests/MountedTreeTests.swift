@@ -297,6 +297,22 @@ struct MountedTreeTests {
     }
   }
 
+  @Test("A file is not extended over a write that has failed unnoticed")
+  func extendingAfterFailedWrite() async throws {
+    try await Mounted.run { mount in
+      let file = try await mount.create("f", O_WRONLY)
+      mount.tree.fail("file.write", BlocktreeError(code: .resourceExhausted, reason: .noSpace, message: "for a test"))
+      try await mount.write(file, "text", at: 0)
+      var change = FUSEAttributeChange()
+      (change.size, change.handle) = (4, file.handle)
+      #expect(await mount.ask(.setattr(change), in: file.node) == .failed(ENOSPC))
+      #expect(try mount.tree.content("/f").isEmpty)
+      #expect(await mount.ask(.fsync(file.handle, dataOnly: false), in: file.node) == .failed(ENOSPC))
+      _ = try await mount.attributes(.setattr(change), of: file.node)
+      #expect(try mount.tree.content("/f") == [0, 0, 0, 0])
+    }
+  }
+
   @Test("If a limit on space refuses the new content of a file, the former one is stored again")
   func formerContent() async throws {
     try await Mounted.run { mount in
