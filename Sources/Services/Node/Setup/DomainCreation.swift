@@ -184,6 +184,7 @@ package struct DomainCreation: Sendable {
       try await sectors.formatLevels.raiseAsOnlyMember(to: FormatLevel(rawValue: self.formatLevel) ?? .first)
     } catch {
       store.stopWithoutCheckpoint()
+      if case .diskFull? = error as? SectorError { throw NodeError.store(place, .noSpace) }
       throw error
     }
     do { try await store.close() } catch { throw NodeError.store(place, error) }
