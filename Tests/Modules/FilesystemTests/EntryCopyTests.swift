@@ -57,6 +57,22 @@ struct EntryCopyTests {
     }
   }
 
+  @Test("An outdated name in the trash deletes nothing", arguments: ["/site/a", "/site/a/file"])
+  func outdatedTrashName(file: String) async throws {
+    try await DelegatedSite.with { site in
+      if file != "/site/a" { try await site.siteFilesystem.makeDirectory("/site/a") }
+      try await site.siteFilesystem.put(file, [1])
+      let name: PathComponent = try PathComponent(".trash-1798622484906-2592000-4845251-a")
+      try await Self.change("a", in: site) { $0.name = name }
+      let core: Filesystem = try await site.anotherSiteFilesystem()
+      let item: DirectoryEntry? = try await core.newestEntry(name, in: core.homeDirectory)?.entry
+      let deleter: TrashDeleter = TrashDeleter(filesystem: core, needsLeadership: false)
+      let isDeleted: Bool = try await deleter.delete(try #require(item), from: core.homeDirectory)
+      #expect(!isDeleted)
+      #expect(try await core.get(file) == [1])
+    }
+  }
+
   @Test("A rekey finishes although the site has lost a named file")
   func rekey() async throws {
     try await DelegatedSite.with { site in

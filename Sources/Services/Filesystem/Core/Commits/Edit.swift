@@ -254,6 +254,12 @@ struct Edit: Sendable {
 
   mutating func removeEntry(_ name: PathComponent, in directory: InodeState) async throws(FilesystemError) {
     try await self.noteVacated(name, in: directory)
+    if self.directories[directory.fileID]?.known.record.attributes.part.servedByGeneration != nil,
+      let entry = try await self.entry(name, in: directory), entry.fileID.generation != directory.fileID.generation,
+      self.crossingEntries[entry.fileID] == nil, let record = try await self.originalRecord(entry.fileID)
+    {
+      try await EntryCopies(core: self.filesystem).requireCurrent(entry, of: record, in: directory)
+    }
     try await self.changeEntries(
       of: directory, list: { $0.remove(name) }, tree: { tree throws(DirectoryTreeError) in try tree.remove(name) })
   }

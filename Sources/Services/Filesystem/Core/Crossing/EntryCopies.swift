@@ -113,6 +113,21 @@ struct EntryCopies: Sendable {
     if outcome == .lost || outcome == .wasCutOff { throw .dataLoss(file, .key) }
   }
 
+  /// Throws if a restore has brought back an outdated entry, such as the former name in the trash of a present file.
+  /// Tries to repair the entry for the caller's retry.
+  func requireCurrent(_ entry: DirectoryEntry, of record: InodeRecord, in directory: InodeState)
+    async throws(FilesystemError)
+  {
+    guard entry.key != nil, record.entryCopy != nil, record.foreignParent == directory.fileID,
+      record.links.part.pending == nil, !Self.agrees(entry, with: record)
+    else { return }
+    let outcome: Outcome = try await self.settle(
+      entry.fileID, in: directory, listedAs: entry.name, renamesIfTaken: false)
+    guard outcome == .lost || outcome == .wasCutOff else { throw .contended }
+    // A person may give up an unreadable file, but its expiry is unknown.
+    if entry.name.isInTrash { throw .dataLoss(entry.fileID, .key) }
+  }
+
   /// Makes one attempt to bring an inode's entry and its copy into agreement. Takes no directory's queue.
   ///
   /// - Parameter listed: the entry's probable name, which saves reading the whole directory.
