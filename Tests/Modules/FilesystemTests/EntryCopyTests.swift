@@ -73,6 +73,27 @@ struct EntryCopyTests {
     }
   }
 
+  @Test("A file survives a rename that the loss of the parent has interrupted")
+  func interruptedRename() async throws {
+    try await DelegatedSite.with { site in
+      let file: FileID = try await site.siteFilesystem.put("/site/a", [1]).fileID
+      site.rootGate.loseAnswers()
+      _ = try? await site.siteFilesystem.move("/site/a", to: "/site/b")
+      site.rootGate.open()
+      #expect(try site.markedCount == 1)
+      try await Self.change("b", in: site) {
+        $0.fileID = FileID(generation: DelegatedSite.generation, inode: InodeNumber(99_999))
+      }
+      let core: Filesystem = try await site.anotherSiteFilesystem()
+      await core.reconcileMarkWithRetries(file, in: core.homeDirectory, mayDeleteNameless: true)
+      var scan: SiteEntryScan = SiteEntryScan(core)
+      _ = try await scan.run()
+      await core.reconcileMarkWithRetries(file, in: core.homeDirectory, mayDeleteNameless: true)
+      #expect(try await core.get("/site/a") == [1])
+      #expect(try site.markedCount == 0)
+    }
+  }
+
   @Test("A rekey finishes although the site has lost a named file")
   func rekey() async throws {
     try await DelegatedSite.with { site in

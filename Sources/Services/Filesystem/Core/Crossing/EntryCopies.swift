@@ -138,12 +138,14 @@ struct EntryCopies: Sendable {
     try await edit.openDirectory(directory)
     let parent: InodeRecord = try edit.originalRecord(of: directory)
     guard let record = try await self.core.newestRecord(file), record.foreignParent == parent.fileID,
-      record.links.part.pending == nil
+      !record.links.part.mayHaveLostName
     else { return .intact }
     try await self.core.verify(record)
     var present: DirectoryEntry?
     if let listed { present = try await edit.entry(listed, in: directory) }
     if present?.fileID != file { present = try await edit.entries(of: file, in: directory).first }
+    // An unfinished rename explains another name, but not a missing one.
+    if record.links.part.pending != nil, present != nil || record.entryCopy == nil { return .intact }
     let sealer: EntryCopy.Sealer = try await self.sealer(for: parent)
     let isIntact: Bool = Self.agrees(present, with: record)
     if isIntact, self.stateBeforeDrain != nil || sealer.hasSameReaders(as: record.entryCopy) { return .intact }
@@ -235,4 +237,11 @@ struct EntryCopies: Sendable {
     var edit: Edit = Edit(self.core, of: [Edit.RecordDraft(record).changing(links, actingFor: nil)])
     return try await self.core.commit(&edit) != nil
   }
+}
+
+extension LinksPart {
+  /// Whether the mark allows for a removal. Other marks have the operation that gives the inode its next name.
+  ///
+  /// Reliable only together with a copy of the entry, which earlier releases drop when they set a mark.
+  var mayHaveLostName: Bool { self.pending != nil && self.pending?.operation == nil }
 }

@@ -77,8 +77,12 @@ extension Filesystem {
       var links =
         draft.old?.links.part ?? LinksPart(fileID: draft.fileID, version: draft.version, count: 0, parents: [])
       links.version = draft.version
-      links.pending = PendingMark(
-        directory: directory, operation: edit.operations.last?.id, since: edit.time)
+      // An earlier removal that has marked the inode may still be committed.
+      let mayLoseName: Bool =
+        draft.isRemoved || draft.currentLinks?.parents.contains(directory) != true || links.mayHaveLostName
+      let operation: OperationID =
+        edit.operations.last?.id ?? OperationID(session: [UInt8](repeating: 0, count: 16), sequence: 1)
+      links.pending = PendingMark(directory: directory, operation: mayLoseName ? nil : operation, since: edit.time)
       links.actingFor = draft.links?.actingFor
       // The third commit may never happen. A file with a name keeps its lineage, because the second one may fail.
       links.lastShared = draft.links?.lastShared ?? links.lastShared
@@ -212,6 +216,10 @@ extension Filesystem {
     guard let known = try await self.newestDirectory(directory) else { return .waits }
     let names = try await self.entries(in: directory, known) { $0.fileID == file }
     var links = record.links.part
+    if names.isEmpty, record.entryCopy != nil, !links.mayHaveLostName {
+      // The directory's cluster was restored, and ``SiteEntryScan`` brings the name back.
+      return .waits
+    }
     links.parents.removeAll { $0 == directory.fileID }
     links.parents += Array(repeating: directory.fileID, count: names.count)
     links.count = UInt32(links.parents.count)
