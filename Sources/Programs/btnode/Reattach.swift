@@ -8,8 +8,8 @@ struct Reattach: AsyncParsableCommand {
     commandName: "reattach",
     abstract: "Brings back a site that was delegated after the backup from which its parent was restored.",
     discussion: """
-      Stop the site's processes, and choose the one that led last. Make the site's directory private until you have \
-      set its permissions again. Then add the process at its former path, and reattach it before you start it:
+      Stop the site's processes, and choose the one that led last. Make the site's directory private, or else its \
+      files stay hidden. Then add the process at its former path, and reattach it before you start it:
 
         btrpc mkdir -p SITE && btrpc chmod 0700 SITE
         btnode request --dir DIR > request
@@ -33,7 +33,7 @@ struct Reattach: AsyncParsableCommand {
     for warning in try await ClusterRestoration(directory, rootKey: self.rootKey, place: settings).reattach() {
       Output.line("warning: \(warning)")
     }
-    Output.line("the site's directory has lost its permissions; check them with 'btrpc access' before the start")
-    Output.line("the process is the only one of its cluster now; start it, and it serves its directory again")
+    Output.line("the site's permissions are lost, so its files appear only after 'btrpc chmod 0700' on its directory")
+    Output.line("the process is the only one of its cluster now; start it, and set permissions when the files appear")
   }
 }

@@ -55,6 +55,10 @@ struct PartialRestoreTests {
       let early = try await Program.run("btnode", ["run", "--dir", cluster.directory(site)])
       #expect(early.status != 0)
       try await Self.btnode(["reattach"], site, cluster)
+      try await Task.sleep(for: .seconds(7))
+      let names: [String] = try await cluster.btrpc("ls", "/site")
+      #expect(!names.contains("file"))
+      try await cluster.btrpc("chmod", "0700", "/site")
       try await Self.expectFile(in: cluster)
 
       try await cluster.btrpc("process", "drain", "/site", "--wait")
@@ -63,6 +67,7 @@ struct PartialRestoreTests {
       try await cluster.btrpc("mkdir", "/site")
       try await cluster.changeServices(of: site, to: "sector,filesystem")
       try await Self.btnode(["reattach"], site, cluster)
+      try await cluster.btrpc("chmod", "0700", "/site")
       try await Self.expectFile(in: cluster)
     }
   }

@@ -159,15 +159,23 @@ struct GenerationClaim: Sendable {
   }
 
   /// Delegates the directory to its running cluster again, if the parent was restored to a time before the delegation.
-  static func reclaim(for cluster: SectorCluster, from parent: ParentCluster, _ identity: NodeDirectory.Identity)
-    async throws
-  {
+  /// Its permissions were lost, so this throws until it is private, or has its own list of people.
+  static func reclaim(
+    for cluster: SectorCluster, from parent: ParentCluster, isInShare: Bool, _ identity: NodeDirectory.Identity
+  ) async throws {
     let (record, own): (InodeRecord, Generation) = (try await parent.homeRecord(), cluster.generation)
     // Check this after reading the record: a drain retires the cluster before it ends the delegation.
     guard try await cluster.freezeState() == .open else { return }
     if let served = record.attributes.part.servedByGeneration {
       if served == own { return }
       throw NodeError.restoreFailed("generation \(served) serves \(parent.home.path) instead of \(own); drain it first")
+    }
+    let mode: Mode = record.attributes.part.rules.mode
+    if record.attributes.part.share == nil, isInShare || !mode.group.isEmpty || !mode.others.isEmpty {
+      let remedy: String =
+        isInShare ? "choose its people with 'btrpc share'" : "run 'btrpc chmod 0700 \(parent.home.path)'"
+      throw NodeError.restoreFailed(
+        "\(parent.home.path) has lost its permissions, so its files stay hidden until you \(remedy)")
     }
     let request = Blocktree_V1_AllocateGenerationRequest.with {
       $0.claim = Data((0..<16).map { _ in UInt8.random(in: .min ... .max) })

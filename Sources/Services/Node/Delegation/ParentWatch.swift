@@ -2,6 +2,7 @@
 
 internal import Filesystem
 internal import Inodes
+internal import Logging
 internal import Replication
 internal import Sectors
 internal import Support
@@ -19,6 +20,7 @@ struct ParentWatch: PeriodicService {
   /// The identity of this process, which writes the superblock when it leads.
   let identity: NodeDirectory.Identity
   let jobs: JobMonitor
+  let logger: Logger
   var written: PersistedAncestors?
 
   static let interval: Duration = .seconds(1)
@@ -47,7 +49,10 @@ struct ParentWatch: PeriodicService {
         guard self.cluster.isLeading, !self.cluster.isRetired, let home = self.ancestors.records.first,
           home.attributes.part.servedByGeneration != self.cluster.generation
         else { return }
-        try await GenerationClaim.reclaim(for: self.cluster, from: self.parent, self.identity)
+        let isInShare: Bool = self.ancestors.records.contains { $0.attributes.part.share != nil }
+        try await GenerationClaim.reclaim(for: self.cluster, from: self.parent, isInShare: isInShare, self.identity)
+      } logFailure: {
+        self.logger.warning("the site is not attached to its directory", metadata: ["error": "\($0)"])
       }
     }
     if round % Self.roundsPerParentCacheWrite == 0 {
