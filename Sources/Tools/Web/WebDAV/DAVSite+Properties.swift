@@ -69,6 +69,7 @@ extension DAVSite {
         group.addTask { (index, try await self.responseElement(for: entry, in: directory, propertyRequest)) }
       }
       for try await (done, text) in group { parts[done] = text }
+      self.noteListedNames?(zip(page.entries, parts).filter { !$0.1.isEmpty }.map { $0.0.name })
       return (parts.joined(), page.nextCursor)
     }
   }

@@ -11,6 +11,8 @@ struct DAVSite: Sendable {
   let site: WebSite
   /// The path of a PROPFIND as the client has spelled it.
   var requestedPath: WebPath = .root
+  /// Gets the names on each page of a listing, before the client does.
+  var noteListedNames: (@Sendable ([String]) -> Void)?
   var client: Client { self.site.client }
 
   static let prefix = "/dav"

@@ -96,7 +96,11 @@ final class RcloneGuard: Sendable {
   }
 
   private func list(_ request: RequestHead, on path: WebPath, _ dav: DAVSite) async -> RequestHeadResult {
-    let result: RequestHeadResult = await dav.answer(request, on: path)
+    var lister: DAVSite = dav
+    if let run = request.headers[RcloneRuns.header], !self.runs.withLock({ $0.hasListed(path, in: run) }) {
+      lister.noteListedNames = { names in self.runs.withLock { $0.add(names, of: path, in: run) } }
+    }
+    let result: RequestHeadResult = await lister.answer(request, on: path)
     guard case .body(let read) = result else { return result }
     return .body { content in
       let response: Response = await read(content)
@@ -120,7 +124,9 @@ final class RcloneGuard: Sendable {
   {
     self.announcements.withLock { $0.noteArrival(at: path) }
     let file: Lookup = await Self.file(at: path, dav.site)
-    if let runStart, let refusal = Self.refusal(toChange: file, inRunFrom: runStart) {
+    if let runStart,
+      let refusal = Self.refusal(toChange: file, inRunFrom: runStart) ?? self.refusal(ifMissed: file, at: path, request)
+    {
       self.uploads.withLock { $0.noteRefusal(of: path, now: .now) }
       return .response(refusal)
     }
@@ -151,6 +157,13 @@ final class RcloneGuard: Sendable {
     case .response(let response): return .response(finish(response))
     case .body(let read): return .body { finish(await read($0)) }
     }
+  }
+
+  private func refusal(ifMissed file: Lookup, at path: WebPath, _ request: RequestHead) -> Response? {
+    guard case .success(.some) = file, let run = request.headers[RcloneRuns.header],
+      self.runs.withLock({ $0.hasMissed(path, in: run) })
+    else { return nil }
+    return .plain(.preconditionFailed, "Another file has this name. If the next run fails, too, rename yours.")
   }
 
   private static func refusal(toChange file: Lookup, inRunFrom start: Timestamp) -> Response? {

@@ -262,6 +262,20 @@ SEQUENCES = {
         bob DELETE a/b 204
         DELETE a/ 204 | {rclone} | X-Sync-Run: 4
     """,
+    "rclone-misses-a-rename": """
+        bob PUT a 201 | body bob
+        bob MKCOL c 201
+        bob PUT c/e 201 | body bob
+        PROPFIND /dav{dir}/ 207 | {rclone} | X-Sync-Run: 5 | Depth: 1
+        bob MOVE a 201 | to b
+        bob MOVE c 201 | to d
+        PROPFIND /dav{dir}/ 207 | {rclone} | X-Sync-Run: 5 | Depth: 1
+        PUT b 412 | {rclone} | X-Sync-Run: 5 | body ann
+        PUT d/e 412 | {rclone} | X-Sync-Run: 5 | body ann
+        PUT d/f 201 | {rclone} | X-Sync-Run: 5 | body ann
+        PROPFIND /dav{dir}/ 207 | {rclone} | X-Sync-Run: 6 | Depth: 1
+        PUT b 204 | {rclone} | X-Sync-Run: 6 | body ann
+    """,
     "rclone-meets-a-quota": """
         MKCOL a 201
         $ quota set {dir}/a 1M
