@@ -13,6 +13,7 @@ struct DAVSite: Sendable {
   var requestedPath: WebPath = .root
   /// Gets the names on each page of a listing, before the client does.
   var noteListedNames: (@Sendable ([String]) -> Void)?
+  var listsLinksToFolders: Bool = true
   var client: Client { self.site.client }
 
   static let prefix = "/dav"

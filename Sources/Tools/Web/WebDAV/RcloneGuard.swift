@@ -97,6 +97,8 @@ final class RcloneGuard: Sendable {
 
   private func list(_ request: RequestHead, on path: WebPath, _ dav: DAVSite) async -> RequestHeadResult {
     var lister: DAVSite = dav
+    // A run would copy the link as a folder, and the removal of that copy would empty the target.
+    lister.listsLinksToFolders = request.headers[RcloneRuns.header] == nil
     if let run = request.headers[RcloneRuns.header], !self.runs.withLock({ $0.hasListed(path, in: run) }) {
       lister.noteListedNames = { names in self.runs.withLock { $0.add(names, of: path, in: run) } }
     }
@@ -180,7 +182,7 @@ final class RcloneGuard: Sendable {
   private static func refusal(toRemoveFolder path: WebPath, _ site: WebSite) async -> Response? {
     do {
       let stored: WebPath = try await site.names.stored(path)
-      // Listings leave out symbolic links without a target.
+      // Listings leave out symbolic links to folders, and those without a target.
       for try await entry in site.client.list(stored.text) where entry.type != .symbolicLink {
         return .plain(.preconditionFailed, "The folder is not empty. The next run keeps its new files.")
       }

@@ -276,6 +276,12 @@ SEQUENCES = {
         PROPFIND /dav{dir}/ 207 | {rclone} | X-Sync-Run: 6 | Depth: 1
         PUT b 204 | {rclone} | X-Sync-Run: 6 | body ann
     """,
+    "rclone-skips-links-to-folders": """
+        MKCOL a 201
+        $ ln -s a {dir}/alias
+        PROPFIND /dav{dir}/ 207 | {rclone} | Depth: 1 | has /alias/
+        PROPFIND /dav{dir}/ 207 | {rclone} | X-Sync-Run: 7 | Depth: 1 | has /a/ | has (?s)^(?!.*/alias)
+    """,
     "rclone-meets-a-quota": """
         MKCOL a 201
         $ quota set {dir}/a 1M
