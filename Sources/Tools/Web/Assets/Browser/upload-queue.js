@@ -88,6 +88,8 @@ class UploadQueue extends EventTarget {
   }
 
   retryFailed() {
+    // The user may have removed the folders to make room.
+    for (const { batch } of this.failed) batch.madeFolders.clear();
     for (const item of this.failed) (item.transfer ? this.#ready : this.#unchecked).add(item);
     this.failed.clear();
     this.#advance();
