@@ -15,6 +15,9 @@ package enum MountLimits {
   static let readAheadTransferCounts: ClosedRange<Int> = 4...16
   /// Maximum time for which written bytes are buffered.
   package static let writeBufferingTime = Duration.seconds(1)
+  /// How long after a failed write a retry may leave no gap. Programs flush their buffers as they exit, and resume at
+  /// the file's size. The time is limited so that a log continues after an outage.
+  static let gapRefusalTime: Duration = .seconds(5)
   /// If a limit on space leaves less than this, the content of a file is kept for a while when a program empties it.
   static let lowSpaceByteThreshold: UInt64 = 1 << 30
   /// The largest such content, in bytes.

@@ -400,9 +400,11 @@ extension MountedTree {
     if byteCount == 0, !write.bytes.isEmpty { return .written(write.bytes.count) }
     // Earlier writes through other openings come first.
     await self.waitForWrites(opening.file.node, except: opening)
+    let storedSize: UInt64 = self.state.withLock { $0.files.latestInfo(opening.file.node)?.size } ?? .max
     try await opening.writes.write(
       byteCount == write.bytes.count ? write.bytes : Array(write.bytes.prefix(byteCount)),
-      at: goesToEnd ? nil : write.offset, clearsSetID: write.clearsSetID)
+      at: goesToEnd ? nil : write.offset, clearsSetID: write.clearsSetID,
+      isPastEnd: !goesToEnd && !write.isFromCache && write.offset > storedSize)
     // O_SYNC includes this bit. Without its cache, the kernel leaves such syncs to the filesystem.
     if write.flags & O_DSYNC != 0 {
       try await opening.writes.flushReportingFailure()

@@ -425,6 +425,23 @@ struct MountedTreeTests {
     }
   }
 
+  @Test("A retry after a failed write leaves no gap")
+  func retryPastEnd() async throws {
+    try await Mounted.run { mount in
+      let file = try await mount.create("f", O_WRONLY)
+      mount.tree.fail("file.write", MemoryDomain.error(.resourceExhausted, .noSpace))
+      try await mount.write(file, "one", at: 0)
+      let flush = FUSEOperation.flush(file.handle, .init(rawValue: 1))
+      #expect(await mount.ask(flush, in: file.node) == .failed(ENOSPC))
+      let write = FUSEWrite(handle: file.handle, offset: 3, bytes: "two", flags: file.flags)
+      for _ in 0..<2 { #expect(await mount.ask(.write(write), in: file.node) == .failed(ENOSPC)) }
+      try await mount.write(file, "one", at: 0)
+      #expect(await mount.ask(.write(write), in: file.node) == .written(3))
+      _ = await mount.ask(flush, in: file.node)
+      #expect(try mount.tree.content("/f") == Array("onetwo".utf8))
+    }
+  }
+
   @Test("A program can continue to write after it got the error")
   func writingOn() async throws {
     try await Mounted.run { mount in

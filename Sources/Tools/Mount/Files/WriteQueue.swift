@@ -38,6 +38,8 @@ actor WriteQueue {
   private(set) var unreportedFailure: (any Error)?
   /// Whether the next write must throw `failure`, because no write has thrown it yet.
   private var mustFailNextWrite = false
+  /// When a write threw `failure`; nil if a later write was accepted.
+  private var writeFailedAt: ContinuousClock.Instant?
   /// Number of steps that have begun.
   private var startedStepCount = 0
   /// Number of steps that have ended. Steps end in the order in which they began.
@@ -64,9 +66,12 @@ actor WriteQueue {
 
   /// Writes bytes.
   ///
-  /// - Parameter offset: nil for the end of the file.
-  /// - Throws: the error of an earlier write, once. These bytes are not written then.
-  func write(_ bytes: [UInt8], at offset: UInt64?, clearsSetID: Bool = false) async throws {
+  /// - Parameters:
+  ///   - offset: nil for the end of the file.
+  ///   - isPastEnd: whether the offset is greater than the stored size.
+  /// - Throws: the error of an earlier write, once, and again for a prompt retry that would leave zeros in place of the
+  ///   lost bytes. These bytes are not written then.
+  func write(_ bytes: [UInt8], at offset: UInt64?, clearsSetID: Bool = false, isPastEnd: Bool = false) async throws {
     while true {
       if self.isDrainingAfterFailure {
         await self.waitForStepEnd()
@@ -74,8 +79,13 @@ actor WriteQueue {
       }
       if let failure, self.mustFailNextWrite {
         (self.mustFailNextWrite, self.unreportedFailure) = (false, nil)
+        self.writeFailedAt = ContinuousClock.now
         throw failure
       }
+      if isPastEnd, let failure, let writeFailedAt, ContinuousClock.now - writeFailedAt < MountLimits.gapRefusalTime {
+        throw failure
+      }
+      self.writeFailedAt = nil
       if self.bufferedWrite == nil {
         self.bufferedWrite = PendingWrite(bytes, at: offset, clearsSetID: clearsSetID)
         self.bufferedByteCount.add(bytes.count)
