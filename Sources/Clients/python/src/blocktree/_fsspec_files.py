@@ -67,11 +67,17 @@ class BlocktreeTransaction(Transaction):
     def __init__(self, fs: AbstractFileSystem, **options: Any) -> None:
         super().__init__(fs, **options)
         self._depth: int = 0
+        self._is_started: bool = False
         #: The deferred copies, by the id of their original.
         self.copies: dict[tuple[int, int], list[PendingFile]] = {}
 
+    def start(self) -> None:
+        self._is_started = True
+        super().start()
+
     def __enter__(self) -> BlocktreeTransaction:
-        if self.fs._intrans:
+        # `with fs.start_transaction()` is not nested, although the filesystem already defers its writes.
+        if self._is_started or self.files:
             self._depth += 1
         else:
             self.start()

@@ -36,3 +36,10 @@ def test_a_copy_is_stored_before_its_original_is_removed(bt: BlocktreeFileSystem
         bt.rm(path)
         raise KeyError
     assert bt.cat(f"{folder}/*") == {f"{folder}/copy": b"former"}
+
+
+def test_a_block_ends_the_transaction_that_it_starts(bt: BlocktreeFileSystem, path: str) -> None:
+    with bt.start_transaction():
+        bt.pipe(path, b"new")
+        assert bt.cat(path) == b"former"
+    assert bt.cat(path) == b"new"
