@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+from contextvars import ContextVar
 from typing import Any
 
 from fsspec.spec import AbstractBufferedFile, AbstractFileSystem
@@ -11,6 +12,9 @@ from fsspec.transaction import Transaction
 from ._files import OpenedFile
 from ._pending import PendingFile
 from ._unwinding import cause_of_exit, is_error
+
+#: The transactions that this thread or task has started.
+STARTED: ContextVar[tuple[Transaction, ...]] = ContextVar("STARTED", default=())
 
 
 class BlocktreeFile(AbstractBufferedFile):
@@ -73,9 +77,15 @@ class BlocktreeTransaction(Transaction):
 
     def start(self) -> None:
         self._is_started = True
+        STARTED.set((self, *(other for other in STARTED.get() if other.fs is not None)))
         super().start()
 
     def __enter__(self) -> BlocktreeTransaction:
+        if self._is_started and self not in STARTED.get():
+            # The first block to end would succeed, and the other one could still discard its files.
+            raise RuntimeError(
+                "another thread or task has a transaction; give each its own filesystem, with skip_instance_cache=True"
+            )
         # `with fs.start_transaction()` is not nested, although the filesystem already defers its writes.
         if self._is_started or self.files:
             self._depth += 1

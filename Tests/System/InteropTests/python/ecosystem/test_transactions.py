@@ -2,6 +2,7 @@
 """A transaction stores nothing if one of its files has failed."""
 
 import contextlib
+import contextvars
 
 import pytest
 from blocktree.fsspec import BlocktreeFileSystem
@@ -42,4 +43,12 @@ def test_a_block_ends_the_transaction_that_it_starts(bt: BlocktreeFileSystem, pa
     with bt.start_transaction():
         bt.pipe(path, b"new")
         assert bt.cat(path) == b"former"
+    assert bt.cat(path) == b"new"
+
+
+def test_another_thread_or_task_cannot_join_a_transaction(bt: BlocktreeFileSystem, path: str) -> None:
+    with bt.transaction:
+        bt.pipe(path, b"new")
+        with pytest.raises(RuntimeError, match="another thread"):
+            contextvars.Context().run(bt.transaction.__enter__)
     assert bt.cat(path) == b"new"
