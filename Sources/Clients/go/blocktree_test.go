@@ -294,6 +294,29 @@ func TestServices(t *testing.T) {
 	}
 }
 
+func TestServiceReturnsBesideARunningHandler(t *testing.T) {
+	domain := newDomain(t, 1)
+	client, ctx := domain.client(), limited(t)
+	begun := make(chan struct{})
+	go client.Serve(ctx, "/", "work", func(_ context.Context, message *Message) ([]byte, error) {
+		if len(message.Data) > 0 {
+			close(begun)
+			<-ctx.Done()
+		}
+		return nil, nil
+	})
+	call := func() bool {
+		_, err := client.Call(ctx, "/", "work", nil)
+		return err == nil
+	}
+	eventually(t, "the service answers", call)
+	go client.Call(ctx, "/", "work", []byte("long"))
+	<-begun
+	domain.kill("/node1")
+	domain.start("/node1")
+	eventually(t, "the service answers again", call)
+}
+
 func TestMessagesNeedNoParentCluster(t *testing.T) {
 	domain := newDomain(t, 1)
 	domain.run("btrpc", "mkdir", "/site")

@@ -62,6 +62,9 @@ func (c *Client) Serve(ctx context.Context, directory string, service string, ha
 	c.mutex.Unlock()
 	mailbox := newMailbox(ctx, handle)
 	defer mailbox.close()
+	// A handler that ignores its context must not delay the next connection.
+	var handlers sync.WaitGroup
+	defer handlers.Wait()
 	pause := attachPauseMin
 	for {
 		processes, err := c.members(ctx, directory)
@@ -71,7 +74,7 @@ func (c *Client) Serve(ctx context.Context, directory string, service string, ha
 		rand.Shuffle(len(processes), func(i, j int) { processes[i], processes[j] = processes[j], processes[i] })
 		for i := range processes {
 			var wasHosted bool
-			wasHosted, err = serveAt(ctx, bringForward(ctx, processes[i:]), service, handle, mailbox)
+			wasHosted, err = serveAt(ctx, bringForward(ctx, processes[i:]), service, handle, mailbox, &handlers)
 			if wasHosted {
 				pause = attachPauseMin
 				break
@@ -108,7 +111,9 @@ type hosting struct {
 }
 
 // serveAt hosts a service at one process until the stream ends. It reports whether callers could reach the service.
-func serveAt(ctx context.Context, process *process, service string, handle Handler, mailbox *mailbox) (bool, error) {
+func serveAt(
+	ctx context.Context, process *process, service string, handle Handler, mailbox *mailbox, handlers *sync.WaitGroup,
+) (bool, error) {
 	streaming, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := blocktreev1.NewRelayServiceClient(process.connection(longCall)).Attach(streaming)
@@ -122,13 +127,7 @@ func serveAt(ctx context.Context, process *process, service string, handle Handl
 	if err != nil {
 		return false, err
 	}
-	var handlers sync.WaitGroup
 	mailbox.canRefuse = first.GetRegistered().GetTakesConfirmations()
-	defer func() {
-		// No caller gets the answers any more.
-		cancel()
-		handlers.Wait()
-	}()
 	for {
 		answer, err := stream.Recv()
 		if err == io.EOF {
