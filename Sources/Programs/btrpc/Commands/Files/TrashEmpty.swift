@@ -13,7 +13,8 @@ struct TrashEmpty: ClientCommand {
     discussion: """
       For a directory, this deletes everything that was removed at or below it; for any other path, the files that \
       were removed from that path. Files that are not in the trash stay. This frees space at once, and cannot be \
-      undone. The command names the directories whose trash you may not see, or see only in part.
+      undone. The command names the directories whose trash you may not see. Items from before you had access \
+      stay, and are not reported.
 
       Even the owner of / deletes only files that they may remove. The status is 1 if the named trash is hidden from \
       you, or an item cannot be deleted.
