@@ -54,8 +54,8 @@ struct ProcessRemove: ClientCommand {
     guard isNeeded == true else { return }
     throw CommandFailure(
       "\(self.path): the other members reach each other only through this process; "
-        + "first add a member that they can dial, or forward a port to one of them, set its 'advertise', and restart it"
-    )
+        + "first add a member that they can dial, or forward a port to one of them, set its 'advertise', and restart "
+        + "it; if this cannot wait, first remove all but one of them, which then serves only its own network")
   }
 
   private static let absenceMillisecondsMin: UInt64 = 1_000
