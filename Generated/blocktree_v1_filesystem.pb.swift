@@ -2883,8 +2883,7 @@ public nonisolated struct Blocktree_V1_RemoveRequest: @unchecked Sendable {
   }
 
   /// Instead of `to_trash`: moves the file to the trash in the same way, but deletes it if the trash cannot take it.
-  /// That happens with a very long name, without space, and in a cluster whose members only store. Earlier releases
-  /// ignore this field, and delete the file.
+  /// That happens with a very long name, and without space. Earlier releases ignore this field, and delete the file.
   public var prefersTrash: Bool {
     get {_storage._prefersTrash}
     set {_uniqueStorage()._prefersTrash = newValue}

@@ -4949,8 +4949,7 @@ type RemoveRequest struct {
 	// Earlier releases ignore this field.
 	WithVersions bool `protobuf:"varint,10,opt,name=with_versions,json=withVersions,proto3" json:"with_versions,omitempty"`
 	// Instead of `to_trash`: moves the file to the trash in the same way, but deletes it if the trash cannot take it.
-	// That happens with a very long name, without space, and in a cluster whose members only store. Earlier releases
-	// ignore this field, and delete the file.
+	// That happens with a very long name, and without space. Earlier releases ignore this field, and delete the file.
 	PrefersTrash bool `protobuf:"varint,11,opt,name=prefers_trash,json=prefersTrash,proto3" json:"prefers_trash,omitempty"`
 	// For the credential file of a process: whether to replace its keys only for future writes. Existing data is not
 	// sealed again, so the former keys still open it. Refused for other files. Earlier releases ignore this field.
