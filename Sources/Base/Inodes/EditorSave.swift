@@ -33,10 +33,12 @@ package enum EditorSave {
     return bare.isEmpty ? [] : (bare == stem ? [stem] : [stem, bare]).map(String.init)
   }
 
-  /// Whether a renamed file is still a document of the same type, so that the rename is the user's own.
+  /// Whether a renamed file keeps its extension or has a plain title, so that the rename is the user's own.
   package static func isDocument(_ name: String, renamedFrom former: String) -> Bool {
     guard let dot = former.lastIndex(of: "."), self.document(ofConflictCopy: name) != former else { return false }
-    return name.hasSuffix(former[dot...]) && name.first != "." && name.first != "~"
+    // Excel's temporary names are hexadecimal numbers.
+    let isTitle: Bool = name.lastIndex(of: ".") == nil && !self.isTemporary(name) && !name.allSatisfy { $0.isHexDigit }
+    return (isTitle || name.hasSuffix(former[dot...])) && name.first != "." && name.first != "~"
   }
 
   /// The document that macOS saves through a file or folder, such as `a.rtf` for `a.rtf.sb-1f-Ab`.

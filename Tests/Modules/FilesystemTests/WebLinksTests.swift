@@ -212,12 +212,13 @@ struct WebLinksTests {
         #expect(try await made.opens(in: files), "\(save)")
       }
       let conflicting = try await link("/t/f.a")
-      try await run("mv f.a f.conflict1.a,put f.a,rm f.conflict1.a")
+      try await run("mv f.a f.conflict1.a,put f.a,rm f.conflict1.a,mv f.a 5E1F0000,put f.a,rm 5E1F0000")
       #expect(try await conflicting.opens(in: files))
       for end in [
         "put n,wait,rm f.a,mv n f.a", "other n,rm f.a,mv n f.a", "put n,mv f.a d/y,mv n f.a",
-        "rm f.a,put f.a", "mv f.a d/x,put f.a", "mv f.a old.a,put f.a", "mv f.a x,other f.a",
-        "mv f.a x,wait,put f.a", "mv f.a x,rm x,put f.a", "mv f.a x,put f.a,rm f.a,put f.a",
+        "rm f.a,put f.a", "mv f.a d/x,put f.a", "mv f.a old.a,put f.a", "mv f.a x.tmp,other f.a",
+        "mv f.a x.tmp,wait,put f.a", "mv f.a x.tmp,rm x.tmp,put f.a", "mv f.a x.tmp,put f.a,rm f.a,put f.a",
+        "mv f.a Letter,put f.a",
       ] {
         let made = try await link("/t/f.a")
         #expect(try await made.opens(in: files))
