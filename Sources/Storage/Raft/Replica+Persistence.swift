@@ -27,9 +27,13 @@ extension Replica {
   /// read.
   var storageStallDeadline: Instant {
     guard self.isWritable, let waitingSince = self.writeTracker.oldestPendingWriteTime else { return .never }
+    let isOnlyVoter: Bool = self.membership.voters.count == 1 && self.role == .leader && !self.membership.isJoint
     return max(waitingSince, self.writableSince).advanced(by: self.timing.storageStallLimit)
-      .advanced(by: self.writeTracker.transferAllowance)
+      .advanced(by: self.writeTracker.transferAllowance).advanced(by: isOnlyVoter ? Self.onlyVoterAllowance : 0)
   }
+
+  /// Further nanoseconds for a leader without a successor. Stepping down would fail its calls, and add writes.
+  private static var onlyVoterAllowance: UInt64 { 10_000_000_000 }
 
   mutating func setStorageStalled(_ isStalled: Bool, into effects: inout [Effect]) {
     self.driverReportsStorageStall = isStalled

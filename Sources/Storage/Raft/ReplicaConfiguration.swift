@@ -18,7 +18,7 @@ public struct ReplicaConfiguration: Hashable, Sendable {
   public var electionTimeout: ClosedRange<Duration> = .milliseconds(150)...(.milliseconds(300))
   /// The maximum error of clocks. If set, a leader serves reads by lease, otherwise with a heartbeat round.
   public var clockDriftBound: ClockDriftBound?
-  /// If a write takes longer, the disk counts as not answering.
+  /// If a write takes longer, the disk counts as not answering. The only voter gets ten more seconds while it leads.
   public var storageStallLimit: Duration = .seconds(1)
   /// Whether timeouts and the place of the leader follow the links. The driver must then carry ``Message/report``.
   package var measuresLinks: Bool = false

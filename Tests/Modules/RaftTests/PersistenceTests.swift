@@ -184,7 +184,7 @@ struct RaftDiskTests {
     #expect(subject.step(.persisted(WriteID(rawValue: 2995))).sent.count == 1)
   }
 
-  @Test("A large write may take longer before the disk counts as stalled", arguments: [(1, 1), (15, 6), (60, 11)])
+  @Test("A large write may take longer before the disk counts as stalled", arguments: [(1, 11), (15, 16), (60, 21)])
   func largeWrite(mebibytes: Int, seconds: Int) throws {
     var subject = try Subject(of: [1])
     subject.step(.wake)
