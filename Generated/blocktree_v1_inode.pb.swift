@@ -919,6 +919,10 @@ public nonisolated struct Blocktree_V1_PendingMark: Sendable {
   /// With `resumable`: whether the last call has ended, so that the upload is idle.
   public var waiting: Bool = false
 
+  /// The `applied_term` of the directory's cluster when the mark was set; 0 if it is unknown. A distant term shows that
+  /// this cluster was restored since, so that its entries do not tell how the change has ended.
+  public var directoryTerm: UInt64 = 0
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -2009,7 +2013,7 @@ nonisolated extension Blocktree_V1_EntryCopy: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Blocktree_V1_PendingMark: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".PendingMark"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}directory\0\u{1}operation\0\u{3}since_ns\0\u{1}condemned\0\u{1}unlinked\0\u{1}uploading\0\u{1}resumable\0\u{1}waiting\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}directory\0\u{1}operation\0\u{3}since_ns\0\u{1}condemned\0\u{1}unlinked\0\u{1}uploading\0\u{1}resumable\0\u{1}waiting\0\u{3}directory_term\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2025,6 +2029,7 @@ nonisolated extension Blocktree_V1_PendingMark: SwiftProtobuf.Message, SwiftProt
       case 6: try { try decoder.decodeSingularBoolField(value: &self.uploading) }()
       case 7: try { try decoder.decodeSingularBoolField(value: &self.resumable) }()
       case 8: try { try decoder.decodeSingularBoolField(value: &self.waiting) }()
+      case 9: try { try decoder.decodeSingularUInt64Field(value: &self.directoryTerm) }()
       default: break
       }
     }
@@ -2059,6 +2064,9 @@ nonisolated extension Blocktree_V1_PendingMark: SwiftProtobuf.Message, SwiftProt
     if self.waiting != false {
       try visitor.visitSingularBoolField(value: self.waiting, fieldNumber: 8)
     }
+    if self.directoryTerm != 0 {
+      try visitor.visitSingularUInt64Field(value: self.directoryTerm, fieldNumber: 9)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -2071,6 +2079,7 @@ nonisolated extension Blocktree_V1_PendingMark: SwiftProtobuf.Message, SwiftProt
     if lhs.uploading != rhs.uploading {return false}
     if lhs.resumable != rhs.resumable {return false}
     if lhs.waiting != rhs.waiting {return false}
+    if lhs.directoryTerm != rhs.directoryTerm {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -339,6 +339,7 @@ extension LinksPart: RecordPart {
         isUploading: message.pending.uploading)
       self.pending?.isResumable = message.pending.resumable
       self.pending?.isWaiting = message.pending.waiting
+      self.pending?.directoryTerm = message.pending.directoryTerm
     }
     self.actingFor = try TreePath.optional(field: "acting_for", message.actingFor)
   }
@@ -362,6 +363,7 @@ extension LinksPart: RecordPart {
         $0.uploading = pending.isUploading
         $0.resumable = pending.isResumable
         $0.waiting = pending.isWaiting
+        $0.directoryTerm = pending.directoryTerm
       }
     }
     message.actingFor = self.actingFor?.description ?? ""

@@ -193,6 +193,8 @@ package struct PendingMark: Hashable, Sendable {
   package var isResumable: Bool = false
   /// Whether the last call of a resumable upload has ended.
   package var isWaiting: Bool = false
+  /// The term of the directory's cluster when the mark was set; 0 if it is unknown.
+  package var directoryTerm: UInt64 = 0
 
   package init(
     directory: FileID, operation: OperationID?, since: Int64, isCondemned: Bool = false,

@@ -127,6 +127,9 @@ final class Gate: Sendable {
 
   let roundTrips = Mutex(RoundTrips.withoutNetwork)
 
+  /// Added to the cluster's term, as by a restore.
+  let termOffset = Mutex<UInt64>(0)
+
   /// Whether callers learn that a commit has entered the log, as at the leader.
   let signalsProposals = Mutex(false)
   /// Runs after each successful commit.
@@ -312,7 +315,9 @@ struct GatedVolume: Volume {
     try self.gate.reach()
     return try await self.base.quotaSettings(for: self.caller)
   }
-  func appliedTerm() async throws(SectorError) -> UInt64 { try await self.base.appliedTerm() }
+  func appliedTerm() async throws(SectorError) -> UInt64 {
+    try await self.base.appliedTerm() + self.gate.termOffset.withLock { $0 }
+  }
   func topLevelInodes() async throws(SectorError) -> [UInt64] { try await self.base.topLevelInodes() }
   func incarnationNumber() async throws(SectorError) -> UInt64 { try await self.base.incarnationNumber() }
 

@@ -4,6 +4,7 @@ import Inodes
 import Sectors
 import TestClusters
 import TestDomains
+import Synchronization
 import Testing
 import Trust
 
@@ -73,24 +74,23 @@ struct EntryCopyTests {
     }
   }
 
-  @Test("A file survives a rename that the loss of the parent has interrupted")
-  func interruptedRename() async throws {
+  @Test("Cleanup deletes a marked file without a name, unless the parent was restored", arguments: [false, true])
+  func interruptedChange(isRestored: Bool) async throws {
     try await DelegatedSite.with { site in
       let file: FileID = try await site.siteFilesystem.put("/site/a", [1]).fileID
+      _ = try await site.siteFilesystem.put("/site/b", [2])
       site.rootGate.loseAnswers()
-      _ = try? await site.siteFilesystem.move("/site/a", to: "/site/b")
+      _ = try? await site.siteFilesystem.move("/site/b", to: "/site/a")
       site.rootGate.open()
-      #expect(try site.markedCount == 1)
-      try await Self.change("b", in: site) {
-        $0.fileID = FileID(generation: DelegatedSite.generation, inode: InodeNumber(99_999))
-      }
+      #expect(try site.markedCount == 2)
+      if isRestored { site.rootGate.termOffset.withLock { $0 = 1 << 32 } }
       let core: Filesystem = try await site.anotherSiteFilesystem()
       await core.reconcileMarkWithRetries(file, in: core.homeDirectory, mayDeleteNameless: true)
       var scan: SiteEntryScan = SiteEntryScan(core)
-      _ = try await scan.run()
-      await core.reconcileMarkWithRetries(file, in: core.homeDirectory, mayDeleteNameless: true)
-      #expect(try await core.get("/site/a") == [1])
-      #expect(try site.markedCount == 0)
+      for _ in 0..<2 { _ = try await scan.run() }
+      #expect(try await core.get("/site/a") == (isRestored ? [1] : [2]))
+      #expect(try await (core.newestRecord(file) != nil) == isRestored)
+      if isRestored { #expect(try await core.get("/site/b") == [2]) }
     }
   }
 

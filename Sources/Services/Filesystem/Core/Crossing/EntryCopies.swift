@@ -19,10 +19,10 @@ struct EntryCopies: Sendable {
     private let sealers: Mutex<[EntryCopy.Readers: EntryCopy.Sealer]> = Mutex([:])
     private let omissions: Atomic<UInt64> = Atomic(0)
 
-    /// Counts the copies that this process could not write.
+    /// Counts the copies and repairs that this process has left to the scan.
     var omissionCount: UInt64 { self.omissions.load(ordering: .relaxed) }
 
-    fileprivate func noteOmission() { self.omissions.add(1, ordering: .relaxed) }
+    func noteOmission() { self.omissions.add(1, ordering: .relaxed) }
 
     fileprivate func sealer(for readers: EntryCopy.Readers, in domain: DomainID) -> EntryCopy.Sealer {
       if let known = self.sealers.withLock({ $0[readers] }) { return known }
@@ -118,6 +118,7 @@ struct EntryCopies: Sendable {
   func requireCurrent(_ entry: DirectoryEntry, of record: InodeRecord, in directory: InodeState)
     async throws(FilesystemError)
   {
+    if try await OutdatedMarks(core: self.core).removeIfOutdated(from: record) { throw .contended }
     guard entry.key != nil, record.entryCopy != nil, record.foreignParent == directory.fileID,
       record.links.part.pending == nil, !Self.agrees(entry, with: record)
     else { return }
@@ -137,15 +138,17 @@ struct EntryCopies: Sendable {
     var edit: Edit = Edit(self.core, caller: .principal(self.core.identity.path))
     try await edit.openDirectory(directory)
     let parent: InodeRecord = try edit.originalRecord(of: directory)
-    guard let record = try await self.core.newestRecord(file), record.foreignParent == parent.fileID,
-      !record.links.part.mayHaveLostName
-    else { return .intact }
+    guard let record = try await self.core.newestRecord(file), record.foreignParent == parent.fileID else {
+      return .intact
+    }
+    if record.links.part.pending != nil {
+      guard self.stateBeforeDrain == nil || self.stateBeforeDrain == .open else { return .intact }
+      return try await OutdatedMarks(core: self.core).removeIfOutdated(from: record) ? .conflict : .intact
+    }
     try await self.core.verify(record)
     var present: DirectoryEntry?
     if let listed { present = try await edit.entry(listed, in: directory) }
     if present?.fileID != file { present = try await edit.entries(of: file, in: directory).first }
-    // An unfinished rename explains another name, but not a missing one.
-    if record.links.part.pending != nil, present != nil || record.entryCopy == nil { return .intact }
     let sealer: EntryCopy.Sealer = try await self.sealer(for: parent)
     let isIntact: Bool = Self.agrees(present, with: record)
     if isIntact, self.stateBeforeDrain != nil || sealer.hasSameReaders(as: record.entryCopy) { return .intact }
@@ -237,11 +240,4 @@ struct EntryCopies: Sendable {
     var edit: Edit = Edit(self.core, of: [Edit.RecordDraft(record).changing(links, actingFor: nil)])
     return try await self.core.commit(&edit) != nil
   }
-}
-
-extension LinksPart {
-  /// Whether the mark allows for a removal. Other marks have the operation that gives the inode its next name.
-  ///
-  /// Reliable only together with a copy of the entry, which earlier releases drop when they set a mark.
-  var mayHaveLostName: Bool { self.pending != nil && self.pending?.operation == nil }
 }

@@ -58,6 +58,10 @@ extension Filesystem {
   ) async throws(FilesystemError) -> [FileID: InodeRecord]? {
     var marked: [FileID: InodeRecord] = [:]
     var changed: [Edit.RecordDraft] = []
+    var term: UInt64 = 0
+    if drafts.contains(where: { $0.old?.entryCopy != nil }) {
+      term = try await OutdatedMarks(core: self).term(of: directory)
+    }
     for draft in drafts {
       // An earlier attempt has stored this inode. If another process has treated it as abandoned since then, its
       // version has changed. If that happens after this check, the directory gets a new version, and the second commit
@@ -77,12 +81,9 @@ extension Filesystem {
       var links =
         draft.old?.links.part ?? LinksPart(fileID: draft.fileID, version: draft.version, count: 0, parents: [])
       links.version = draft.version
-      // An earlier removal that has marked the inode may still be committed.
-      let mayLoseName: Bool =
-        draft.isRemoved || draft.currentLinks?.parents.contains(directory) != true || links.mayHaveLostName
-      let operation: OperationID =
-        edit.operations.last?.id ?? OperationID(session: [UInt8](repeating: 0, count: 16), sequence: 1)
-      links.pending = PendingMark(directory: directory, operation: mayLoseName ? nil : operation, since: edit.time)
+      links.pending = PendingMark(
+        directory: directory, operation: edit.operations.last?.id, since: edit.time)
+      links.pending?.directoryTerm = term
       links.actingFor = draft.links?.actingFor
       // The third commit may never happen. A file with a name keeps its lineage, because the second one may fail.
       links.lastShared = draft.links?.lastShared ?? links.lastShared
@@ -215,11 +216,8 @@ extension Filesystem {
     // Read the directory after the mark. An earlier copy could lack the change for which the inode was marked.
     guard let known = try await self.newestDirectory(directory) else { return .waits }
     let names = try await self.entries(in: directory, known) { $0.fileID == file }
+    if try await OutdatedMarks(core: self).removeIfOutdated(from: record) { return .conflict }
     var links = record.links.part
-    if names.isEmpty, record.entryCopy != nil, !links.mayHaveLostName {
-      // The directory's cluster was restored, and ``SiteEntryScan`` brings the name back.
-      return .waits
-    }
     links.parents.removeAll { $0 == directory.fileID }
     links.parents += Array(repeating: directory.fileID, count: names.count)
     links.count = UInt32(links.parents.count)
