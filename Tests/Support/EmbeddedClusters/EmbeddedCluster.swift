@@ -181,7 +181,7 @@ package final class EmbeddedCluster: LiveCluster {
     let request = try Profile.makeKeysAndRequest(at: directory)
     let package = try await self.withClient { try await $0.issueCredential(.user, at: path, request: request) }
     try Profile.join(package, in: directory)
-    return try self.profile(Profile(contentsOf: directory), startingFrom: self.members)
+    return try await self.admittedProfile(in: directory)
   }
 
   /// Adds a device or login of a person, and returns its profile. Needs format level 3.
@@ -194,7 +194,19 @@ package final class EmbeddedCluster: LiveCluster {
         device: Devices(client).claim(named: name, of: person, isLogin: isLogin))
     }
     try Profile.join(package, in: directory)
-    return try self.profile(Profile(contentsOf: directory), startingFrom: self.members)
+    return try await self.admittedProfile(in: directory)
+  }
+
+  /// Loads a new profile, and waits until each running member accepts it. A follower refuses the handshake until it has
+  /// applied the credential, and a plain connection does not go on to the leader.
+  private func admittedProfile(in directory: String) async throws -> Profile {
+    let profile = try self.profile(Profile(contentsOf: directory), startingFrom: self.members)
+    for member in self.members where self.count > 1 && self.canAnswer(member) {
+      try await eventually("member \(member) accepts the new credential") {
+        (try? await self.withConnection(to: member, as: profile) { _ in true }) ?? false
+      }
+    }
+    return profile
   }
 
   /// Removes the credential of a member, and waits until the other members go on without it. The node keeps running.
