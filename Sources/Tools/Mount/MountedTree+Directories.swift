@@ -8,8 +8,10 @@ internal import Trust
 
 extension MountedTree {
   func openDirectory(_ node: FUSENode, by thread: UInt32) async throws -> FUSEReply {
-    // `mv` lists a directory again to remove it, and would then find names that it has not copied.
-    if self.timedLeases != nil, CallingProgram(thread: thread).command == .move {
+    // Removing a directory after copying it lists it again, and would then find names that were not copied.
+    if self.timedLeases != nil, let command = CallingProgram(thread: thread).command,
+      command == .move || command == .copy
+    {
       self.withTimedLeases(of: node) { $0.forgetContents(of: $1) }
     }
     // List the directory now, so that opening it fails without permission. Most directories fit into one page.

@@ -61,14 +61,17 @@ extension MountedTree {
     }
   }
 
-  /// Throws ESTALE if the calling program has read other content than the name has now; see ``ReadFiles``.
+  /// Throws ESTALE if the calling program has read other content than the name has now, or if the last reader got
+  /// content that was already outdated; see ``ReadFiles``.
   func requireUnchangedSinceRead(_ place: EntryName, by thread: UInt32) async throws {
     let reads: [ReadFiles.Read] = self.state.withLock { $0.readFiles.reads(of: place) }
-    guard let read = reads.last(where: { Glibc.access("/proc/\(thread)/task/\($0.thread)", F_OK) == 0 }) else { return }
+    let own: ReadFiles.Read? = reads.last(where: { Glibc.access("/proc/\(thread)/task/\($0.thread)", F_OK) == 0 })
+    guard let read = own ?? reads.last else { return }
     let present: FileInfo = try await self.tree.describe(try self.path(of: place))
     if read.saw(present) { return }
+    guard own != nil || read.isLater(than: present) else { return }
     self.state.withLock { $0.readFiles.recordRefusal(after: read, of: place) }
-    throw MountErrno(ESTALE, "the file has newer content than the program has read")
+    throw MountErrno(ESTALE, "the file has newer content than a program has read")
   }
 
   // MARK: Changes

@@ -158,7 +158,25 @@ struct CachedMountTests {
     }
   }
 
-  @Test("A new file takes two requests, its first read one, further reads none, and its removal one")
+  @Test("A file stays if another program has copied outdated content from the cache")
+  func copiedOut() async throws {
+    try await Mounted.run(cacheTime: Self.long, keepsFiles: false) { mount in
+      let path = try TreePath(parsing: "/f")
+      _ = try await mount.tree.makeFile(path, mode: 0o644)
+      _ = try await mount.tree.truncate(path, to: 1)
+      let node = try await mount.entry(.lookup(name: "f")).node
+      let reader = try await mount.open(node, O_RDONLY)
+      #expect(try await mount.read(reader) == [0])
+      try await Self.release(reader, mount)
+      _ = try await mount.tree.truncate(path, to: 2)
+      try await Self.release(try await mount.open(node, O_RDONLY), mount)
+      #expect(await mount.ask(.unlink(name: "f"), by: 7) == .failed(ESTALE))
+      try await Self.release(try await mount.open(node, O_RDONLY), mount)
+      #expect(await mount.ask(.unlink(name: "f"), by: 7) == .done)
+    }
+  }
+
+  @Test("A new file takes two requests, its first read one, further reads none, and its removal then two")
   func questions() async throws {
     try await Mounted.run(cacheTime: Self.long, keepsFiles: false) { mount in
       let node = try await mount.entry(.mkdir(name: "d", mode: 0o755)).node
@@ -181,7 +199,7 @@ struct CachedMountTests {
       }
       #expect(await mount.ask(.unlink(name: "f"), in: node) == .done)
       #expect(await Self.lookUp("f", mount, in: node) == .failed(ENOENT))
-      #expect(mount.tree.calls.dropFirst(4) == ["remove"])
+      #expect(mount.tree.calls.dropFirst(4) == ["describe", "remove"])
     }
   }
 

@@ -4,6 +4,7 @@
 enum KnownCommand: Sendable {
   /// Removes its source after `close`. The source can be outside of the mount.
   case move
+  case copy
   case remove
   /// Empties a file without writing it again.
   case truncate
@@ -22,6 +23,7 @@ enum KnownCommand: Sendable {
     case "rclone" where mayHave({ $0 == "move" || $0 == "moveto" }): self = .move
     case "zip" where mayHave({ $0.hasPrefix("-") && $0.contains("m") }): self = .move
     case "zstd" where mayHave({ $0 == "--rm" }): self = .move
+    case "cp": self = .copy
     case "truncate": self = .truncate
     case "rm", "unlink": self = .remove
     case "sync" where mayHave({ $0 == "-f" || $0.hasPrefix("--f") }): self = .syncFilesystem

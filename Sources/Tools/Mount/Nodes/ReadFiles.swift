@@ -5,13 +5,14 @@ private import Support
 
 /// The files that programs have read in a mount with a cache time, until the mount changes them.
 ///
-/// `mv` and `gzip` remove a file after reading it. If the cache was stale, its content would be lost.
+/// `mv`, `gzip` and scripts remove a file after reading it. If the cache was stale, its content would be lost.
 struct ReadFiles: Sendable {
   struct Read: Sendable {
     let thread: UInt32
     private let id: FileID
     private let size: UInt64
     private let modified: Timestamp
+    private let time: Timestamp = Timestamp.now
     fileprivate var wasRefused: Bool = false
 
     init(of info: FileInfo, by thread: UInt32) {
@@ -21,6 +22,9 @@ struct ReadFiles: Sendable {
     func saw(_ info: FileInfo) -> Bool {
       self.id == info.id && self.size == info.size && self.modified == info.modified
     }
+
+    /// Whether the file had this state before the read. Compares the leader's clock with this machine's.
+    func isLater(than info: FileInfo) -> Bool { info.changed <= self.time }
   }
 
   private static let nameCountMax: Int = 200_000
