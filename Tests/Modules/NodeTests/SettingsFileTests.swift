@@ -23,7 +23,9 @@ struct SettingsFileTests {
     let directory = NodeDirectory(scratch.path)
     try StoredNodeState(listen: "127.0.0.1:7001", advertise: []).write(to: directory.stateFile)
     let file = "\(scratch.path)/settings.json"
+    let seeds: [String] = (1...65).map { "127.0.0.1:\($0)" }
     let cases = [
+      #"{"cluster": {"seeds": \#(seeds)}}"#: "the setting cluster.seeds must be a list of at most 64 addresses",
       "{\n  \"threads\": 2\n  \"log\": {}\n}": "\(file): line 3, column 3: a comma or } belongs here",
       #"{"advertise": ["a:1", 2]}"#: "\(file): \"advertise.1\" has an invalid value",
       #"{"scrub": {"rateBytes": "fast"}}"#: "the setting scrub.rateBytes must be a size such as 4096, 64K or 1.5 GiB",

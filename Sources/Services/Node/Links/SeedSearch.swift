@@ -14,6 +14,8 @@ struct SeedSearch: Sendable {
   let broker: LinkBroker
   let knownProcesses: KnownProcesses
 
+  /// One address for each member of the largest cluster.
+  static let seedCountMax: Int = 64
   private static let interval: Duration = .seconds(2)
 
   /// Follows each address until the task is cancelled.

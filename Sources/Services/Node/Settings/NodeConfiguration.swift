@@ -117,6 +117,9 @@ package struct NodeConfiguration: Sendable {
     }
     try self.readLimits(reader)
     self.seeds = try Self.addresses("cluster.seeds", reader) ?? []
+    guard self.seeds.count <= SeedSearch.seedCountMax else {
+      throw .setting("cluster.seeds", expected: "a list of at most \(SeedSearch.seedCountMax) addresses")
+    }
     if let name = try reader.text("dns.name"), !name.isEmpty {
       do { self.domainName = try DNSName(parsing: name) } catch {
         throw .setting("dns.name", expected: "a name such as example.org")
