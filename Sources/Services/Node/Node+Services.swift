@@ -140,6 +140,12 @@ extension Node {
       AbandonedImportCleanup(cluster: cluster, location: member.storage.storeLocation, jobs: jobs, logger: self.logger),
       member.scrub,
     ]
+    if member.parent == nil {
+      services.append(
+        RelayDependency(
+          own: cluster.memberPath, members: cluster.members, links: server.context.network.links, dialer: member.dialer)
+      )
+    }
     if let parent = member.parent { services += self.parentClusterServices(member, parent, server) }
     if let filesystem = member.filesystem {
       services += [

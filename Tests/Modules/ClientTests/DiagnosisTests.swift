@@ -284,15 +284,6 @@ struct DiagnosisTests {
     #expect(diagnosis.findings.map(\.command) == ["btnode run --dir DIR", nil])
   }
 
-  @Test("A relay is needed if a member reaches no majority without it")
-  func neededRelay() {
-    let dependency: RelayDependency = RelayDependency(on: "/a")
-    #expect(!dependency.leavesMajority(of: ["/b", "/c"], with: [("/a", nil), ("/c", "/a")]))
-    #expect(dependency.leavesMajority(of: ["/b", "/c"], with: [("/c", nil), ("/c", "/a")]))
-    #expect(dependency.leavesMajority(of: ["/b", "/c", "/d"], with: [("/c", "/a"), ("/d", nil)]))
-    #expect(dependency.leavesMajority(of: ["/b", "/c"], with: []))
-  }
-
   @Test("The causes of failed connections are recognized")
   func faults() throws {
     let address = try NetworkAddress(parsing: "10.0.0.1:7777")

@@ -496,7 +496,7 @@ struct VolumesTests {
       .dataLoss(FileID(generation: 3, inode: 4), place: .block(level: 0, index: 9)),
       .dataLoss(nil, place: .store("log")), .noSpace, .busy, .operationTooOld, .sessionUnknown, .fenced(current: 8),
       .operationReused,
-      .lastProcess, .generationUnknown(9), .limitReached("links", limit: 1_000),
+      .lastProcess, .onlyRelay(.root), .generationUnknown(9), .limitReached("links", limit: 1_000),
       .inUse([FileID(generation: 3, inode: 4), FileID(generation: 3, inode: 5)]),
     ])
   func errors(_ error: SectorError) throws {

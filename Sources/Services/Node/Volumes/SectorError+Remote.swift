@@ -56,6 +56,7 @@ extension SectorError {
     case "SHARING_REFUSED": return SharingRefusal(metadata: details).map { .sharingRefused($0) }
     case "LAST_OWNER": return .lastOwner
     case "LAST_PROCESS": return .lastProcess
+    case "PROCESS_NEEDED" where details["cause"] == "relay": return path("process").map { .onlyRelay($0) }
     case "PROCESS_NEEDED": return path("process").map { .processNeeded($0) }
     case "DELEGATED": return path("directory").map { .delegated($0) }
     case "GENERATION_UNKNOWN": return generation().map { .generationUnknown($0) }

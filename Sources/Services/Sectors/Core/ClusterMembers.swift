@@ -12,11 +12,15 @@ package import Trust
 /// it, for example in a cluster of two. So it leaves the cluster first. The same applies if the credential gets other
 /// keys, or loses the service `sector`.
 package final class ClusterMembers: Sendable {
+  /// Whether the other members have a majority only through the relay.
+  package typealias RelayCheck = @Sendable (_ relay: TreePath, _ others: [TreePath]) async -> Bool
+
   private let store: SectorStore
   private let replica: ReplicaDriver
   private let home: ClusterHome
   private let credentials: CredentialIndex
   private let departures: Mutex<DepartingMembers> = Mutex(DepartingMembers())
+  private let relayCheck: Mutex<RelayCheck?> = Mutex(nil)
   /// The paths of members, with the bytes that they were parsed from.
   private let memberPaths: Mutex<[MemberID: CachedMemberPath]> = Mutex([:])
 
@@ -95,6 +99,19 @@ package final class ClusterMembers: Sendable {
   }
 
   var hasOtherVoters: Bool { self.replica.status.membership.voters.contains { $0 != self.replica.member } }
+
+  package func setRelayCheck(_ check: RelayCheck?) { self.relayCheck.withLock { $0 = check } }
+
+  /// Throws `onlyRelay` if one of these credential files belongs to the member that connects the other members.
+  func requireRemainingRelay(removing files: Set<FileID>) async throws(SectorError) {
+    guard !files.isEmpty, let isNeeded = self.relayCheck.withLock({ $0 }) else { return }
+    let members: [TreePath] = self.replica.status.membership.members.compactMap { self.path(of: $0) }
+    for path in members {
+      guard let entry = self.credentials.entry(path), files.contains(entry.fileID) else { continue }
+      let others: [TreePath] = members.filter { $0 != path }
+      if await isNeeded(path, others) { throw .onlyRelay(path) }
+    }
+  }
 
   /// Makes processes leave the cluster before a commit ends their membership. Returns when they have left.
   ///

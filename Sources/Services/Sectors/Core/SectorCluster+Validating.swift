@@ -142,6 +142,7 @@ extension SectorCluster {
     accepted.requiredVersions.merge(grounds) { first, _ in first }
     let ownerRule: RootOwnerRule = RootOwnerRule(cluster: self, commit: commit, view: view)
     accepted.requiredVersions.merge(try await ownerRule.check(removing: accepted.removedCredentials)) { old, _ in old }
+    try await self.members.requireRemainingRelay(removing: accepted.removedCredentials)
     // Do this last, so that no process leaves for a commit that is refused. If an inode changes while the processes are
     // leaving, the commit gets a conflict when it enters the log.
     let replaced = commit.records.filter { self.members.endsMembership($0) }.map(\.fileID)

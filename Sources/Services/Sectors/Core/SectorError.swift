@@ -63,6 +63,8 @@ package enum SectorError: Error, Hashable, Sendable {
   case lastOwner
   /// The process is a member that the cluster needs now: without it, no majority is available.
   case processNeeded(TreePath)
+  /// The other members reach a majority only through this process.
+  case onlyRelay(TreePath)
   /// The directory has a cluster of its own, which would have no process left that stores its data.
   case delegated(TreePath)
   /// The generation was not allocated, was allocated for another caller, or was taken back.

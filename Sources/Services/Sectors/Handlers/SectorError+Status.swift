@@ -114,6 +114,10 @@ extension SectorError: StatusConvertible {
       .init(
         .failedPrecondition, "The cluster cannot do without the process now.", reason: "PROCESS_NEEDED",
         ["process": "\(path)"])
+    case .onlyRelay(let path):
+      .init(
+        .failedPrecondition, "The other members reach each other only through this process.", reason: "PROCESS_NEEDED",
+        ["process": "\(path)", "cause": "relay"])
     case .delegated(let directory):
       .init(
         .failedPrecondition, "The directory has a cluster of its own, and this is its last process.",

@@ -138,6 +138,10 @@ package enum ErrorText {
     case .notLeader: "the cluster has no leader at the moment; check that most of its processes run, and try again"
     case .staleIncarnation:
       "the process belongs to the cluster as it was before a recovery; use another process"
+    case .processNeeded where error.metadata["cause"] == "relay":
+      "the other members reach each other only through this process; "
+        + "first add a member that they can dial, or forward a port to one of them, set its 'advertise', and restart "
+        + "it; if this cannot wait, first remove all but one of them, which then serves only its own network"
     case .processNeeded:
       "the cluster needs this process now, as other processes do not run; see 'btrpc cluster status'"
     case .sharingRefused: String(error.message.dropLast())

@@ -46,18 +46,6 @@ struct ProcessRemove: ClientCommand {
     let rewriteBytes: UInt64?
   }
 
-  /// Members that do not answer must not prevent a removal. The cluster itself checks that enough of them run.
-  private func requireDispensableAsRelay(_ client: Client) async throws {
-    guard self.path.names.count == 1 else { return }
-    let dependency: RelayDependency = RelayDependency(on: self.path.pathInDomain)
-    let isNeeded: Bool? = try? await dependency.exists(client)
-    guard isNeeded == true else { return }
-    throw CommandFailure(
-      "\(self.path): the other members reach each other only through this process; "
-        + "first add a member that they can dial, or forward a port to one of them, set its 'advertise', and restart "
-        + "it; if this cannot wait, first remove all but one of them, which then serves only its own network")
-  }
-
   private static let absenceMillisecondsMin: UInt64 = 1_000
 
   /// The other members that are away, and have not confirmed the last change of members. Only a leader reports them.
@@ -82,7 +70,6 @@ struct ProcessRemove: ClientCommand {
     }
     let removed: Removed = try await withErrorPath(self.path.text) {
       try await CredentialRemoval(client: client, kind: .process).requireKind(of: self.path)
-      try await self.requireDispensableAsRelay(client)
       // The directory's cluster may be lost. That must not delay the removal for long.
       let used: UInt64? = try? await withTimeout(.seconds(2)) {
         try await client.statFilesystem(directory).usedByteCount
