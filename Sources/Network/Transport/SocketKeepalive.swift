@@ -38,6 +38,7 @@ struct SocketKeepalive {
       for (name, value) in tcp {
         try? options.setOption(.tcpOption(.init(rawValue: CInt(name))), value: value)
       }
+      SegmentSizeFallback.shared.apply(to: channel.parent ?? channel)
       self.setAcknowledgementTimeoutDisabled(false, on: channel)
       self.updateAcknowledgementTimeoutPeriodically(channel, isPatient: false)
     #endif
@@ -61,6 +62,7 @@ struct SocketKeepalive {
       channel.eventLoop.assumeIsolated().scheduleTask(deadline: next) { [weak channel] in
         guard let channel else { return }
         KernelTCPInfoLayout.of(channel).assumeIsolated().whenSuccess { info in
+          SegmentSizeFallback.shared.observe(channel, info)
           if info.isPeerBufferFull != isPatient {
             self.setAcknowledgementTimeoutDisabled(info.isPeerBufferFull, on: channel)
           }
