@@ -27,10 +27,10 @@ struct Reattach: AsyncParsableCommand {
   var rootKey: String
 
   func run() async throws {
-    var settings: ClusterRestoration.RecreatedProcessSettings = ClusterRestoration.RecreatedProcessSettings()
-    settings.sudoUserID = OwnerProfileInstaller.sudoUser?.number
-    let directory: NodeDirectory = NodeDirectory(self.directoryOption.directory)
-    for warning in try await ClusterRestoration(directory, rootKey: self.rootKey, place: settings).reattach() {
+    let reattachment: SiteReattachment = SiteReattachment(
+      NodeDirectory(self.directoryOption.directory), rootKey: self.rootKey,
+      sudoUserID: OwnerProfileInstaller.sudoUser?.number)
+    for warning in try await reattachment.run() {
       Output.line("warning: \(warning)")
     }
     Output.line("the site's permissions are lost, so its files appear only after 'btrpc chmod 0700' on its directory")

@@ -127,7 +127,7 @@ package struct ClusterRestoration: Sendable {
         of: backup, BackupReaderKeys(root: identity.root, agreement: (rootKeys ?? identity.keys).agreement))
       var hasNewKeys: Bool = false
       if rootKeys != nil, generation != Generation.root.rawValue {
-        hasNewKeys = try await self.copyOwnCredential(to: temporary, term: term)
+        hasNewKeys = try await Self.copyCredential(of: self.directory, to: temporary, term: term)
       }
       let keys = RestoredKeys(
         process: identity.file, keys: identity.keys, holders: holders, home: try self.home(of: identity),
@@ -142,7 +142,7 @@ package struct ClusterRestoration: Sendable {
       if hasFormerCredentialList { try file.write(former) }
       try Self.install(temporary, at: place) {
         try OwnerOnlyFiles.synchronize(directory: self.directory.path)
-        try self.saveGenerationNumber(generation)
+        try Self.saveGenerationNumber(generation, in: self.directory)
       }
       return Result(
         backup: backup, principals: principals, hasFormerCredentialList: hasFormerCredentialList,
@@ -164,11 +164,11 @@ package struct ClusterRestoration: Sendable {
     }
   }
 
-  /// Adds a credential that this node got after the backup to the store of a delegated directory's cluster.
+  /// Adds a credential that the node got after the backup to the store of a delegated directory's cluster.
   ///
   /// - Returns: whether the store knew the process with other keys.
-  func copyOwnCredential(to place: String, term: UInt64) async throws -> Bool {
-    let credential = try CredentialFile(bytes: try OwnerOnlyFiles.read(self.directory.credential))
+  static func copyCredential(of directory: NodeDirectory, to place: String, term: UInt64) async throws -> Bool {
+    let credential = try CredentialFile(bytes: try OwnerOnlyFiles.read(directory.credential))
     let store = try await LocalFile.onThread { try SectorStore.open(at: place) }
     do {
       let known: CredentialEntry? = try await store.runOnReaderThread { () throws(StoreError) in
@@ -204,8 +204,8 @@ package struct ClusterRestoration: Sendable {
 
   /// Stores the generation in `node.json`. After a crash just before, the node gets the generation from the parent
   /// cluster.
-  func saveGenerationNumber(_ generation: UInt64) throws {
-    try StoredNodeState.update(in: self.directory) { storedState in
+  static func saveGenerationNumber(_ generation: UInt64, in directory: NodeDirectory) throws {
+    try StoredNodeState.update(in: directory) { storedState in
       guard storedState.generation != generation, generation != 1 else { return }
       (storedState.generation, storedState.claimedGeneration) = (generation, nil)
     }

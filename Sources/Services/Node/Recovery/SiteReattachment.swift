@@ -10,16 +10,31 @@ internal import Sectors
 internal import Support
 internal import Trust
 
-extension ClusterRestoration {
-  /// Prepares the intact store of a site that its restored parent has forgotten. The process must have joined again,
-  /// and becomes the only member. When it runs, it reclaims the directory. Can be repeated after a failure.
+/// Prepares the intact store of a site that its restored parent has forgotten. The process must have joined again, and
+/// becomes the only member. When it runs, it reclaims the directory.
+package struct SiteReattachment: Sendable {
+  private let directory: NodeDirectory
+  private let rootKeyPath: String
+  private let sudoUserID: UInt32?
+
+  /// - Parameters:
+  ///   - rootKey: the root principal's key file.
+  ///   - sudoUserID: the user who runs this with `sudo`, and may own that file.
+  package init(_ directory: NodeDirectory, rootKey: String, sudoUserID: UInt32?) {
+    self.directory = directory
+    self.rootKeyPath = rootKey
+    self.sudoUserID = sudoUserID
+  }
+
+  /// Can be repeated after a failure.
   ///
   /// - Returns: warnings for people.
-  package func reattach() async throws -> [String] {
+  package func run() async throws -> [String] {
     let identity: NodeDirectory.Identity = try self.directory.identity(at: WallClock.date())
     let lock = try OwnerOnlyFiles.lock(directory: self.directory.path)
     defer { close(lock) }
-    guard let rootKeys = try self.rootKeys(), rootKeys.signing.verifyingKey == identity.root.verifyingKey else {
+    let rootKeys: PrincipalKeys = try self.rootKeys()
+    guard rootKeys.signing.verifyingKey == identity.root.verifyingKey else {
       throw NodeError.restoreFailed("the key is not that of the domain's root principal")
     }
     let state: StoredNodeState = try StoredNodeState(readingFrom: self.directory.stateFile)
@@ -36,22 +51,28 @@ extension ClusterRestoration {
       path: self.directory.warrant(generation: generation), root: identity.root, generation: generation)
     do {
       let store: SectorStore = try await LocalFile.onThread { try SectorStore.open(at: place) }
-      let term: UInt64 = try Self.firstTerm(after: store.status().appliedTerm, of: place)
+      let term: UInt64 = try ClusterRestoration.firstTerm(after: store.status().appliedTerm, of: place)
       // The parent has also forgotten any drain.
       try await UnservedStore.thaw(store, term: term)
       try await store.checkpoint()
       try await store.close()
-      _ = try await self.copyOwnCredential(to: place, term: term)
+      _ = try await ClusterRestoration.copyCredential(of: self.directory, to: place, term: term)
       var former: FormerCredentials = FormerCredentials()
-      let made = try await Self.makeSoleMember(
+      let made = try await ClusterRestoration.makeSoleMember(
         place, identity, term: term, known: try warrants.read(), key: rootKeys.signing, &former,
-        self.credentialValidityChoices, keys)
+        ClusterRestoration.CredentialValidityChoices(), keys)
       // These copies are from the parent's lost history.
       OwnerOnlyFiles.removeTree(self.directory.parentCacheFile)
-      try self.saveGenerationNumber(generation)
+      try ClusterRestoration.saveGenerationNumber(generation, in: self.directory)
       return made.keyWarnings
     } catch {
-      throw Self.userFacingError(error, place, place)
+      throw ClusterRestoration.userFacingError(error, place, place)
+    }
+  }
+
+  private func rootKeys() throws(NodeError) -> PrincipalKeys {
+    do { return try KeyFile.load(from: self.rootKeyPath, orOf: self.sudoUserID) } catch {
+      throw .keyFile(self.rootKeyPath, error)
     }
   }
 
