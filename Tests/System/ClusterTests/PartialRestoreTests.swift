@@ -72,6 +72,29 @@ struct PartialRestoreTests {
     }
   }
 
+  @Test("Copying from a site's backup fails if the parent's backup lacks a name that the reader needs")
+  func unnamedFile() async throws {
+    try await DaemonCluster.with(1) { cluster in
+      let prefix: String = cluster.directory(0)
+      try await cluster.btrpc("mkdir", "/site")
+      _ = try await cluster.add(1, to: "/site")
+      try await cluster.withClient { _ = try await $0.write([1], to: "/site/file") }
+      // Ann gets her key after the site's backup, so it has no copies of names for her, like one from before 1.2.
+      try await cluster.btrpc("user", "add", "/ann", "--create-profile", "\(prefix)-ann")
+      try await cluster.btrpc("cluster", "backup", "\(prefix)-site", "--path", "/site")
+      try await cluster.btrpc("grant", "/", "/ann", "--key")
+      try await cluster.btrpc("cluster", "backup", "\(prefix)-matching")
+      try await cluster.btrpc("rm", "--permanent", "/site/file")
+      try await cluster.btrpc("cluster", "backup", "\(prefix)-later")
+
+      let options: [String] = ["--with", "\(prefix)-site", "--profile", "\(prefix)-ann"]
+      try await Program.succeed("btrpc", ["backup", "get", "\(prefix)-matching", "/site", "\(prefix)-all"] + options)
+      let end: Program.End = try await Program.run(
+        "btrpc", ["backup", "get", "\(prefix)-later", "/site", "\(prefix)-some"] + options)
+      #expect(end.status == 1 && end.errors.contains("/site: skipped 1 of the files"), "\(end)")
+    }
+  }
+
   @Test("A new process gets the key of a cut-off directory from the owner's profile")
   func cutOff() async throws {
     try await DaemonCluster.with(1) { cluster in

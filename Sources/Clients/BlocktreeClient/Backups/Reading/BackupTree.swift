@@ -35,6 +35,9 @@ package final class BackupTree: Sendable {
     var nameCount = 0
     /// The names at the top level of each site, according to its own backup.
     var siteNames: [UInt64: [PathComponent: Inodes.DirectoryEntry]] = [:]
+    /// The files at the top level of each site, according to its own backup.
+    var siteFiles: [UInt64: Set<Inodes.FileID>] = [:]
+    var unnamedCounts: [TreePath: Int] = [:]
     /// The files and directories at which searches began. The caller has their keys.
     var starts: [FoundFile] = []
   }
@@ -67,6 +70,10 @@ package final class BackupTree: Sendable {
     self.state.withLock { $0.storages.sorted { $0.key < $1.key }.map(\.value.backup) }
   }
 
+  /// The delegated directories whose listings were incomplete, with the number of omitted files. The site's backup has
+  /// these files, but only a backup of the parent from the same time has their names and keys.
+  package var unnamedCounts: [TreePath: Int] { self.state.withLock { $0.unnamedCounts } }
+
   // MARK: Reading
 
   /// - Parameter followsLink: whether to follow a symbolic link at the end of the path.
@@ -81,8 +88,9 @@ package final class BackupTree: Sendable {
     let directory = try await self.find(path, followsLink: true)
     guard directory.type == .directory else { throw Self.error(.notDirectory, "This is not a directory.", path) }
     var entries: [DirectoryEntry] = []
-    let names = try await self.names(in: directory).values.filter { !$0.name.isInTrash }
-    for entry in names.sorted(by: { $0.name < $1.name }) {
+    let names: [Inodes.DirectoryEntry] = Array(try await self.names(in: directory).values)
+    self.countUnnamedFiles(in: directory, besides: names)
+    for entry in names.sorted(by: { $0.name < $1.name }) where !entry.name.isInTrash {
       var info: FileInfo?
       var isDamaged = false
       if includesInfo {
@@ -237,10 +245,15 @@ package final class BackupTree: Sendable {
     else { return [:] }
     if let known = self.state.withLock({ $0.siteNames[site] }) { return known }
     var names: [PathComponent: Inodes.DirectoryEntry] = [:]
+    var files: Set<Inodes.FileID> = []
     do {
       try await self.storage(of: site).finder.forEachRecord { item in
-        guard let record = BackupStorage.record(in: item), record.entryCopy != nil,
-          record.fileID.generation.rawValue == site,
+        guard let record = BackupStorage.record(in: item), record.fileID.generation.rawValue == site else { return }
+        // A file with a mark may be between two names.
+        if record.foreignParent == directory.record.fileID, record.links.part.pending == nil {
+          files.insert(record.fileID)
+        }
+        guard record.entryCopy != nil,
           let entry = self.copiedEntry(of: try await self.record(of: FileID(record.fileID), at: directory.path))
         else { return }
         names[entry.name] = entry
@@ -248,9 +261,20 @@ package final class BackupTree: Sendable {
     } catch let error as BlocktreeError where error.isBackupDamage {
       // The parent's names still lead to the intact files.
     }
-    let found = names
-    self.state.withLock { $0.siteNames[site] = found }
+    let (foundNames, foundFiles) = (names, files)
+    self.state.withLock { state in
+      state.siteNames[site] = foundNames
+      state.siteFiles[site] = foundFiles
+    }
     return names
+  }
+
+  private func countUnnamedFiles(in directory: FoundFile, besides names: [Inodes.DirectoryEntry]) {
+    guard let site = directory.record.attributes.part.servedByGeneration?.rawValue,
+      let files = self.state.withLock({ $0.siteFiles[site] })
+    else { return }
+    let count: Int = files.subtracting(names.map(\.fileID)).count
+    if count > 0 { self.state.withLock { $0.unnamedCounts[directory.path] = count } }
   }
 
   private func names(in directory: FoundFile) async throws -> [PathComponent: Inodes.DirectoryEntry] {

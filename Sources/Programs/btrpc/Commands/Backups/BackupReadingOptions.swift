@@ -57,7 +57,7 @@ struct BackupReadingOptions: ParsableArguments {
 
   func validate() throws {
     guard self.at == nil || self.id == nil else {
-      throw ValidationError("Choose a backup with --at or --id, not both.")
+      throw ValidationError("Choose a backup with --at, not both.")
     }
   }
 
@@ -109,7 +109,7 @@ struct BackupReadingOptions: ParsableArguments {
 
   /// Passes the files in the chosen backups to `body`, and then warns of stale and skipped backups.
   ///
-  /// - Throws: also `ExitCode.failure` after `body`, if an unreadable backup was skipped.
+  /// - Throws: also `ExitCode.failure` after `body`, if an unreadable backup was skipped or a listing was incomplete.
   func withFiles(
     at target: BackupTargetOptions, _ options: GlobalOptions,
     _ body: @escaping @Sendable (BackupDownloadSource) async throws -> Void
@@ -123,9 +123,20 @@ struct BackupReadingOptions: ParsableArguments {
       defer {
         StaleBackupReport.printWarnings(tree)
         skipped().printWarnings()
+        Self.printOmissions(tree)
       }
       try await body(BackupDownloadSource(tree: tree, domain: keys.domain))
-      if skipped().hasUnreadable { throw ExitCode.failure }
+      if skipped().hasUnreadable || !tree.unnamedCounts.isEmpty { throw ExitCode.failure }
+    }
+  }
+
+  private static func printOmissions(_ tree: BackupTree) {
+    for (path, count) in tree.unnamedCounts {
+      let problem: String =
+        "skipped \(count) of the files in the site's backup, as the parent's backup lacks their names"
+      CommandOutput.flushQuietly()
+      CommandOutput.printError(
+        Terminal.escaped("btrpc: \(path): \(problem); choose backups of one time with --at"))
     }
   }
 
