@@ -53,6 +53,8 @@ private struct NameFinding: Encodable {
     case unreachable
   }
 
+  static let keyDetail: String = "its key"
+
   var path: String
   var id: String?
   var type: String?
@@ -69,6 +71,8 @@ private struct NameFinding: Encodable {
       "\(self.path): led nowhere, and was removed; restore the file from a copy if you need it"
     case .missing:
       "\(self.path): leads nowhere, as its file is missing; remove the name with 'btrpc rm', or with --remove"
+    case .damaged where self.detail == Self.keyDetail:
+      "\(self.path): its key does not fit, because only the site or its parent was restored; see 'btrpc doctor'"
     case .damaged: "\(self.path): \(self.detail ?? "the stored data") is damaged; restore it from a copy"
     case .unlinked:
       "\(self.path): the file's link count does not include this name; copy the file, remove the name, "
@@ -225,6 +229,7 @@ private struct TreeCheck: Sendable {
         case "record": "its description"
         case "entries": "its list of names"
         case "content": "its content"
+        case "key": NameFinding.keyDetail
         default: nil
         }
     default: finding.detail = ErrorText.sentence(for: error)
