@@ -121,7 +121,8 @@ extension NodeError: CustomStringConvertible {
     }
   }
 
-  private static let damageAdvice: String = "keep the store, and start the other members or use 'btnode restore'"
+  private static let damageAdvice: String =
+    "keep the store, and start the other members or use 'btnode restore'; see docs/recovery.md#damaged-data"
 
   private static func directory(of file: String) -> String { OwnerOnlyFiles.split(file).parent }
 
