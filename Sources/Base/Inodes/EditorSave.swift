@@ -33,12 +33,14 @@ package enum EditorSave {
     return bare.isEmpty ? [] : (bare == stem ? [stem] : [stem, bare]).map(String.init)
   }
 
-  /// Whether a renamed file keeps its extension or has a plain title, so that the rename is the user's own.
-  package static func isDocument(_ name: String, renamedFrom former: String) -> Bool {
-    guard let dot = former.lastIndex(of: "."), self.document(ofConflictCopy: name) != former else { return false }
-    // Excel's temporary names are hexadecimal numbers.
-    let isTitle: Bool = name.lastIndex(of: ".") == nil && !self.isTemporary(name) && !name.allSatisfy { $0.isHexDigit }
-    return (isTitle || name.hasSuffix(former[dot...])) && name.first != "." && name.first != "~"
+  /// Whether programs give this name to the former or next version of a document. A person may have chosen any other.
+  package static func isWorkingName(_ name: String, of document: String) -> Bool {
+    if self.isTemporary(name) || self.document(ofConflictCopy: name) == document { return true }
+    if name.hasPrefix("~WR") || name.hasPrefix(".~WR") { return true }
+    // Excel uses hexadecimal numbers. Without a letter, the name can also be a date.
+    guard name.count == 8, name.allSatisfy({ $0.isHexDigit && !$0.isLowercase }) else { return false }
+    let suffix: String = document.split(separator: ".").last?.lowercased() ?? ""
+    return suffix.hasPrefix("xl") || name.contains { $0.isLetter }
   }
 
   /// The document that macOS saves through a file or folder, such as `a.rtf` for `a.rtf.sb-1f-Ab`.

@@ -205,20 +205,22 @@ struct WebLinksTests {
       // "forget" imitates a process of an earlier release, which stores no lineage.
       for save in [
         "put f", "put n,mv n f", "mv f f~,put f,rm f~", "put n,mv f a.tmp,mv n f", "put n,swap n f,rm n",
-        "put n,ln n m,mv m f,rm n", "mv f away,wait,mv away f", "put n,rm f,mv n f", "put f,forget f", "put f",
-        "put f.tmp,wait,rm f,mv f.tmp f",
+        "put n,ln n m,mv m f,rm n", "mv f away,wait,mv away f", "put n.tmp,rm f,mv n.tmp f", "put f,forget f",
+        "put f", "put f.tmp,wait,rm f,mv f.tmp f",
       ] {
         try await run(save)
         #expect(try await made.opens(in: files), "\(save)")
       }
+      try await run("mv f Title,put f")
+      #expect(try await !made.opens(in: files))
       let conflicting = try await link("/t/f.a")
       try await run("mv f.a f.conflict1.a,put f.a,rm f.conflict1.a,mv f.a 5E1F0000,put f.a,rm 5E1F0000")
       #expect(try await conflicting.opens(in: files))
       for end in [
-        "put n,wait,rm f.a,mv n f.a", "other n,rm f.a,mv n f.a", "put n,mv f.a d/y,mv n f.a",
+        "put n~,wait,rm f.a,mv n~ f.a", "other n~,rm f.a,mv n~ f.a", "put n,mv f.a d/y,mv n f.a",
         "rm f.a,put f.a", "mv f.a d/x,put f.a", "mv f.a old.a,put f.a", "mv f.a x.tmp,other f.a",
         "mv f.a x.tmp,wait,put f.a", "mv f.a x.tmp,rm x.tmp,put f.a", "mv f.a x.tmp,put f.a,rm f.a,put f.a",
-        "mv f.a Letter,put f.a",
+        "mv f.a Letter,put f.a", "mv f.a Dr.Who,put f.a", "mv f.a 20240101,put f.a", "put n.a,rm f.a,mv n.a f.a",
       ] {
         let made = try await link("/t/f.a")
         #expect(try await made.opens(in: files))

@@ -63,6 +63,7 @@ extension Edit {
         if try await self.entry(aside, in: directory)?.fileID == save.vacated.file { return save.vacated.lineage }
       } else if !isNew, file.fileID != save.vacated.file, attributes.rules.owner == save.caller,
         attributes.created <= save.time, let source = self.vacatedNames.first(where: { $0.file == file.fileID }),
+        EditorSave.isWorkingName(source.location.name.description, of: name.description),
         EditorSave.areClose(attributes.created, save.time)
           || EditorSave.originalNames(ofTemporary: source.location.name.description).contains(name.description)
       {

@@ -49,7 +49,7 @@ final class SavesInProgress: Sendable {
   func note(_ save: Save) {
     if let name = save.temporaryName, case let former = save.vacated.location {
       self.renames.withLock { $0.insert(save, for: .init(directory: former.directory, name: name), byteCount: 1) }
-      if EditorSave.isDocument(name.description, renamedFrom: former.name.description) { return }
+      guard EditorSave.isWorkingName(name.description, of: former.name.description) else { return }
     }
     self.saves.withLock { $0.insert(save, for: save.vacated.location, byteCount: 1) }
   }
