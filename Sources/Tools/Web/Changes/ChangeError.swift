@@ -13,6 +13,8 @@ enum ChangeError {
     code: .failedPrecondition, reason: .isDirectory, message: "This is a directory.")
   static let conditionFailed: BlocktreeError = .init(
     code: .failedPrecondition, reason: .fileChanged, message: "The file has changed.")
+  static let hasNewFiles: BlocktreeError = .init(
+    code: .failedPrecondition, reason: .fileChanged, message: "The folder is not empty.")
   static let isRoot: BlocktreeError = .init(code: .permissionDenied, message: "The root must stay where it is.")
   static let sameFile: BlocktreeError = .init(code: .permissionDenied, message: "Both names lead to the same file.")
   static let nested: BlocktreeError = .init(

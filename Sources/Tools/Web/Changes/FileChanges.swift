@@ -122,14 +122,18 @@ struct FileChanges: Sendable {
 
   /// - Throws: a `PathFailure` if a part remains.
   func remove(
-    _ path: WebPath, isPermanent: Bool, if condition: ChangeCondition = .none, progress: Jobs.Progress? = nil
+    _ path: WebPath, isPermanent: Bool, onlyEmptyFolder: Bool = false, if condition: ChangeCondition = .none,
+    progress: Jobs.Progress? = nil
   ) async throws {
     let path: WebPath = try await self.source(path)
     guard let parent = path.parent else { throw ChangeError.isRoot }
     guard let info = try await self.client.statIfExists(path, followsLink: false) else { throw ChangeError.missing }
     defer { self.freeSpace.noteRemoval(in: parent) }
     try await self.locks.during(DAVLocks.Change(to: path, changesName: true)) {
-      if condition != .none, info.type == .file, !isPermanent {
+      if onlyEmptyFolder, info.type != .symbolicLink {
+        try await self.require(condition, at: path)
+        try await self.trees.discardEmptyFolder(path)
+      } else if condition != .none, info.type == .file, !isPermanent {
         guard condition.holds(for: info) else { throw ChangeError.conditionFailed }
         // Check the version once more in the removal itself.
         try await ShorteningRemoval(client: self.client).discard(RemotePath(text: path.text), ifStill: info)

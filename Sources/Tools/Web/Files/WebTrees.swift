@@ -39,6 +39,23 @@ struct WebTrees: Sendable {
     CrossClusterMove(client: self.client, replaces: replaces, inheriting: .all, note: self.note)
   }
 
+  /// Removes a folder that has at most symbolic links, which listings can leave out. Never removes a concurrent upload.
+  func discardEmptyFolder(_ path: WebPath) async throws {
+    var links: [(RemotePath, FileInfo)] = []
+    let folder: RemotePath = RemotePath(text: path.text)
+    for try await entry in self.client.list(path.text, includesInfo: true) {
+      guard entry.type == .symbolicLink, let info = entry.info else { throw ChangeError.hasNewFiles }
+      links.append((folder.appending(entry.name), info))
+    }
+    let removal: ShorteningRemoval = ShorteningRemoval(client: self.client)
+    for (link, info) in links { try await removal.discard(link, ifStill: info) }
+    do {
+      try await removal.discard(folder, .directory, withContents: false)
+    } catch let error as BlocktreeError where error.reason == .notEmpty {
+      throw ChangeError.hasNewFiles
+    }
+  }
+
   /// Removes as much as possible, and returns the first failure.
   func remove(_ path: WebPath, isPermanent: Bool, progress: Jobs.Progress? = nil) async -> PathFailure? {
     let first = Mutex<PathFailure?>(nil)

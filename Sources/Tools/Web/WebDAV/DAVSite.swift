@@ -14,6 +14,7 @@ struct DAVSite: Sendable {
   /// Gets the names on each page of a listing, before the client does.
   var noteListedNames: (@Sendable ([String]) -> Void)?
   var listsLinksToFolders: Bool = true
+  var removesOnlyEmptyFolders: Bool = false
   var client: Client { self.site.client }
 
   static let prefix = "/dav"
@@ -206,7 +207,8 @@ struct DAVSite: Sendable {
 
   private func delete(_ path: WebPath, _ request: RequestHead, _ changes: FileChanges) async throws -> Response {
     do {
-      try await changes.remove(path, isPermanent: false, if: ChangeCondition(request))
+      try await changes.remove(
+        path, isPermanent: false, onlyEmptyFolder: self.removesOnlyEmptyFolders, if: ChangeCondition(request))
     } catch let failure as PathFailure {
       return self.partialRemovalResponse(failure, of: path)
     }

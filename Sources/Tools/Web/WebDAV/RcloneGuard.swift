@@ -3,6 +3,7 @@
 internal import BlocktreeClient
 internal import HTTPTypes
 internal import HummingbirdCore
+private import Support
 private import Synchronization
 
 /// Applies ``RcloneUploads``, ``RcloneAnnouncements``, ``RcloneRuns`` and ``RcloneSpellings`` to requests.
@@ -13,11 +14,16 @@ final class RcloneGuard: Sendable {
   private typealias Lookup = Result<FileInfo?, any Error>
 
   private static let refusalStatuses: [HTTPResponse.Status] = [.preconditionFailed, .locked, .insufficientStorage]
+  private static let emptyFolderCountMax: Int = 4_096
+  private static let emptyFolderLifetime: Duration = .seconds(300)
 
   private let uploads: Mutex<RcloneUploads> = Mutex(RcloneUploads(now: .now))
   private let announcements: Mutex<RcloneAnnouncements> = Mutex(RcloneAnnouncements())
   private let runs: Mutex<RcloneRuns> = Mutex(RcloneRuns())
   private let spellings: Mutex<RcloneSpellings> = Mutex(RcloneSpellings())
+  /// When folders were listed as empty. Only that listing tells the DELETE of `rmdir` from the DELETE of `purge`.
+  private let emptyFolders: Mutex<ApproximateLRUCache<[String], ContinuousClock.Instant>> = Mutex(
+    .init(bytesMax: RcloneGuard.emptyFolderCountMax))
 
   func answer(_ request: RequestHead, on path: WebPath, _ dav: DAVSite) async -> RequestHeadResult {
     guard request.headers["user-agent"]?.hasPrefix("rclone/") == true else {
@@ -71,9 +77,12 @@ final class RcloneGuard: Sendable {
       return .response(
         .plain(.conflict, "Not removed: two Unicode forms name this one folder. Use one form, and wait five minutes."))
     }
-    if runStart != nil, path.meansDirectory, let refusal = await Self.refusal(toRemoveFolder: path, dav.site) {
-      return .response(refusal)
-    }
+    let listed: ContinuousClock.Instant? = self.emptyFolders.withLock { $0.value(for: path.names) }
+    self.forgetEmptyFolder(path)
+    let wasEmpty: Bool = listed.map { ContinuousClock.now - $0 < Self.emptyFolderLifetime } ?? false
+    var dav: DAVSite = dav
+    // A run removes only folders that it has found empty.
+    dav.removesOnlyEmptyFolders = path.meansDirectory && (runStart != nil || wasEmpty)
     var request: RequestHead = request
     if let runStart, !path.meansDirectory {
       let file: Lookup = await Self.file(at: path, dav.site)
@@ -84,6 +93,8 @@ final class RcloneGuard: Sendable {
     }
     return await dav.answer(request, on: path)
   }
+
+  private func forgetEmptyFolder(_ path: WebPath) { self.emptyFolders.withLock { $0.remove(path.names) } }
 
   private func mayBeMoveOntoItself(_ path: WebPath, _ site: WebSite) async -> Bool {
     let pairs: [(WebPath, WebPath)] = self.spellings.withLock { $0.noteRemoval(of: path, now: .now) }
@@ -102,11 +113,17 @@ final class RcloneGuard: Sendable {
     if let run = request.headers[RcloneRuns.header], !self.runs.withLock({ $0.hasListed(path, in: run) }) {
       lister.noteListedNames = { names in self.runs.withLock { $0.add(names, of: path, in: run) } }
     }
+    self.forgetEmptyFolder(path)
+    if request.headers[RcloneRuns.header] == nil, path.meansDirectory, request.headers["depth"] == "1" {
+      self.emptyFolders.withLock { $0.insert(ContinuousClock.now, for: path.names, byteCount: 1) }
+      lister.noteListedNames = { names in if !names.isEmpty { self.forgetEmptyFolder(path) } }
+    }
     let result: RequestHeadResult = await lister.answer(request, on: path)
     guard case .body(let read) = result else { return result }
     return .body { content in
       let response: Response = await read(content)
       if response.status.kind == .successful { self.spellings.withLock { $0.noteListing(of: path, now: .now) } }
+      if response.status == .notFound { self.forgetEmptyFolder(path) }
       self.announcements.withLock { $0.noteListing(of: path) }
       // Check afterwards, to notice each save that the response can show.
       let mayShowLaterSave: Bool = await self.mayHaveLaterSave(at: path, dav.site)
@@ -175,20 +192,6 @@ final class RcloneGuard: Sendable {
     case .failure(let error) where LookupFailure(error) == .unknown:
       .plain(HTTPResponse.Status(error), "The file could not be checked for changes.")
     case .success, .failure: nil
-    }
-  }
-
-  /// A run removes only folders that it has found empty, but DELETE would include the files that have arrived since.
-  private static func refusal(toRemoveFolder path: WebPath, _ site: WebSite) async -> Response? {
-    do {
-      let stored: WebPath = try await site.names.stored(path)
-      // Listings leave out symbolic links to folders, and those without a target.
-      for try await entry in site.client.list(stored.text) where entry.type != .symbolicLink {
-        return .plain(.preconditionFailed, "The folder is not empty. The next run keeps its new files.")
-      }
-      return nil
-    } catch {
-      return .plain(HTTPResponse.Status(error), "The folder could not be checked for new files.")
     }
   }
 

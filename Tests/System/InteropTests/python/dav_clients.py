@@ -261,6 +261,12 @@ SEQUENCES = {
         DELETE a/ 412 | {rclone} | X-Sync-Run: 4
         bob DELETE a/b 204
         DELETE a/ 204 | {rclone} | X-Sync-Run: 4
+        MKCOL c 201
+        PROPFIND c/ 207 | {rclone} | Depth: 1
+        bob PUT c/b 201 | body bob
+        DELETE c/ 412 | {rclone}
+        PROPFIND c/ 207 | {rclone} | Depth: 1
+        DELETE c/ 204 | {rclone}
     """,
     "rclone-misses-a-rename": """
         bob PUT a 201 | body bob
