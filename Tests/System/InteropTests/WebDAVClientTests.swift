@@ -19,6 +19,12 @@ struct WebDAVClientTests {
       btrpc mkdir /team /open
       btrpc chmod 777 /open
       btrpc share add /team /ann /bob
+      # A former web server stopped in the middle of these saves.
+      for name in removed renamed~; do
+        echo one | btrpc --profile ann put - /open/$name
+        btrpc --profile ann chmod 600 /open/$name
+      done
+      btrpc --profile ann rm /open/removed
       btrpc --json login add /ann /bob > added
       btrpc web --listen \(host):7002 --behind-proxy --url https://files.example > served &
       eventually test -s served

@@ -24,6 +24,7 @@ final class FormerFiles: Sendable {
   private static let asideCountMax: Int = 256
   private static let draftCountMax: Int = 4_096
 
+  let interrupted: InterruptedSaves = InterruptedSaves()
   /// These do not expire, because a client can lose its network in the middle of a save.
   private let asides: Mutex<ApproximateLRUCache<Location, Aside>> = Mutex(.init(bytesMax: FormerFiles.asideCountMax))
   private let files: Mutex<ReplacedFileCandidates<Location>> = Mutex(ReplacedFileCandidates())

@@ -108,6 +108,9 @@ struct ProgramSaves: Sendable {
     guard present == nil || type == .directory else { return try await body(nil) }
     var found: FileInfo? = present ?? self.formerFiles?.take(path)
     if found == nil { found = try await self.aside(of: path)?.info }
+    if found == nil, type == .file {
+      found = try await self.formerFiles?.interrupted.formerVersion(of: path, self.client)
+    }
     guard let former = found, former.type == type else { return try await body(nil) }
     do {
       let result: Result = try await body(InheritedAccess(from: self.listingOwner(of: former), .all))
@@ -138,6 +141,7 @@ struct ProgramSaves: Sendable {
         let stored: WebPath = try await self.names.stored(parent.appending(original))
         var info: FileInfo? = try await self.client.statIfExists(stored, followsLink: false)
         if info == nil { info = try await self.aside(of: stored)?.info }
+        if info == nil { info = try await self.formerFiles?.interrupted.formerVersion(of: stored, self.client) }
         return info.map { self.listingOwner(of: $0) }
       } catch let error where LookupFailure(error) != .unknown {
         return nil

@@ -72,6 +72,14 @@ SEQUENCES = {
         bob MOVE new 201 | to a
         GET a 200 | has two$
     """,
+    "unshared-saves-span-a-restart": """
+        PUT /dav/open/removed 201 | body two
+        bob GET /dav/open/removed 403
+        PUT /dav/open/new 201 | body two
+        bob GET /dav/open/new 200
+        MOVE /dav/open/new 201 | Destination: /dav/open/renamed
+        bob GET /dav/open/renamed 403
+    """,
     "unshared-office-drafts": """
         PUT a.doc 201 | body one
         PUT 20240101 201
