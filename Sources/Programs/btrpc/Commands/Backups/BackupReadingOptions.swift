@@ -57,7 +57,7 @@ struct BackupReadingOptions: ParsableArguments {
 
   func validate() throws {
     guard self.at == nil || self.id == nil else {
-      throw ValidationError("Choose a backup with --at, not both.")
+      throw ValidationError("Choose a backup with --at or --id, not both.")
     }
   }
 
