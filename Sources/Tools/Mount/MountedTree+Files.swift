@@ -81,6 +81,8 @@ extension MountedTree {
   }
 
   private func opened(_ node: FUSENode, flags: Int32, by thread: UInt32) async throws -> FUSEOpenReply {
+    if flags.allowsWriting { try await self.restoreExclusion.beginOpening(node) }
+    defer { if flags.allowsWriting { self.restoreExclusion.endOpening(node) } }
     // Store pending changes first: they may include the mode that decides about this request.
     await self.waitForWrites(node)
     if !flags.allowsWriting, flags & O_APPEND == 0, !self.state.withLock({ $0.files.isOpenForAppending(node) }) {

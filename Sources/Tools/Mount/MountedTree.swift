@@ -95,6 +95,7 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
   let state: Mutex<State>
   let notifyKernel: @Sendable (FUSENotification) async -> Void
   let pendingRenames = PendingRenames()
+  let restoreExclusion: RestoreExclusion = RestoreExclusion()
   let writePacer: Pacer
   let lostWrites: SharedLostWrites
   let outageRetry: OutageRetry

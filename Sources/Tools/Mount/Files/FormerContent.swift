@@ -29,6 +29,7 @@ final class FormerContent: Sendable {
 
   init(_ memoryUsage: MemoryUsage) { self.memoryUsage = memoryUsage }
 
+  var wasRefused: Bool { self.state.withLock { $0.refusal != nil } }
   var wasKept: Bool { self.state.withLock { $0.emptiedAt != nil } }
 
   /// Whether the file has no bytes from this opening, so that emptying it begins a save.
@@ -79,7 +80,7 @@ final class FormerContent: Sendable {
 
   /// Returns the content, once, if there was no space for the new one.
   func takeIfSpaceIsLacking() -> Content? {
-    guard self.state.withLock({ $0.refusal != nil }), let content = self.take() else { return nil }
+    guard self.wasRefused, let content = self.take() else { return nil }
     self.state.withLock { $0.isRestored = true }
     return content
   }
@@ -173,9 +174,12 @@ extension MountedTree {
   /// Stores the former content of a file again, if there was no space for what a program has written instead.
   func restoreFormerContent(_ opening: Opening) async {
     let node = opening.file.node
+    guard let formerContent = opening.formerContent, formerContent.wasRefused,
+      self.restoreExclusion.beginRestore(of: node)
+    else { return }
+    defer { self.restoreExclusion.endRestore(of: node) }
     // Other writers may have written something else.
-    guard let formerContent = opening.formerContent,
-      self.state.withLock({ $0.files.all(of: node) }).filter(\.file.isOpenForWriting).count == 1,
+    guard self.state.withLock({ $0.files.all(of: node) }).filter(\.file.isOpenForWriting).count == 1,
       let content = formerContent.takeIfSpaceIsLacking()
     else { return }
     let bytes: [UInt8] = content.bytes
