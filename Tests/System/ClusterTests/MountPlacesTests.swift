@@ -6,7 +6,7 @@ import Testing
 
 /// Mounts one directory at two places, each through another process.
 @Suite(
-  "Two mounts of a directory", .timeLimit(.minutes(15)), .timed,
+  "Two mounts of a directory", .timeLimit(.minutes(usually(15, soak: 60))), .timed,
   .enabled("\(MountedFolder.condition)") { try await MountedFolder.isPossible() })
 struct MountPlacesTests {
   @Test(
