@@ -193,9 +193,9 @@ struct LastProcessTests {
     var both = removal
     both.removals.append(second)
     #expect(await outcome { try await test.group.perform(both, by: test.domain.node.credential) } == .lastProcess)
-    test.group.members.setRelayCheck { _, _ in true }
+    try test.group.members.setRelayCheck { _, _ in true }
     let needed = await outcome { try await test.group.perform(removal, by: test.domain.node.credential) }
-    #expect(needed == .onlyRelay(test.group.memberPath))
+    #expect(try needed == .onlyRelay(test.group.memberPath))
     var back = Commit()
     back.removals = [second]
     _ = try await test.group.perform(back, by: test.domain.node.credential)
