@@ -6,6 +6,7 @@ import Foundation
 package import Node
 import Synchronization
 import TestSupport
+import Testing
 import Transport
 
 /// A domain for one test, whose nodes run in the test's own process. Clients call them over the loopback interface.
