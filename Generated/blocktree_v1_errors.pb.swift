@@ -175,7 +175,8 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
   case lastProcess // = 42
 
   /// FAILED_PRECONDITION: the credential belongs to a member that the cluster needs now, because too few of the other
-  /// members are running. Retry when more of them run. Metadata: "process".
+  /// members are running. Retry when more of them run. Metadata: "process"; and "cause" is "relay" if the others run,
+  /// but reach each other only through this process.
   case processNeeded // = 44
 
   /// FAILED_PRECONDITION: the cluster needs the member's store. Metadata: "cause" (LEADS, UNDER_WAY, CHANGING, NEEDED or

@@ -129,7 +129,8 @@ const (
 	// FAILED_PRECONDITION: the credential belongs to the only process that stores the domain, and cannot be removed.
 	Reason_REASON_LAST_PROCESS Reason = 42
 	// FAILED_PRECONDITION: the credential belongs to a member that the cluster needs now, because too few of the other
-	// members are running. Retry when more of them run. Metadata: "process".
+	// members are running. Retry when more of them run. Metadata: "process"; and "cause" is "relay" if the others run,
+	// but reach each other only through this process.
 	Reason_REASON_PROCESS_NEEDED Reason = 44
 	// FAILED_PRECONDITION: the cluster needs the member's store. Metadata: "cause" (LEADS, UNDER_WAY, CHANGING, NEEDED or
 	// LAGGING; see Release).
