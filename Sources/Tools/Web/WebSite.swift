@@ -24,7 +24,7 @@ struct WebSite: Sendable {
   var linkTransferLimiter: TransferLimiter = TransferLimiter()
   let domainStatusCache: DomainStatusCache
   var locks = DAVLocks()
-  let formerFiles: FormerFiles = FormerFiles()
+  let formerFiles: FormerFiles
   let rcloneGuard: RcloneGuard = RcloneGuard()
   let names: NameLookup
   let freeSpace: FreeSpace
@@ -33,6 +33,7 @@ struct WebSite: Sendable {
     (self.client, self.trees) = (trees.client, trees)
     (self.startPath, self.isReadOnly, self.jobs) = (start, isReadOnly, jobs)
     (self.names, self.freeSpace) = (NameLookup(trees.client), FreeSpace(trees.client))
+    self.formerFiles = FormerFiles(interrupted: InterruptedSaves(trees.client.profile, in: profileDirectory))
     self.domainStatusCache = DomainStatusCache(trees.client, profileDirectory)
   }
 

@@ -19,13 +19,12 @@ struct WebDAVClientTests {
       btrpc mkdir /team /open
       btrpc chmod 777 /open
       btrpc share add /team /ann /bob
-      # A former web server stopped in the middle of these saves.
-      for name in removed renamed~; do
-        echo one | btrpc --profile ann put - /open/$name
-        btrpc --profile ann chmod 600 /open/$name
-      done
-      btrpc --profile ann rm /open/removed
       btrpc --json login add /ann /bob > added
+      btrpc web --listen \(host):7003 --behind-proxy --url https://files.example > former &
+      eventually test -s former
+      python3 -B '\(Installed.clients)/python/dav_clients.py' \(host):7003 added before-restart
+      kill -KILL $!
+      wait $! || true
       btrpc web --listen \(host):7002 --behind-proxy --url https://files.example > served &
       eventually test -s served
       python3 -B '\(Installed.clients)/python/dav_clients.py' \(host):7002 added

@@ -19,18 +19,13 @@ package struct InheritedAccess: Sendable {
   package static func forTemporaryFile(
     named name: String, sibling: (String) async throws -> FileInfo?
   ) async rethrows -> InheritedAccess? {
-    for original in Self.documents(ofSibling: name) {
+    let conflicting: [String] = Self.document(ofConflictCopy: name).map { [$0] } ?? []
+    for original in conflicting + EditorSave.originalNames(ofTemporary: name) {
       if let info = try await sibling(original), info.type == .file, info.initialCopyMode.rawValue & 0o004 == 0 {
         return InheritedAccess(from: info, .all)
       }
     }
     return nil
-  }
-
-  /// The names of the documents of which a file may be a temporary or conflicting version.
-  package static func documents(ofSibling name: String) -> [String] {
-    let conflicting: [String] = Self.document(ofConflictCopy: name).map { [$0] } ?? []
-    return conflicting + EditorSave.originalNames(ofTemporary: name)
   }
 
   /// The name of the document whose rules apply to a temporary file or folder of macOS; nil for other names.

@@ -130,6 +130,7 @@ struct FileChanges: Sendable {
     guard let info = try await self.client.statIfExists(path, followsLink: false) else { throw ChangeError.missing }
     defer { self.freeSpace.noteRemoval(in: parent) }
     try await self.locks.during(DAVLocks.Change(to: path, changesName: true)) {
+      await self.saves.prepareToVacate(path, by: info)
       if onlyEmptyFolder, info.type != .symbolicLink {
         try await self.require(condition, at: path)
         try await self.trees.discardEmptyFolder(path)

@@ -24,11 +24,13 @@ final class FormerFiles: Sendable {
   private static let asideCountMax: Int = 256
   private static let draftCountMax: Int = 4_096
 
-  let interrupted: InterruptedSaves = InterruptedSaves()
+  let interrupted: InterruptedSaves?
   /// These do not expire, because a client can lose its network in the middle of a save.
   private let asides: Mutex<ApproximateLRUCache<Location, Aside>> = Mutex(.init(bytesMax: FormerFiles.asideCountMax))
   private let files: Mutex<ReplacedFileCandidates<Location>> = Mutex(ReplacedFileCandidates())
   private let drafts: Mutex<ApproximateLRUCache<FileID, FileMode>> = Mutex(.init(bytesMax: FormerFiles.draftCountMax))
+
+  init(interrupted: InterruptedSaves?) { self.interrupted = interrupted }
 
   /// Notes a file or folder that the server has closed until it gets its name. A forgotten draft stays closed.
   func addDraft(_ info: FileInfo) { self.drafts.withLock { $0.insert(info.mode, for: info.id, byteCount: 1) } }
@@ -54,7 +56,10 @@ final class FormerFiles: Sendable {
 
   func aside(of path: WebPath) -> Aside? { self.asides.withLock { $0.value(for: Location(path)) } }
 
-  func forgetAside(of path: WebPath) { self.asides.withLock { $0.remove(Location(path)) } }
+  func endSave(at path: WebPath) async {
+    self.asides.withLock { $0.remove(Location(path)) }
+    await self.interrupted?.end(at: path)
+  }
 
   /// Call this when another file gets the name.
   func take(_ path: WebPath) -> FileInfo? { self.files.withLock { $0.take(Location(path), now: .now) } }

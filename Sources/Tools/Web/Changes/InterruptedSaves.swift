@@ -1,82 +1,105 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
+private import Crypto
+private import Foundation
+private import Glibc
 private import Support
 private import Synchronization
+private import Trees
+private import Trust
 
-/// Finds private files that programs removed or renamed before this server started, and may be about to write again.
+/// Keeps the rules of private files that programs remove or rename, for a save that continues after a restart.
+///
+/// Each note is an encrypted file in the profile's folder `web-saves`, named by a keyed hash of the path. Failures of
+/// the disk are ignored, because a server must also work with a read-only profile.
 final class InterruptedSaves: Sendable {
-  /// A file in the trash, or under a temporary name.
-  private struct Remnant: Sendable {
-    let name: String
-    /// Nil outside the trash.
-    let removed: Timestamp?
+  private struct Note: Sendable {
+    /// Seconds since 1970 UTC.
+    let time: Int64
+    let isFromFormerServer: Bool
+
+    var hasExpired: Bool { self.time < Timestamp.now.seconds - InterruptedSaves.ageSecondsMax }
   }
 
-  /// By the former name, in any Unicode form.
-  private typealias Remnants = [String: [Remnant]]
+  private static let countMax: Int = 4_096
+  private static let ageSecondsMax: Int64 = 86_400
+  /// More notes than this come from a large removal, which must not wait for the disk.
+  private static let syncsPerMinuteMax: Int = 32
 
-  private static let folderCountMax: Int = 1_024
-  /// How long after a removal the save can continue.
-  private static let outageSecondsMax: Int64 = 3_600
-  private static let clockSkewSecondsMax: Int64 = 15
+  private let directory: String
+  private let nameKey: SymmetricKey
+  private let contentKey: SymmetricKey
+  /// By their local paths.
+  private let notes: Mutex<[String: Note]> = Mutex([:])
 
-  /// Seconds since 1970 UTC. ``FormerFiles`` knows all later removals.
-  private let start: Int64 = Timestamp.now.seconds + InterruptedSaves.clockSkewSecondsMax
-  private let folders: Mutex<ApproximateLRUCache<WebPath, Remnants>> = Mutex(
-    .init(bytesMax: InterruptedSaves.folderCountMax))
-
-  /// The former version of a free path; nil if none is left, or if everyone may read it.
-  func formerVersion(of path: WebPath, _ client: Client) async throws -> FileInfo? {
-    guard let folder = path.parent, let name = path.name else { return nil }
-    let remnants: [Remnant] = try await self.remnants(in: folder, client)[name] ?? []
-    for remnant in remnants where remnant.removed.map({ Self.isRecent($0.seconds) }) ?? true {
-      do {
-        let info: FileInfo = try await client.stat(folder.appending(remnant.name).text, followsLink: false)
-        guard info.type == .file, info.sharePermission == nil, info.initialCopyMode.rawValue & 0o004 == 0 else {
-          continue
-        }
-        if info.owner == client.profile.person { return info }
-        // In a sticky folder, another person's file must not decide who may write this one.
-        let parent: FileInfo = try await client.stat(folder.text)
-        if parent.mode.rawValue & 0o1000 == 0 { return info }
-      } catch let error where LookupFailure(error) != .unknown {
-        continue
-      }
+  /// Blocks the thread. Nil for an anonymous caller.
+  init?(_ profile: Profile, in profileDirectory: String) {
+    guard let keys = profile.caller?.keys else { return nil }
+    let secret: SymmetricKey = SymmetricKey(data: Array(keys.pemRepresentation.utf8))
+    self.nameKey = Self.key(for: "names", from: secret)
+    self.contentKey = Self.key(for: "content", from: secret)
+    self.directory = "\(profileDirectory)/web-saves"
+    for name in (try? ServerFiles.Durable.list(self.directory)) ?? [] {
+      let file: String = "\(self.directory)/\(name)"
+      var status: stat = stat()
+      guard stat(file, &status) == 0 else { continue }
+      let note: Note = Note(time: Int64(status.st_mtim.tv_sec), isFromFormerServer: true)
+      if note.hasExpired { unlink(file) } else { self.notes.withLock { $0[file] = note } }
     }
-    return nil
   }
 
-  private static func isRecent(_ seconds: Int64) -> Bool { seconds > Timestamp.now.seconds - Self.outageSecondsMax }
-
-  private func remnants(in folder: WebPath, _ client: Client) async throws -> Remnants {
-    if let known = self.folders.withLock({ $0.value(for: folder) }) { return known }
-    let isShared: Bool = try await client.stat(folder.text).sharePermission != nil
-    let found: Remnants = try await isShared ? [:] : self.search(folder, client)
-    self.folders.withLock { $0.insert(found, for: folder, byteCount: 1) }
-    return found
+  /// Call this before a file loses its name.
+  func begin(_ info: FileInfo, at path: WebPath) async {
+    guard info.type == .file, info.sharePermission == nil, info.initialCopyMode.rawValue & 0o004 == 0,
+      let sealed = try? AES.GCM.seal(info.encoded(), using: self.contentKey).combined
+    else { return await self.end(at: path) }
+    await WorkerThread.run { () -> Void in try? self.store(sealed, in: self.file(for: path)) }
   }
 
-  /// Puts the latest removal first.
-  private func search(_ folder: WebPath, _ client: Client) async throws -> Remnants {
-    var found: Remnants = [:]
-    do {
-      for try await entry in client.list(folder.text) where entry.type == .file {
-        for document in InheritedAccess.documents(ofSibling: entry.name) {
-          // Windows renames a replaced file to `NAME~RF1a2b.TMP`.
-          let name: String = document.firstRange(of: "~RF").map { String(document[..<$0.lowerBound]) } ?? document
-          found[name, default: []].append(Remnant(name: entry.name, removed: nil))
-        }
-      }
-      guard Self.isRecent(self.start) else { return found }
-      let items: [TrashItem] = try await client.trash(of: folder.text).compactMap { $0.trash }
-      for item in items.sorted(by: { $0.removed < $1.removed }) where item.kind != .version {
-        guard item.removed.seconds <= self.start, Self.isRecent(item.removed.seconds) else { continue }
-        found[item.originalName, default: []].insert(Remnant(name: item.name, removed: item.removed), at: 0)
-      }
-    } catch let error as BlocktreeError where LookupFailure(error) == .closed || error.isUnknownCall {
-      // A person may write into a folder without listing it, and early releases have no trash.
+  /// Call this after another file has got the name.
+  func end(at path: WebPath) async {
+    let file: String = self.file(for: path)
+    guard self.notes.withLock({ $0.removeValue(forKey: file) }) != nil else { return }
+    _ = await WorkerThread.run { unlink(file) }
+  }
+
+  /// The private file that left a path before this server started. ``FormerFiles`` knows the later ones.
+  func formerVersion(of path: WebPath) async -> FileInfo? {
+    let file: String = self.file(for: path)
+    guard let note = self.notes.withLock({ $0[file] }), note.isFromFormerServer, !note.hasExpired else { return nil }
+    return await WorkerThread.run { () -> FileInfo? in
+      guard let box = try? AES.GCM.SealedBox(combined: ServerFiles.read(file)) else { return nil }
+      return try? FileInfo(encoded: Array(AES.GCM.open(box, using: self.contentKey)))
     }
-    return found
+  }
+
+  private func store(_ sealed: Data, in file: String) throws {
+    let now: Int64 = Timestamp.now.seconds
+    var dropped: [String] = []
+    let recentCount: Int = self.notes.withLock { notes in
+      dropped = notes.compactMap { $0.value.hasExpired ? $0.key : nil }
+      if notes.count >= Self.countMax, let oldest = notes.min(by: { $0.value.time < $1.value.time }) {
+        dropped.append(oldest.key)
+      }
+      for old in dropped { notes[old] = nil }
+      notes[file] = Note(time: now, isFromFormerServer: false)
+      return notes.values.count(where: { $0.time > now - 60 })
+    }
+    for old in dropped { unlink(old) }
+    // Create no parents: the login may have been removed.
+    mkdir(self.directory, 0o700)
+    guard recentCount <= Self.syncsPerMinuteMax else { return try sealed.write(to: URL(fileURLWithPath: file)) }
+    try ServerFiles.Durable.write(Array(sealed), to: file)
+  }
+
+  private func file(for path: WebPath) -> String {
+    let text: String = path.names.joined(separator: "/").precomposedStringWithCanonicalMapping
+    let code: [UInt8] = Array(HMAC<SHA256>.authenticationCode(for: Array(text.utf8), using: self.nameKey))
+    return "\(self.directory)/\(Digest32(sha256: code))"
+  }
+
+  private static func key(for use: String, from secret: SymmetricKey) -> SymmetricKey {
+    HKDF<SHA256>.deriveKey(inputKeyMaterial: secret, info: Array("blocktree/saves/\(use)".utf8), outputByteCount: 32)
   }
 }

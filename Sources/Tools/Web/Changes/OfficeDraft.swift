@@ -12,6 +12,8 @@ enum OfficeDraft {
       || name.count == 8 && name.allSatisfy { $0.isHexDigit && !$0.isLowercase }
   }
 
+  static func isNumberedByWord(_ name: String) -> Bool { name.hasPrefix("~WR") || name.hasPrefix(".~WR") }
+
   /// Whether a new file may be the next version of a document that not everyone may read.
   static func mayBePrivate(_ path: WebPath, _ client: Client) async throws -> Bool {
     guard self.isName(path.name ?? ""), let folder = path.parent?.text else { return false }

@@ -55,6 +55,13 @@ struct ProgramSaves: Sendable {
     }
   }
 
+  /// Call this before removing or renaming a file.
+  func prepareToVacate(_ path: WebPath, by info: FileInfo) async {
+    // Office reuses the names of its drafts and backups for other documents.
+    guard !self.isDraft(info, at: path), !OfficeDraft.isNumberedByWord(path.name ?? "") else { return }
+    await self.formerFiles?.interrupted?.begin(info, at: path)
+  }
+
   /// Gives a draft the rules of its document, or those of a new file.
   private func moveDraft(
     _ info: FileInfo, from source: WebPath, to path: WebPath, over present: FileInfo?,
@@ -108,13 +115,14 @@ struct ProgramSaves: Sendable {
     guard present == nil || type == .directory else { return try await body(nil) }
     var found: FileInfo? = present ?? self.formerFiles?.take(path)
     if found == nil { found = try await self.aside(of: path)?.info }
-    if found == nil, type == .file {
-      found = try await self.formerFiles?.interrupted.formerVersion(of: path, self.client)
+    if found == nil, type == .file, let noted = await self.formerFiles?.interrupted?.formerVersion(of: path) {
+      // The rules of a document may have changed since its temporary file last had this name.
+      found = try await self.access(ofTemporary: path)?.former ?? noted
     }
     guard let former = found, former.type == type else { return try await body(nil) }
     do {
       let result: Result = try await body(InheritedAccess(from: self.listingOwner(of: former), .all))
-      self.formerFiles?.forgetAside(of: path)
+      await self.formerFiles?.endSave(at: path)
       return result
     } catch {
       // The client may try again.
@@ -141,7 +149,7 @@ struct ProgramSaves: Sendable {
         let stored: WebPath = try await self.names.stored(parent.appending(original))
         var info: FileInfo? = try await self.client.statIfExists(stored, followsLink: false)
         if info == nil { info = try await self.aside(of: stored)?.info }
-        if info == nil { info = try await self.formerFiles?.interrupted.formerVersion(of: stored, self.client) }
+        if info == nil { info = await self.formerFiles?.interrupted?.formerVersion(of: stored) }
         return info.map { self.listingOwner(of: $0) }
       } catch let error where LookupFailure(error) != .unknown {
         return nil

@@ -31,6 +31,7 @@ struct Relocation: Sendable {
     let change: DAVLocks.Change = DAVLocks.Change(to: path, changesName: true)
     return try await self.changes.locks.during(DAVLocks.Change(to: self.source, changesName: true), change) {
       if present == nil { try await self.changes.requireNoOtherForm(change) }
+      await self.changes.saves.prepareToVacate(self.source, by: self.info)
       let replaced: FileInfo? = try await present == nil ? self.returnFormerVersion(to: path) : present
       let moved: FileInfo = try await self.changes.saves.move(self.info, from: self.source, to: path, over: replaced) {
         try await self.rename(to: path, over: replaced)
@@ -132,7 +133,7 @@ struct Relocation: Sendable {
       _ = try await self.client.rename(path.text, to: aside.path.text, replaces: false)
       return nil
     }
-    self.changes.saves.formerFiles?.forgetAside(of: path)
+    await self.changes.saves.formerFiles?.endSave(at: path)
     return former
   }
 

@@ -34,6 +34,22 @@ WORDS = {
     "film": "x" * 600_000,
 }
 
+BEFORE_RESTART = """
+    MKCOL /dav{dir} 201
+    $ trash keep {dir} off
+    PUT {nfc} 201 | body one
+    $ chmod 600 {dir}/\xe9t\xe9
+    DELETE {nfc} 204
+    PUT random 201 | body one
+    $ chmod 600 {dir}/random
+    MOVE random 201 | to x.tmp
+    PUT renamed 201 | body one
+    $ chmod 600 {dir}/renamed
+    MOVE renamed 201 | to renamed~
+    PUT public 201 | body one
+    DELETE public 204
+"""
+
 SEQUENCES = {
     "finder-copies": """
         PROPFIND ._a 404 | Depth: 0
@@ -73,12 +89,14 @@ SEQUENCES = {
         GET a 200 | has two$
     """,
     "unshared-saves-span-a-restart": """
-        PUT /dav/open/removed 201 | body two
-        bob GET /dav/open/removed 403
-        PUT /dav/open/new 201 | body two
-        bob GET /dav/open/new 200
-        MOVE /dav/open/new 201 | Destination: /dav/open/renamed
-        bob GET /dav/open/renamed 403
+        PUT /dav/open/restart/{nfd} 201 | body two
+        bob GET /dav/open/restart/{nfd} 403
+        PUT /dav/open/restart/random 201 | body two
+        bob GET /dav/open/restart/random 403
+        PUT /dav/open/restart/public 201 | body two
+        bob GET /dav/open/restart/public 200
+        MOVE /dav/open/restart/public 201 | Destination: /dav/open/restart/renamed
+        bob GET /dav/open/restart/renamed 403
     """,
     "unshared-office-drafts": """
         PUT a.doc 201 | body one
@@ -423,6 +441,10 @@ def save_during_upload(senders: dict[str, dict[str, str]]) -> None:
 
 def main():
     senders = log_in()
+    if sys.argv[3:] == ["before-restart"]:
+        for line in BEFORE_RESTART.strip().splitlines():
+            replay(line.strip(), "/open/restart", [], senders)
+        return
     save_during_upload(senders)
     for name, lines in SEQUENCES.items():
         tokens = []
