@@ -12,7 +12,11 @@ extension FailoverWork {
 
   /// Injects some of four faults, one after the other. The cluster must be healthy, and is healthy afterwards.
   func runTargetedFaults(with injector: FaultInjector) async throws {
-    for fault in [self.loseAcknowledgements(of:), self.stallLookup(at:), self.replaceEntries(of:)] {
+    let faults: [(Int) async throws -> Void] = [
+      self.loseAcknowledgements(of:), self.stallLookup(at:),
+      { try await self.replaceEntries(of: $0, injector.recovery) },
+    ]
+    for fault in faults {
       guard self.random.chance(Self.failoverPercent) else { continue }
       try await fault(self.random.number(0...(SimulatedCluster.memberCount - 1)))
       await injector.recovery.waitForHealth()
@@ -67,7 +71,7 @@ extension FailoverWork {
 
   /// An isolated leader writes log entries, which the next leader replaces. Then the former leader serves reads while
   /// its slow disk stores the new entries.
-  private func replaceEntries(of leader: Int) async throws {
+  private func replaceEntries(of leader: Int, _ recovery: RecoveryCheck) async throws {
     let links = NetworkLink.all(leaving: leader).flatMap { [$0, $0.reversed] }
     let (disk, delay) = (Self.disk(of: leader), self.random.duration(5...20))
     try await self.during("let \(SimulatedCluster.name(leader)) lead, cut it off, and slow down its disk by \(delay)") {
@@ -82,6 +86,8 @@ extension FailoverWork {
         for link in links { link.setCut(false) }
         try await group.waitForAll()
       }
+      // The reader would leave a member that has not found the new leader yet.
+      await recovery.waitForHealth()
       disk.setDelays(delay, sync: delay)
       defer { disk.setDelays(.zero, sync: Disk.normalSyncDelay) }
       try await self.writeAndRead(fileCount: 6, at: leader)

@@ -45,7 +45,6 @@ final class QuotaWork: DomainChange {
     let cluster = self.owner.client.cluster
     await self.transcript.expect("\(Self.directory) has a limit", within: Self.timeout) {
       if let limit = try await cluster.spaceLimits().first { return !limit.isCounting }
-      _ = try await cluster.raiseFormatLevel()
       try await cluster.setSpaceLimit(below: Self.directory, to: UInt64(Self.sectorCountMax * Self.sectorSize))
       return false
     }

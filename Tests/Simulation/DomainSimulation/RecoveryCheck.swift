@@ -28,6 +28,15 @@ struct RecoveryCheck: Sendable {
     }
   }
 
+  /// Waits until each member has published its address. A cluster can be healthy before that.
+  func waitForPublishedAddresses(_ listening: [String: String]) async {
+    await self.retry("all members have published their addresses") {
+      let members: [Blocktree_V1_ClusterMember] = try await self.owner.client.cluster.status().members
+      let outdated = members.first { $0.addresses.first != listening[$0.process] }
+      return outdated.map { "\($0.process) has published \($0.addresses)" }
+    }
+  }
+
   /// Adds a person. Each member writes a checkpoint when it applies a new credential.
   func causeCheckpoints(byAdding name: String) async throws {
     let request = try Profile.makeKeysAndRequest(at: name)

@@ -34,6 +34,8 @@ enum RepeatableChange: CaseIterable, Sendable {
     case .write:
       var request = Method.Write.Input()
       request.header = .with { ($0.path, $0.writeMode, $0.operation) = (Self.path("written"), .replace, operation) }
+      // The file's own mode must not refuse the retry.
+      request.header.mode = 0o444
       request.data = .init(FileRecord.bytes(of: operation.sequence))
       let answer: Method.Write.Output = try await client.send(request, to: Method.Write.descriptor)
       return answer.info.fileID.inode

@@ -2,6 +2,7 @@
 
 import BlocktreeClient
 import CSimulatedSystem
+import FoundationEssentials
 import Glibc
 import Synchronization
 
@@ -27,6 +28,8 @@ final class SimulatedCluster: Sendable {
   private let processes: Mutex<[SimulatedProcess]>
   /// The members that listen at the second address of their machine.
   private let moved = Mutex<Set<Int>>([])
+  /// The address with which each member was last started, by the path of its process.
+  let listening: Mutex<[String: String]> = Mutex([:])
 
   /// Creates a domain in the current directory, and starts its processes.
   ///
@@ -38,12 +41,24 @@ final class SimulatedCluster: Sendable {
     (self.program, self.clientProgram) = (program, clientProgram)
     self.environment = defect.map { ["\(DefectNames.variable)=\($0)"] } ?? []
     self.processes = Mutex([])
+    // These are the settings of `btnode setup`, except for the format level, which a world could not lower again.
+    let settings: [String] = ["--closed", "--trash-days", "30", "--format-level", "1"]
     try Self.run(
-      [program, "setup", "--new", "--dir", "node1", "--listen", "\(Self.addresses[0]):7777"], at: Self.addresses[0])
+      [program, "init", "--dir", "node1", "--listen", "\(Self.addresses[0]):7777"] + settings, at: Self.addresses[0])
+    try Self.copyProfile(from: "node1/profile")
     try await self.start(0)
     for member in 1..<Self.memberCount {
       try await self.enroll(member)
       try await self.start(member)
+    }
+  }
+
+  /// Puts the owner's profile on the disk of the people's machine, which never fails.
+  private static func copyProfile(from source: String) throws {
+    guard mkdir(Self.profile, 0o700) == 0 else { throw SimulationError("\(Self.profile) cannot be created") }
+    for name in try FileManager.default.contentsOfDirectory(atPath: source) {
+      try write(text(of: "\(source)/\(name)"), to: "\(Self.profile)/\(name)")
+      chmod("\(Self.profile)/\(name)", 0o600)
     }
   }
 
@@ -97,9 +112,11 @@ final class SimulatedCluster: Sendable {
     try write("", to: "\(name).out")
     let addresses = Self.addresses(of: member)
     let isMoved = self.moved.withLock { $0.contains(member) }
+    let address: String = "\(addresses[isMoved ? 1 : 0]):7777"
+    self.listening.withLock { $0["/\(name)"] = address }
     // The first address identifies the disk.
     let process = try SimulatedProcess(
-      [self.program, "run", "--dir", name, "--listen", "\(addresses[isMoved ? 1 : 0]):7777"], name: name,
+      [self.program, "run", "--dir", name, "--listen", address], name: name,
       at: addresses.joined(separator: ","), environment: self.environment + limits.environment)
     self.processes.withLock { processes in
       if processes.count == member { processes.append(process) } else { processes[member] = process }
