@@ -137,6 +137,25 @@ struct ClusterScrubTests {
     }
   }
 
+  @Test("a damaged member finds the others without its list of members", arguments: [0, 2])
+  func damagedMemberList(_ member: Int) async throws {
+    try await DaemonCluster.with(3) { cluster in
+      try await cluster.stop(member)
+      try cluster.overwrite("\(cluster.store(of: member))/store", from: 0, count: 64)
+      try Data(count: 200).write(to: URL(filePath: "\(cluster.directory(member))/members.json"))
+      // The first process never joined, so it has no other record of the members.
+      if member == 0 {
+        let path = URL(filePath: "\(cluster.directory(member))/node.json")
+        var settings = try #require(try JSONSerialization.jsonObject(with: Data(contentsOf: path)) as? [String: Any])
+        settings["cluster"] = ["seeds": [try #require(cluster.knownAddress(of: 1))]]
+        try JSONSerialization.data(withJSONObject: settings).write(to: path)
+      }
+      try await cluster.start(member)
+      try await cluster.settle()
+      #expect(try await cluster.status(of: member).storesSetAside.count == 1)
+    }
+  }
+
   @Test("a running member with a damaged index replaces its store, under load")
   func damagedIndex() async throws {
     var random = SeededRandom(for: "damaged index")

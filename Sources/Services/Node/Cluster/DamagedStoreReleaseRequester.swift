@@ -16,6 +16,8 @@ struct DamagedStoreReleaseRequester: Sendable {
   let memberIDInStore: MemberID?
   let dialer: Dialer
 
+  private static let requestCountMax: Int = 256
+
   enum Answer: Sendable {
     case granted
     /// The reason, for people.
@@ -26,10 +28,11 @@ struct DamagedStoreReleaseRequester: Sendable {
   func ask(_ members: [KnownProcess]) async -> Answer {
     var why = "no other member is known"
     var queue = members
-    var asked: Set<TreePath> = []
-    while !queue.isEmpty, !Task.isCancelled {
+    // A leader that has moved is asked again, at the address that a follower names.
+    var asked: Set<KnownProcess> = []
+    while !queue.isEmpty, asked.count < Self.requestCountMax, !Task.isCancelled {
       let next = queue.removeFirst()
-      guard asked.insert(next.path).inserted else { continue }
+      guard asked.insert(next).inserted else { continue }
       do {
         switch try await DamagedStoreReleaseClient.ask(
           generation: self.generation.rawValue, member: self.memberIDInStore, of: next.path, at: next.addresses,

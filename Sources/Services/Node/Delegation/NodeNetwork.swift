@@ -159,6 +159,10 @@ final class KnownProcesses: Sendable {
     self.state.withLock { $0.seeds[seed] = process }
   }
 
+  var processesAtSeeds: [KnownProcess] {
+    self.state.withLock { $0.seeds }.map { KnownProcess(path: $0.value, addresses: [$0.key]) }
+  }
+
   /// An address of `cluster.seeds` where the process answers.
   func seed(of process: TreePath) -> NetworkAddress? {
     self.state.withLock { state in state.seeds.first { $0.value == process }?.key }

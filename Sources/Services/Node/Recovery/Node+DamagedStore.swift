@@ -13,8 +13,11 @@ extension Node {
     // The leader has already allowed this process to replace the store, so errors of the store do not matter.
     if context.end.reason == .storeReplacementGranted { return }
     guard context.end.reason == nil, let damage = StoreDamageDetection.findDamage(in: error) else { throw error }
-    let members = MemberListFile.read(self.directory)
-    guard !members.isEmpty else { throw error }
+    if MemberListFile.listsNoOtherMember(self.directory) { throw error }
+    if self.possibleMembers(context).isEmpty, self.configuration.seeds.isEmpty {
+      self.logger.error("no other member is known: if the cluster has any, list their addresses in cluster.seeds")
+      throw error
+    }
     let kept = storage.storeLocation.setAsideStoreNames.filter { $0.contains(".damaged-") }
     guard kept.count < StoreLocation.damagedStoresMax else {
       self.logger.error(
@@ -29,7 +32,7 @@ extension Node {
     // The member id is not needed: the leader knows the member by its path.
     let release = DamagedStoreReleaseRequester(
       generation: storage.generation, memberIDInStore: nil, dialer: try self.dialer(context))
-    let (isGranted, why) = await self.requestStoreReplacementPermission(for: release, members, context.end)
+    let (isGranted, why) = await self.requestStoreReplacementPermission(for: release, context)
     if context.end.reason == .stop || Task.isCancelled { return }
     guard isGranted else {
       self.logger.error("the cluster cannot do without the store", metadata: ["why": "\(why)"])
@@ -38,17 +41,30 @@ extension Node {
     context.end.request(.storeReplacementGranted)
   }
 
+  /// The processes to ask. The damage may include the list of members, so that only those known since joining remain.
+  private func possibleMembers(_ context: NodeContext) -> [KnownProcess] {
+    let own: VerifiedCredential = context.identity.credential
+    let known: KnownProcesses = context.network.knownProcesses
+    let listed: [KnownProcess] = MemberListFile.read(self.directory)
+    return (known.processesAtSeeds + (listed.isEmpty ? known.allProcesses(in: own.directory) : listed))
+      .filter { $0.path != own.path && $0.path.parent == own.path.parent }
+  }
+
   /// Asks the other members whether this process may replace its damaged store. Asks repeatedly, because they may just
   /// be starting, too. Ends when the node must stop, or after a timeout.
   func requestStoreReplacementPermission(
-    for release: DamagedStoreReleaseRequester, _ members: [KnownProcess], _ end: StopOrRestartRequest
+    for release: DamagedStoreReleaseRequester, _ context: NodeContext
   ) async -> (isGranted: Bool, why: String) {
-    await withTaskGroup(of: (Bool, String).self) { group in
+    let network: NodeNetwork = context.network
+    let seeds: SeedSearch = SeedSearch(
+      seeds: self.configuration.seeds, broker: network.links.broker, knownProcesses: network.knownProcesses)
+    async let _: Void = seeds.run()
+    return await withTaskGroup(of: (Bool, String).self) { group in
       group.addTask {
         let deadline = ContinuousClock.now + Self.storeReplacementPermissionTimeout
         var why = ""
         repeat {
-          switch await release.ask(members) {
+          switch await release.ask(self.possibleMembers(context)) {
           case .granted: return (true, "")
           case .refused(let reason): why = reason
           }
@@ -57,7 +73,7 @@ extension Node {
         return (false, why)
       }
       group.addTask {
-        await end.waitUntilRequested()
+        await context.end.waitUntilRequested()
         return (false, "the node stops")
       }
       defer { group.cancelAll() }
