@@ -22,6 +22,14 @@ struct Disk: Sendable {
   /// Slows down reads alone. Any change of the disk ends the waits that have begun.
   func setReadDelay(_ delay: Duration) { self.change { $0.read_delay = Int64(delay / .nanoseconds(1)) } }
 
+  /// Slows down writes alone, so that reads can overtake them.
+  func setWriteDelay(_ delay: Duration) {
+    self.change {
+      $0.delay = Int64(delay / .nanoseconds(1))
+      $0.read_delay = -$0.delay
+    }
+  }
+
   /// Sets the free space in bytes; nil for the usual space.
   func setFreeSpace(_ bytes: Int?) { self.change { $0.free_bytes = bytes.map(Int64.init) ?? Self.normalFreeSpace } }
 

@@ -88,8 +88,8 @@ extension FailoverWork {
       }
       // The reader would leave a member that has not found the new leader yet.
       await recovery.waitForHealth()
-      disk.setDelays(delay, sync: delay)
-      defer { disk.setDelays(.zero, sync: Disk.normalSyncDelay) }
+      disk.setWriteDelay(delay)
+      defer { disk.setWriteDelay(.zero) }
       try await self.writeAndRead(fileCount: 6, at: leader)
     }
   }

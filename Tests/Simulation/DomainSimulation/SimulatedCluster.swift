@@ -156,7 +156,11 @@ final class SimulatedCluster: Sendable {
 
   private func start(_ member: Int, with limits: ProcessLimits = .initial) async throws {
     try self.launch(member, with: limits)
-    while try !self.isReady(member) { try await Task.sleep(for: .milliseconds(5)) }
+    let deadline: WorldTime = WorldTime.now + .seconds(120)
+    while try !self.isReady(member) {
+      guard WorldTime.now < deadline else { throw SimulationError("\(Self.name(member)) does not become ready") }
+      try await Task.sleep(for: .milliseconds(5))
+    }
   }
 
   /// The directory with all data of a member, but without its identity.
