@@ -30,6 +30,8 @@ public struct ClientConfiguration: Hashable, Sendable {
   /// The age in seconds from which removed and replaced files go to the trash, for programs that do not know about the
   /// trash, such as those in a mounted directory. 0 for programs that request the trash themselves.
   package var minimumAgeForTrash: UInt32 = 0
+  /// Whether the program has many clients, whose downloads must share one limit on memory.
+  package var sharesWindowGrowth: Bool = false
 
   public init(
     timeout: Duration? = .seconds(30), connectionPatience: Duration = .seconds(10),

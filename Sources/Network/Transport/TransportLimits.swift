@@ -133,6 +133,9 @@ package struct TransportLimits: Hashable, Sendable {
   /// The size up to which a ``ReceiveWindow`` grows; 0 for no growth.
   var streamWindowByteCountMax: Int = 16 << 20
 
+  /// Whether the windows of a dialled connection grow within one budget for the whole program.
+  package var sharesWindowGrowth: Bool = false
+
   /// Whether an answer's fields of any size end only their own call. Otherwise very large ones end the connection.
   var skipsLargeAnswerFields: Bool = false
 

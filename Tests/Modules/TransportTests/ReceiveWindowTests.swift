@@ -124,6 +124,26 @@ struct ReceiveWindowTests {
     #expect(transfer.receiver.refusal == nil)
   }
 
+  @Test("Connections that share their growth get 32 MiB together, which unread answers keep until they are dropped")
+  func shared() throws {
+    var limits = TransportLimits()
+    limits.sharesWindowGrowth = true
+    func stalledDownload() throws -> Transfer {
+      let transfer = try Transfer(limits, isUpload: false)
+      try transfer.send(mebibytes: 32)
+      transfer.messagesPerRoundTrip = 0
+      try transfer.send(mebibytes: 1)
+      transfer.sender.reset(.cancelled)
+      transfer.pair.move()
+      #expect(!transfer.receiver.isOpen)
+      return transfer
+    }
+    for _ in 0..<2 {
+      let transfers = try (0..<4).map { _ in try stalledDownload() }
+      #expect(transfers.reduce(0) { $0 + $1.receiver.window.growth } == 32 << 20)
+    }
+  }
+
   @Test("Anonymous callers get no growth")
   func anonymous() throws {
     let transfer = try Transfer(TransportLimits().forAnonymous)

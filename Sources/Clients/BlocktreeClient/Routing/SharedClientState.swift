@@ -75,6 +75,7 @@ final class SharedClientState: Sendable {
     var limits = TransportLimits()
     // Find a restarted process quickly. Calls have their own pauses, which limit the number of attempts.
     limits.maxBackoff = Self.maxBackoff
+    limits.sharesWindowGrowth = configuration.sharesWindowGrowth
     let incarnations = KnownIncarnations(
       of: profile.directory, root: profile.root, savesReportedRecoveries: !profile.hasExplicitAddresses)
     self.incarnations = incarnations

@@ -47,6 +47,8 @@ final class HTTP2Connection: ChannelInboundHandler {
   let budget: ReceiveBudget?
   /// Limits the growth of the windows: ``budget``, if there is one.
   let growthBudget: ReceiveBudget
+  /// Growth ends at a quarter of a budget, so this one has room for two of the largest windows.
+  private static let sharedGrowthBudget: ReceiveBudget = ReceiveBudget(limit: 128 << 20)
   let session: HTTP2Session
   private let events: HTTP2Events
   let isServer: Bool
@@ -97,7 +99,8 @@ final class HTTP2Connection: ChannelInboundHandler {
     self.hop = hop
     self.limits = limits
     self.budget = budget
-    self.growthBudget = budget ?? ReceiveBudget(limit: limits.connectionUnreadByteLimit)
+    let shared: ReceiveBudget? = limits.sharesWindowGrowth ? Self.sharedGrowthBudget : nil
+    self.growthBudget = budget ?? ReceiveBudget(limit: limits.connectionUnreadByteLimit, within: shared)
     self.probe = RoundTripProbe(at: now)
     self.countProtobufFields = countFields
     self.inflateInBackground = inflateInBackground

@@ -103,6 +103,8 @@ final class HTTP2Stream {
     self.reader = MessageReader(byteCountMax: connection.limits.maxMessageByteCount)
   }
 
+  deinit { self.window.releaseGrowth() }
+
   // MARK: For the owner
 
   var isOpen: Bool { self.endCode == nil }
@@ -374,7 +376,8 @@ final class HTTP2Stream {
     self.outgoing = OutgoingMessages()
     if self.isInflating { self.inflation = .abandoned }
     self.releaseReceiveBudget()
-    self.window.releaseGrowth()
+    // A slow reader keeps the end of an answer in memory long after the stream has closed.
+    if !self.connection.limits.sharesWindowGrowth || self.messages.isEmpty { self.window.releaseGrowth() }
   }
 
   // MARK: Received messages, for the connection

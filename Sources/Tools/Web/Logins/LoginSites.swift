@@ -76,7 +76,9 @@ final class LoginSites: Sendable {
     guard profile.isLogin, profile.authority == nil, profile.path == login.credentialPath
     else { throw CommandFailure("\(directory): this is not the profile of the login \(login.credentialPath)") }
     let person = try TreePath(parsing: login.person)
-    let client = try Client(profile, configuration: self.settings.client)
+    var configuration: ClientConfiguration = self.settings.client
+    configuration.sharesWindowGrowth = true
+    let client = try Client(profile, configuration: configuration)
     var site = WebSite(
       trees: WebTrees(client: client, note: self.settings.note), profileDirectory: directory, start: .root,
       isReadOnly: self.settings.isReadOnly, jobs: Jobs())
