@@ -124,7 +124,7 @@ struct ReceiveWindowTests {
     #expect(transfer.receiver.refusal == nil)
   }
 
-  @Test("Connections that share their growth get 32 MiB together, which unread answers keep until they are dropped")
+  @Test("Connections that share their growth get 16 MiB together, which unread answers keep until they are dropped")
   func shared() throws {
     var limits = TransportLimits()
     limits.sharesWindowGrowth = true
@@ -140,7 +140,7 @@ struct ReceiveWindowTests {
     }
     for _ in 0..<2 {
       let transfers = try (0..<4).map { _ in try stalledDownload() }
-      #expect(transfers.reduce(0) { $0 + $1.receiver.window.growth } == 32 << 20)
+      #expect(transfers.reduce(0) { $0 + $1.receiver.window.growth } == 16 << 20)
     }
   }
 

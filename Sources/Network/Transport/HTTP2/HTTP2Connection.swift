@@ -47,8 +47,8 @@ final class HTTP2Connection: ChannelInboundHandler {
   let budget: ReceiveBudget?
   /// Limits the growth of the windows: ``budget``, if there is one.
   let growthBudget: ReceiveBudget
-  /// Growth ends at a quarter of a budget, so this one has room for two of the largest windows.
-  private static let sharedGrowthBudget: ReceiveBudget = ReceiveBudget(limit: 128 << 20)
+  /// Growth ends at a quarter of a budget, so this one has room for one of the largest windows.
+  private static let sharedGrowthBudget: ReceiveBudget = ReceiveBudget(limit: 64 << 20)
   let session: HTTP2Session
   private let events: HTTP2Events
   let isServer: Bool
