@@ -17,9 +17,9 @@ package struct FileInfo: Hashable, Sendable {
   /// At or below a shared folder: the caller's permission, apart from keys; see ``seen(by:_:)``.
   package var sharePermission: Permission?
   /// Nanoseconds since 1970 UTC, like all times here.
-  package var modified: Int128
+  package var modified: FileTime
   package var changed: Int64
-  package var accessed: Int128
+  package var accessed: FileTime
   package var created: Int64
   /// Bytes of its sectors, counting holes as if they were stored.
   package var sectorBytesWithHoles: UInt64
@@ -79,7 +79,7 @@ package struct FileInfo: Hashable, Sendable {
     self.linkCount = 0
     self.rules = rules
     (self.modified, self.accessed) = (content.modified, content.modified)
-    self.changed = Int64(clamping: content.modified)
+    self.changed = content.modified.nanoseconds
     self.created = self.changed
     self.sectorBytesWithHoles = content.sectorCount * UInt64(content.sectorSize)
     self.holeBytes = content.holesByteCount

@@ -2,9 +2,7 @@
 
 package import BlocktreeSchema
 
-// File times are nanoseconds since 1970 UTC in 128 bits, because some filesystems store times before 1678 and after
-// 2262, which 64 bits cannot hold. The schema's 64-bit fields then have the nearest possible value, with the exact
-// `FileTime` beside them.
+// The schema's 64-bit fields have the nearest possible time. If that is not exact, a `FileTime` message is beside them.
 
 extension Blocktree_V1_FileTime {
   package init(nanoseconds: Int128) {
@@ -19,9 +17,8 @@ extension Blocktree_V1_FileTime {
     Int64(exactly: nanoseconds) == nil ? Self(nanoseconds: nanoseconds) : nil
   }
 
-  /// The time in nanoseconds since 1970 UTC.
-  package func time() throws(RecordError) -> Int128 {
+  package func time() throws(RecordError) -> FileTime {
     guard self.nanoseconds < 1_000_000_000 else { throw .malformed("nanoseconds") }
-    return Int128(self.seconds) * 1_000_000_000 + Int128(self.nanoseconds)
+    return FileTime(sinceEpoch: Int128(self.seconds) * 1_000_000_000 + Int128(self.nanoseconds))
   }
 }

@@ -34,7 +34,7 @@ extension InodeRecord {
   }
 
   /// Nanoseconds since 1970 UTC, like all times here.
-  package var modified: Int128 {
+  package var modified: FileTime {
     let (content, attributes) = (self.content.part, self.attributes.part)
     return attributes.setsModificationTime(ofContentAt: content.version)
       ? attributes.explicitModificationTime : content.modified
@@ -42,11 +42,11 @@ extension InodeRecord {
 
   /// When attributes, links or content last changed.
   package var changed: Int64 {
-    max(self.attributes.part.changed, Int64(clamping: self.content.part.modified))
+    max(self.attributes.part.changed, self.content.part.modified.nanoseconds)
   }
 
   /// The access time if a caller has set one, otherwise the modification time.
-  package var accessed: Int128 { self.attributes.part.explicitAccessTime ?? self.modified }
+  package var accessed: FileTime { self.attributes.part.explicitAccessTime ?? self.modified }
 
   private var isCredential: Bool { self.attributes.part.type == .credential }
 }

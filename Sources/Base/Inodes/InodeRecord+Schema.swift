@@ -162,8 +162,8 @@ extension ContentPart: RecordPart {
     }
     message.treeLevels = UInt32(self.treeLevels)
     message.inlineContent = Data(self.inlineContent)
-    message.modifiedNs = Int64(clamping: self.modified)
-    if let time = Blocktree_V1_FileTime.beyondInt64(nanoseconds: self.modified) { message.modified = time }
+    message.modifiedNs = self.modified.nanoseconds
+    if let time = Blocktree_V1_FileTime.beyondInt64(nanoseconds: self.modified.sinceEpoch) { message.modified = time }
     message.actingFor = self.actingFor?.description ?? ""
     message.fencingToken = self.unusedFencingToken
     message.keysOnlyRotations = UInt32(clamping: self.keysOnlyRotations)
@@ -249,9 +249,10 @@ extension AttributesPart: RecordPart {
     if message.hasAccessed {
       self.explicitAccessTime = try message.accessed.time()
     } else if message.accessedNs != 0 {
-      self.explicitAccessTime = Int128(message.accessedNs)
+      self.explicitAccessTime = FileTime(nanoseconds: message.accessedNs)
     }
-    self.explicitModificationTime = message.hasModified ? try message.modified.time() : Int128(message.modifiedNs)
+    self.explicitModificationTime =
+      message.hasModified ? try message.modified.time() : FileTime(nanoseconds: message.modifiedNs)
     self.explicitTimeContentVersion = Version(message.modifiedAtVersion)
     self.actingFor = try TreePath.optional(field: "acting_for", message.actingFor)
     self.servedByGeneration = message.servedByGeneration == 0 ? nil : Generation(message.servedByGeneration)
@@ -278,11 +279,13 @@ extension AttributesPart: RecordPart {
     message.readcaps = self.readcaps.map(\.message)
     message.changedNs = self.changed
     if let accessed = self.explicitAccessTime {
-      message.accessedNs = Int64(clamping: accessed)
-      if Int128(message.accessedNs) != accessed || accessed == 0 { message.accessed = .init(nanoseconds: accessed) }
+      message.accessedNs = accessed.nanoseconds
+      if FileTime(nanoseconds: message.accessedNs) != accessed || accessed == 0 {
+        message.accessed = .init(nanoseconds: accessed.sinceEpoch)
+      }
     }
-    message.modifiedNs = Int64(clamping: self.explicitModificationTime)
-    if let time = Blocktree_V1_FileTime.beyondInt64(nanoseconds: self.explicitModificationTime) {
+    message.modifiedNs = self.explicitModificationTime.nanoseconds
+    if let time = Blocktree_V1_FileTime.beyondInt64(nanoseconds: self.explicitModificationTime.sinceEpoch) {
       message.modified = time
     }
     message.modifiedAtVersion = self.explicitTimeContentVersion.rawValue
@@ -464,11 +467,11 @@ extension FileInfo {
       $0.owner = self.rules.owner.description
       $0.group = self.rules.group.description
       $0.access = self.rules.entries.map(\.message)
-      $0.modifiedNs = Int64(clamping: self.modified)
-      if let time = Blocktree_V1_FileTime.beyondInt64(nanoseconds: self.modified) { $0.modified = time }
+      $0.modifiedNs = self.modified.nanoseconds
+      if let time = Blocktree_V1_FileTime.beyondInt64(nanoseconds: self.modified.sinceEpoch) { $0.modified = time }
       $0.changedNs = self.changed
-      $0.accessedNs = Int64(clamping: self.accessed)
-      if let time = Blocktree_V1_FileTime.beyondInt64(nanoseconds: self.accessed) { $0.accessed = time }
+      $0.accessedNs = self.accessed.nanoseconds
+      if let time = Blocktree_V1_FileTime.beyondInt64(nanoseconds: self.accessed.sinceEpoch) { $0.accessed = time }
       $0.createdNs = self.created
       $0.storedBytes = self.sectorBytesWithHoles
       $0.servedByGeneration = self.servedByGeneration?.rawValue ?? 0

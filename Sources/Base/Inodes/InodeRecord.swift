@@ -37,7 +37,7 @@ package struct ContentPart: Hashable, Sendable {
   /// The sealed content of a tiny file, which has no sectors.
   package var inlineContent: [UInt8] = []
   /// Nanoseconds since 1970 UTC.
-  package var modified: Int128
+  package var modified: FileTime
   /// The principal on whose behalf a filesystem service signed; nil if the writer signed itself.
   package var actingFor: TreePath?
   /// Not used by this release, and therefore 0: locks have fencing tokens of another kind.
@@ -65,7 +65,7 @@ package struct ContentPart: Hashable, Sendable {
     self.sectorSize = sectorSize
     self.stableContentID = contentID
     self.keyEpoch = keyEpoch
-    self.modified = Int128(modified)
+    self.modified = FileTime(nanoseconds: modified)
   }
 
   /// Declares that the plain bytes equal those of `former`, so that conditions still hold. Set ``version`` first.
@@ -103,9 +103,9 @@ package struct AttributesPart: Hashable, Sendable {
   /// Nanoseconds since 1970 UTC, like all times here.
   package var changed: Int64
   /// The access time, if set explicitly.
-  package var explicitAccessTime: Int128?
+  package var explicitAccessTime: FileTime?
   /// A modification time that was set explicitly, for the content version in `explicitTimeContentVersion`.
-  package var explicitModificationTime: Int128 = 0
+  package var explicitModificationTime: FileTime = 0
   package var explicitTimeContentVersion: Version = .absent
   package var created: Int64
   package var actingFor: TreePath?

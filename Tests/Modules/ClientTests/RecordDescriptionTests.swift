@@ -20,14 +20,14 @@ struct RecordDescriptionTests {
     var content = ContentPart(
       fileID: file, version: 9, size: 12_000, sectorSize: 4_096, contentID: Array(repeating: 1, count: 16),
       keyEpoch: 2, modified: 0)
-    content.modified = modified
+    content.modified = FileTime(sinceEpoch: modified)
     content.knownHoleSectorCount = 1
     content.directoryCount = 4
     let rules = AccessRules(
       owner: ann, group: staff, mode: Mode(truncating: 0o2750),
       entries: [.init(.principal(ann), [.read, .write]), .init(.group(staff), .execute)])
     var attributes = AttributesPart(fileID: file, version: 9, type: type, rules: rules, changed: 20, created: 10)
-    attributes.explicitAccessTime = modified + 1
+    attributes.explicitAccessTime = FileTime(sinceEpoch: modified + 1)
     attributes.servedByGeneration = 5
     attributes.isCutOff = true
     attributes.readcaps = [Readcap(principal: ann, keyID: .zero, epoch: 2, sealedKey: [1])]

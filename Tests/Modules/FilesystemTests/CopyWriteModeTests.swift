@@ -107,22 +107,22 @@ struct CopyWriteModeTests {
   }
 
   @Test("Times of any year survive a new key", arguments: [0, -313_000_000, 13_569_465_600, -99_999_999_999])
-  func times(seconds: Int128) async throws {
-    let time = seconds * 1_000_000_000 + 5
+  func times(seconds: Int64) async throws {
+    let time = FileTime(sinceEpoch: Int128(seconds) * 1_000_000_000 + 5)
     try await InProcessDomain.withFilesystem { _, filesystem in
       var upload = try await filesystem.beginUpload(
         path("/f"), mode: Mode(truncating: 0o644), mustBeNew: false, filesystem.asOwner)
       try await upload.append([1])
       #expect(try await upload.finish(modified: time).modified == time)
       var change = AttributeChange()
-      change.accessed = seconds
-      change.modified = time + 1
+      change.accessed = FileTime(nanoseconds: seconds)
+      change.modified = FileTime(sinceEpoch: time.sinceEpoch + 1)
       _ = try await filesystem.setAttributes(path("/f"), follow: false, change, filesystem.asOwner)
       let info = try await filesystem.stat(path("/f"), follow: false, for: InProcessDomain.owner)
-      #expect(info.modified == time + 1 && info.accessed == seconds)
+      #expect(info.modified.sinceEpoch == time.sinceEpoch + 1 && info.accessed.nanoseconds == seconds)
       let message = info.message
-      #expect(message.hasModified == (Int64(exactly: info.modified) == nil))
-      #expect(Int128(message.modifiedNs) == info.modified || [.min, .max].contains(message.modifiedNs))
+      #expect(message.hasModified == (Int64(exactly: info.modified.sinceEpoch) == nil))
+      #expect(Int128(message.modifiedNs) == info.modified.sinceEpoch || [.min, .max].contains(message.modifiedNs))
     }
   }
 }

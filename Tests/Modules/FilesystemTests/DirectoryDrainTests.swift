@@ -702,7 +702,9 @@ extension DelegatedSite {
         let name = "\(text)/\(entry.name)"
         image.nodes[name] = Image.Node(
           type: info.type, bytes: bytes, rules: info.rules,
-          times: [info.modified, Int128(info.changed), info.accessed, Int128(info.created)], links: info.linkCount)
+          times: [
+            info.modified, FileTime(nanoseconds: info.changed), info.accessed, FileTime(nanoseconds: info.created),
+          ], links: info.linkCount)
         if state.type == .directory { try await add(state, name) }
       }
     }

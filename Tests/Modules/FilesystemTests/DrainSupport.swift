@@ -19,7 +19,7 @@ extension DelegatedSite {
       let type: FileType
       let bytes: [UInt8]
       let rules: AccessRules
-      let times: [Int128]
+      let times: [FileTime]
       let links: UInt32
     }
 
@@ -52,7 +52,9 @@ extension DelegatedSite {
       }
       image.nodes[text] = Image.Node(
         type: info.type, bytes: bytes, rules: info.rules,
-        times: [info.modified, Int128(info.changed), info.accessed, Int128(info.created)], links: info.linkCount)
+        times: [
+          info.modified, FileTime(nanoseconds: info.changed), info.accessed, FileTime(nanoseconds: info.created),
+        ], links: info.linkCount)
       if info.type == .directory { try await self.add(text, to: &image, filesystem) }
     }
   }

@@ -24,7 +24,7 @@ struct DuplicateVersionTests {
       request.replacementTrashPolicy = .filesAndEmptyDirectories
       var upload = try await self.filesystem.beginUpload(
         path(self.renames ? "/new" : "/file"), mode: Mode(truncating: mode), mustBeNew: false, request)
-      upload.modificationTime = Int128(time)
+      upload.modificationTime = FileTime(nanoseconds: Int64(time))
       try await upload.append(head)
       try await upload.append(zeros: hole)
       try await upload.append(tail)

@@ -58,7 +58,7 @@ struct FileToTrashTests {
       _ = try await filesystem.write([1], to: path("/f"), at: 0, filesystem.asOwner)
       _ = try await filesystem.truncate(path("/f"), to: 1, filesystem.asOwner)
       var change = AttributeChange()
-      change.modified = Int128(round)
+      change.modified = FileTime(nanoseconds: Int64(round))
       _ = try await filesystem.setAttributes(path("/f"), follow: true, change, filesystem.asOwner)
       _ = try await filesystem.makeLink(path("/f"), as: path("/link"), filesystem.asOwner)
       try await filesystem.remove("/link")

@@ -27,7 +27,7 @@ struct WrittenAttributesTests {
   }
 
   private static func attributes(
-    mode: UInt32? = nil, accessed: Int128? = nil, modified: Int128? = nil, clearsSetID: Bool = false
+    mode: UInt32? = nil, accessed: FileTime? = nil, modified: FileTime? = nil, clearsSetID: Bool = false
   ) -> AttributeChange {
     var change = AttributeChange()
     (change.mode, change.accessed, change.modified) = (mode.map { Mode(truncating: $0) }, accessed, modified)
@@ -43,10 +43,11 @@ struct WrittenAttributesTests {
       let file = try await process.open("/file")
       let info = try await process.files.write(
         Array("two".utf8)[...], to: file, at: nil,
-        setting: Self.attributes(mode: 0o600, accessed: -5, modified: Int128(Int64.max) + 9), filesystem.asOwner)
+        setting: Self.attributes(mode: 0o600, accessed: -5, modified: FileTime(sinceEpoch: Int128(Int64.max) + 9)),
+        filesystem.asOwner)
       #expect(info.version == before.version.next && info.size == 6)
       #expect(info.rules.mode == Mode(truncating: 0o600))
-      #expect(info.accessed == -5 && info.modified == Int128(Int64.max) + 9)
+      #expect(info.accessed == -5 && info.modified == FileTime(sinceEpoch: Int128(Int64.max) + 9))
       #expect(try await filesystem.stat(path("/file"), follow: true, for: InProcessDomain.owner) == info)
 
       // Also without data.
@@ -54,7 +55,7 @@ struct WrittenAttributesTests {
         [], to: file, at: 0, setting: Self.attributes(mode: 0o640, modified: 1), filesystem.asOwner)
       #expect(empty.size == 6 && empty.modified == 1 && empty.rules.mode == Mode(truncating: 0o640))
       let later = try await process.files.write([33], to: file, at: nil, filesystem.asOwner)
-      #expect(later.modified > 1 && later.accessed == -5 && later.rules.mode == Mode(truncating: 0o640))
+      #expect(later.modified.nanoseconds > 1 && later.accessed == -5 && later.rules.mode == Mode(truncating: 0o640))
       #expect(try await filesystem.get("/file") == Array("onetwo!".utf8))
     }
   }

@@ -89,10 +89,10 @@ struct RecordTests {
   @Test(
     "Times of any year are preserved, and 64-bit clients get the nearest value",
     arguments: [
-      (0, 0), (-1, -1), (Int128(Int64.max), Int64.max), (13_569_465_600_000_000_001, .max),
+      (0, 0), (-1, -1), (FileTime(nanoseconds: .max), Int64.max), (13_569_465_600_000_000_001, .max),
       (-99_999_999_999_999_999_999, .min),
-    ] as [(Int128, Int64)])
-  func times(time: Int128, nearest: Int64) throws {
+    ] as [(FileTime, Int64)])
+  func times(time: FileTime, nearest: Int64) throws {
     var content = try self.content()
     content.modified = time
     #expect(try ContentPart(body: content.encoded()) == content)

@@ -139,7 +139,7 @@ struct FrontDoorTests {
       let written = try garbage.commit(writing: sector(9), by: principal)
       await expectRefused(.permissionDenied) { try await test.apply(written, by: principal) }
       var emptied = directory
-      emptied.content.modified += 1
+      emptied.content.modified = FileTime(sinceEpoch: emptied.content.modified.sinceEpoch + 1)
       let touched = try emptied.commit(.content, by: principal)
       await expectRefused(.permissionDenied) { try await test.apply(touched, by: principal) }
       var bent = link

@@ -13,8 +13,8 @@ extension FileInfo {
       id: FileID(info.fileID), type: FileType(info.type), size: info.size, version: info.version.rawValue,
       linkCount: info.linkCount, mode: FileMode(rawValue: info.rules.mode.rawValue),
       owner: info.rules.owner.description, group: info.rules.group.description,
-      access: info.rules.entries.map(AccessEntry.init), modified: Timestamp(sinceEpoch: info.modified),
-      changed: Timestamp(nanoseconds: info.changed), accessed: Timestamp(sinceEpoch: info.accessed),
+      access: info.rules.entries.map(AccessEntry.init), modified: Timestamp(sinceEpoch: info.modified.sinceEpoch),
+      changed: Timestamp(nanoseconds: info.changed), accessed: Timestamp(sinceEpoch: info.accessed.sinceEpoch),
       created: Timestamp(nanoseconds: info.created), storedByteCount: info.sectorBytesWithHoles,
       servedByGeneration: info.servedByGeneration?.rawValue, keyEpoch: info.keyEpoch == 0 ? nil : info.keyEpoch,
       readcaps: info.readcapHolders.map(\.description), isCutOff: info.isCutOff)

@@ -49,9 +49,9 @@ extension Timestamp {
       self.init(nanoseconds: nanoseconds)
       return
     }
-    let time: Int128
+    let time: FileTime
     do { time = try message.time() } catch { throw .malformedAnswer("time") }
-    self.init(sinceEpoch: time)
+    self.init(sinceEpoch: time.sinceEpoch)
   }
 }
 

@@ -19,8 +19,8 @@ extension AttributeChange {
       }
       self.mode = mode
     }
-    if attributes.hasAccessed { self.accessed = try attributes.accessed.validatedNanoseconds("accessed") }
-    if attributes.hasModified { self.modified = try attributes.modified.validatedNanoseconds("modified") }
+    if attributes.hasAccessed { self.accessed = try attributes.accessed.validatedTime("accessed") }
+    if attributes.hasModified { self.modified = try attributes.modified.validatedTime("modified") }
     self.clearsSetID = attributes.clearsSetID
   }
 }

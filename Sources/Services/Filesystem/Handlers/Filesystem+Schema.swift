@@ -90,10 +90,10 @@ extension Blocktree_V1_WriteHeader {
   var replacesSymbolicLink: Bool { self.writeMode == .copy && self.takesName || self.hasPrepared }
 
   /// The modification time to set; nil for none.
-  var requestedModificationTime: Int128? {
+  var requestedModificationTime: FileTime? {
     get throws(FilesystemError) {
-      if self.hasModified { return try self.modified.validatedNanoseconds("modified") }
-      return self.modifiedNs == 0 ? nil : Int128(self.modifiedNs)
+      if self.hasModified { return try self.modified.validatedTime("modified") }
+      return self.modifiedNs == 0 ? nil : FileTime(nanoseconds: self.modifiedNs)
     }
   }
 }
@@ -109,10 +109,10 @@ extension AttributeChange {
     }
     if request.hasOwner { self.owner = try TreePath(request: request.owner) }
     if request.hasGroup { self.group = try TreePath(request: request.group) }
-    if request.hasAccessedNs { self.accessed = Int128(request.accessedNs) }
-    if request.hasModifiedNs { self.modified = Int128(request.modifiedNs) }
-    if request.hasAccessed { self.accessed = try request.accessed.validatedNanoseconds("accessed") }
-    if request.hasModified { self.modified = try request.modified.validatedNanoseconds("modified") }
+    if request.hasAccessedNs { self.accessed = FileTime(nanoseconds: request.accessedNs) }
+    if request.hasModifiedNs { self.modified = FileTime(nanoseconds: request.modifiedNs) }
+    if request.hasAccessed { self.accessed = try request.accessed.validatedTime("accessed") }
+    if request.hasModified { self.modified = try request.modified.validatedTime("modified") }
     if request.hasUnix {
       guard request.unix.type == .unspecified, request.unix.device == 0 else { throw .invalid(field: "unix") }
       self.unix = try UnixAttributes.made(by: request.unix)

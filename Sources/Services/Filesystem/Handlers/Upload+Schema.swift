@@ -45,7 +45,7 @@ extension Uploads {
   func beginUpload(
     _ header: Blocktree_V1_WriteHeader, _ request: OperationContext, isForLeader: Bool
   ) async throws(FilesystemError) -> Upload {
-    let modified: Int128? = try header.requestedModificationTime
+    let modified: FileTime? = try header.requestedModificationTime
     var upload: Upload = try await self.core.confirmingStep { () async throws(FilesystemError) in
       try await self.beginUpload(
         WriteTarget(header).fileReference, mode: header.requestedMode, unix: header.requestedUnix,

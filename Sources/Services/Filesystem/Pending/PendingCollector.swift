@@ -135,7 +135,7 @@ package struct PendingCollector: Sendable {
     if record.resumableUploadMark != nil { age = max(age, Self.resumableUploadLifetime) }
     // Uploads in progress change their inode with each piece.
     return mark.isRemovedWhileOpen
-      || max(mark.since, Int64(clamping: record.content.part.modified)) <= self.core.now() - age
+      || max(mark.since, record.content.part.modified.nanoseconds) <= self.core.now() - age
   }
 
   /// Deletes an inode without a name; false when a process has it open, or when it was changed meanwhile.

@@ -10,11 +10,7 @@ actor ContentComparison {
   struct Stamp: Hashable, Sendable {
     let file: FileID
     let version: Version
-    /// In two halves: Swift 6.3 miscompiles some asynchronous functions that pass an `Int128`.
-    let timeHigh: Int64
-    let timeLow: UInt64
-
-    var modified: Int128 { Int128(self.timeHigh) << 64 | Int128(self.timeLow) }
+    let modified: FileTime
   }
 
   /// The time for one step, in nanoseconds. The client sees no progress meanwhile.
@@ -86,9 +82,7 @@ actor ContentComparison {
 
 extension ContentComparison.Stamp {
   init(_ record: InodeRecord) {
-    self.init(
-      file: record.fileID, version: record.content.part.plainVersion, timeHigh: Int64(record.modified >> 64),
-      timeLow: UInt64(truncatingIfNeeded: record.modified))
+    self.init(file: record.fileID, version: record.content.part.plainVersion, modified: record.modified)
   }
 }
 

@@ -108,7 +108,7 @@ struct KeptAccess: Sendable {
     if hasOtherNames, try await names.requireLinkable(file.record, to: target) { return }
     // The other names are gone, so it is unknown whether the caller could read what others wrote through them.
     let content: ContentPart = file.record.content.part
-    let isChanged: Bool = content.modified / 1_000_000 > Int128(file.name.removalTimeMilliseconds)
+    let isChanged: Bool = content.modified.sinceEpoch / 1_000_000 > Int128(file.name.removalTimeMilliseconds)
     if isChanged, content.actingFor != self.caller.path { throw .permissionDenied }
   }
 

@@ -34,7 +34,7 @@ package struct TrashItem: Hashable, Sendable {
     // A new key turns a time that a program has set into the time of the content.
     self.isChanged =
       self.nameInDirectory.kind != nil && content.modified != attributes.explicitModificationTime
-      && content.modified / 1_000_000 > Int128(self.nameInDirectory.removalTimeMilliseconds)
+      && content.modified.sinceEpoch / 1_000_000 > Int128(self.nameInDirectory.removalTimeMilliseconds)
   }
 
   var message: Blocktree_V1_TrashItem {

@@ -53,10 +53,7 @@ package struct Upload: Sendable {
   var buffer: [UInt8] = []
   let startTime: Int64
   /// The modification time that the file gets when it gets its name; nil for the time of that commit.
-  ///
-  /// Do not pass this as a parameter to the functions that name the file: with one more `Int128`, `finish` returned
-  /// to a wrong address after it was suspended (Swift 6.3 on x86-64).
-  var modificationTime: Int128?
+  var modificationTime: FileTime?
   /// Must get all bytes that are sealed; nil if the replaced file is known to differ, or is not kept.
   var replacedContent: ContentComparison?
   /// The replaced content, if the complete upload has the same bytes and time.
@@ -308,7 +305,7 @@ package struct Upload: Sendable {
   /// Gives the content its name, and replaces a former file, in one commit. The file is durable when this returns.
   ///
   /// - Parameter modified: a modification time to set; nil for the present time.
-  package mutating func finish(modified: Int128?) async throws(FilesystemError) -> FileInfo {
+  package mutating func finish(modified: FileTime?) async throws(FilesystemError) -> FileInfo {
     self.modificationTime = modified
     let change = try await self.completeContent()
     let filesystem = self.filesystem

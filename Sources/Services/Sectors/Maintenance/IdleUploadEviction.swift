@@ -70,7 +70,7 @@ struct IdleUploadEviction {
       guard !continued.contains(file), let record = try? await self.cluster.possiblyStaleRecord(file),
         let mark = record.resumableUploadMark
       else { continue }
-      let since: Int64 = max(mark.since, Int64(clamping: record.content.part.modified))
+      let since: Int64 = max(mark.since, record.content.part.modified.nanoseconds)
       if mark.isWaiting || since <= self.cluster.now() - Self.idleAgeMin { idle.append((record, since)) }
     }
     return idle.sorted { $0.since < $1.since }.map(\.record)

@@ -100,7 +100,8 @@ enum Sectors {
   }
 
   static let writeFile = committing { path, visit in
-    let record = try await visit.record(of: path, content: { $0.modified += 1 })
+    let record = try await visit.record(
+      of: path, content: { $0.modified = FileTime(sinceEpoch: $0.modified.sinceEpoch + 1) })
     return .with { $0.records = [record] }
   }
 
@@ -111,7 +112,8 @@ enum Sectors {
 
   /// Writes the names in a directory.
   static let writeDirectory = committing { path, visit in
-    let record = try await visit.record(of: path, content: { $0.modified += 1 })
+    let record = try await visit.record(
+      of: path, content: { $0.modified = FileTime(sinceEpoch: $0.modified.sinceEpoch + 1) })
     return .with { $0.records = [record] }
   } to: { visit in
     try await visit.subject { try await visit.domain.directoryOwner.makeDirectory($0) }

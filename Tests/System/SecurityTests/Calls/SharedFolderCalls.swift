@@ -65,7 +65,8 @@ enum SharedFolderCalls {
     Blocktree_V1_MakeLinkRequest.with { ($0.existing, $0.path) = (path, visit.domain.newName(in: "/drop")) }
   }
   static let commitContent: Attempt = changing { path, visit in
-    let record = try await visit.record(of: path, content: { $0.modified += 1 })
+    let record = try await visit.record(
+      of: path, content: { $0.modified = FileTime(sinceEpoch: $0.modified.sinceEpoch + 1) })
     return Blocktree_V1_CommitRequest.with { $0.records = [record] }
   }
   static let commitEnd: Attempt = changing(in: "/shop", making: makeShare) { path, visit in

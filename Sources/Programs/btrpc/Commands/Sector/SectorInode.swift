@@ -110,7 +110,8 @@ struct RecordJSON: Encodable {
       contentID: Format.hex(content.stableContentID), keyEpoch: content.keyEpoch, treeLevels: content.treeLevels,
       integrityRoot: content.treeLevels > 0 ? content.integrityRoot.description : nil,
       leafDigests: content.recordLeaves.map { $0.isHole ? "hole" : $0.digest.description },
-      inlineBytes: content.inlineContent.count, modified: Timestamp(sinceEpoch: content.modified).description,
+      inlineBytes: content.inlineContent.count,
+      modified: Timestamp(sinceEpoch: content.modified.sinceEpoch).description,
       fencingToken: content.unusedFencingToken, earlierKeys: content.earlierKeys.count,
       directoryFormat: content.directoryFormat, signature: Signature(record.content))
     self.attributes = Attributes(

@@ -10,13 +10,13 @@ final class PreparedFile: Sendable {
   let group: TreePath?
   let mode: Mode?
   /// Nanoseconds since 1970 UTC.
-  let accessed: Int128?
+  let accessed: FileTime?
 
   init(_ message: Blocktree_V1_PreparedFile) throws(FilesystemError) {
     let group: TreePath? = message.group.isEmpty ? nil : try TreePath(request: message.group)
     let mode: Mode? = UInt16(exactly: message.mode).flatMap { Mode(rawValue: $0) }
     guard mode != nil else { throw .invalid(field: "mode") }
-    self.accessed = message.hasAccessed ? try message.accessed.validatedNanoseconds("accessed") : nil
+    self.accessed = message.hasAccessed ? try message.accessed.validatedTime("accessed") : nil
     self.fileID = try? FileID(message.fileID)
     self.group = group
     self.mode = message.hasMode ? mode : nil

@@ -14,7 +14,7 @@ extension TreePath {
 
 extension Blocktree_V1_FileTime {
   /// The time in a request, in nanoseconds since 1970 UTC.
-  func validatedNanoseconds(_ field: String) throws(FilesystemError) -> Int128 {
+  func validatedTime(_ field: String) throws(FilesystemError) -> FileTime {
     do { return try self.time() } catch { throw .invalid(field: field) }
   }
 }

@@ -47,7 +47,7 @@ extension Edit {
   mutating func setContent(of draft: inout RecordDraft, to change: FileContentIO.ChangedContent) {
     var content = change.content
     content.version = draft.version
-    content.modified = Int128(self.time)
+    content.modified = FileTime(nanoseconds: self.time)
     content.actingFor = self.actingFor
     draft.content = content
     draft.blocks = change.blocks

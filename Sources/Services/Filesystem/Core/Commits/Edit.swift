@@ -470,7 +470,7 @@ struct Edit: Sendable {
         sectors: sectors, count: count, to: &change, key: key, version: record.version)
       change.finishTree()
       change.content.version = draft.version
-      change.content.modified = Int128(self.time)
+      change.content.modified = FileTime(nanoseconds: self.time)
       // If several callers changed entries in one batch, the record names none of them: this process signs for itself.
       change.content.actingFor = self.callers.count == 1 ? self.actingFor : nil
       change.content.directoryFormat = directory.entries.format

@@ -10,9 +10,9 @@ package struct AttributeChange: Hashable, Sendable {
   package var group: TreePath?
   package var access: [AccessEntry]?
   /// Nanoseconds since 1970 UTC.
-  package var accessed: Int128?
+  package var accessed: FileTime?
   /// Nanoseconds since 1970 UTC.
-  package var modified: Int128?
+  package var modified: FileTime?
   /// Owner, group and mode that only Unix machines use.
   package var unix: UnixAttributes?
   /// Whether to clear the set-user-ID and set-group-ID bits of modes that this change does not set.
