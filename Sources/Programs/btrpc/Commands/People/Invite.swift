@@ -82,6 +82,8 @@ struct InviteOptions: ParsableArguments {
     } else {
       try CommandOutput.printLine("\(package.path) has joined")
     }
+    // In `btrpc process invite | btnode setup`, the reader may have exited by now. The invitation has still succeeded.
+    CommandOutput.flushQuietly()
     return package
   }
 }
