@@ -3,6 +3,7 @@
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
+private import Glibc
 private import Mount
 
 /// `btrpc put`
@@ -80,6 +81,23 @@ struct Put: ClientCommand {
       throw ValidationError("Standard input cannot be copied together with files.")
     }
     if self.update, self.paths.first == "-" { throw ValidationError("--update takes files, not standard input.") }
+    if let mode = self.standardInputFileMode {
+      for source in self.paths.dropLast() where source != "-" { try Self.require(mode, of: source) }
+    }
+  }
+
+  /// A copy gets the mode of its source. Silently ignoring a stricter `--mode` could publish a private file.
+  private static func require(_ mode: ModeExpression, of source: String) throws {
+    var status: stat = stat()
+    // The copy itself reports a source that cannot be read.
+    guard stat(LocalNameEncoding.bytes(source).map { CChar(truncatingIfNeeded: $0) } + [0], &status) == 0 else {
+      return
+    }
+    let present: FileMode = FileMode(rawValue: UInt16(status.st_mode & 0o777))
+    let wanted: FileMode = mode.applied(to: present, isDirectory: status.st_mode & S_IFMT == S_IFDIR)
+    guard present.rawValue & ~wanted.rawValue != 0 else { return }
+    throw ValidationError(
+      "--mode applies only to standard input, and \(source) allows more. Change its mode with chmod first.")
   }
 
   func run(_ client: Client) async throws {
