@@ -11,7 +11,7 @@ apt() { apt-get --yes -qq --option Dpkg::Use-Pty=0 "$@"; }
 install() { apt --no-install-recommends install "$@"; }
 # eventually COMMAND...: repeats a command until it succeeds, for about a minute.
 eventually() {
-  for _ in $(seq 120); do "$@" && return; sleep 0.5; done
+  for _ in $(seq 120); do if "$@"; then return; fi; sleep 0.5; done
   echo "This never came true: $*"
   return 1
 }
@@ -125,7 +125,7 @@ btrpc mkdir /site
 btrpc process invite /site/nas1 > /tmp/code &
 eventually test -s /tmp/code
 btnode setup --code "$(head -1 /tmp/code)" --listen 127.0.0.1:7778
-wait
+wait $!
 systemctl is-active btnode@nas1
 
 step 'When all is lost, a backup and the root key make the process again, for whoever has called sudo'
