@@ -4,7 +4,7 @@ import PackageDescription
 let package = Package(
   name: "pigeon",
   dependencies: [
-    .package(url: "https://example.org/blocktree.git", branch: "main")
+    .package(url: "https://example.org/blocktree.git", from: "1.2.0")
   ],
   targets: [
     .executableTarget(
