@@ -10,10 +10,10 @@ internal import Signals
 struct Demo: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "demo",
-    abstract: "Shows in a few steps, on this machine, what a domain does.",
+    abstract: "Checks that Blocktree works on this machine.",
     discussion: """
-      Makes a domain in a temporary directory, starts its process, stores a directory tree in it over mutual TLS, \
-      reads it back, and looks at what the disk holds. Everything is removed at the end.
+      Starts a cluster in a temporary directory, stores a directory tree over mutual TLS, and reads it back. Then \
+      checks encryption, failover, permissions, relaying and the detection of damage. Everything is removed at the end.
       """)
 
   @Flag(help: "Keep the domain's directory at the end.")
@@ -43,7 +43,7 @@ struct Demo: AsyncParsableCommand {
       }
       let first = await group.next() ?? .cancelled
       group.cancelAll()
-      // The tour ends its processes before it returns.
+      // The self-check ends its processes before it returns.
       await group.waitForAll()
       return first
     }
@@ -71,7 +71,7 @@ struct Demo: AsyncParsableCommand {
   }
 }
 
-/// Why the tour failed.
+/// Why the self-check failed.
 struct DemoFailure: Error, CustomStringConvertible {
   let description: String
 

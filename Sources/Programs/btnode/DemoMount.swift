@@ -7,7 +7,7 @@ internal import Mount
 internal import Node
 internal import Trust
 
-/// A directory that the tour mounts, for other programs to use.
+/// A directory that the self-check mounts, for other programs to use.
 struct DemoMount: Sendable {
   /// The path in the domain that is mounted.
   let domainPath: String
@@ -28,7 +28,7 @@ struct DemoMount: Sendable {
     do {
       return try await self.runMountedOrExplain(lines, client)
     } catch {
-      // Remove the mount after any error, including an interruption of the tour.
+      // Remove the mount after any error, including an interruption of the self-check.
       try? await FUSEMount.unmount(self.mountPoint, ofType: DomainMount.type, .byForce)
       throw error
     }

@@ -9,9 +9,9 @@ internal import SwiftProtobuf
 internal import Transport
 internal import Trust
 
-/// The steps of `btnode demo`. Each prints the commands that a person would type, does the same, and checks the result.
+/// The steps of `btnode demo`. Each uses real nodes through the client library, and checks the result.
 struct DemoSteps: Sendable {
-  /// The directory for everything that the tour creates.
+  /// The directory for everything that the self-check creates.
   let scratchDirectory: String
   /// The directory tree to store.
   let source: String
@@ -81,8 +81,6 @@ struct DemoSteps: Sendable {
 
   private func title(_ number: Int, _ text: String) { Output.line("\n\(number). \(text)\n") }
 
-  private func command(_ text: String) { Output.line("   $ \(text)") }
-
   private func result(_ text: String) { Output.line("   \(text)") }
 
   private static func megabytes(_ byteCount: Int) -> String {
@@ -95,7 +93,6 @@ struct DemoSteps: Sendable {
   private func makeDomain() async throws -> DomainCreation.Result {
     self.title(1, "Make a domain: a root principal, this machine's process, and an owner")
     let node = "\(self.scratchDirectory)/node1"
-    self.command("btnode init --dir \(node) --listen 127.0.0.1:0")
     let made = try await DomainCreation(listen: ListenAddress(host: "127.0.0.1", port: 0)).run(at: NodeDirectory(node))
     self.result("domain \(made.domain)")
     self.result("process \(made.process) at \(made.address), person \(made.user)")
@@ -113,7 +110,6 @@ struct DemoSteps: Sendable {
 
   private func launch(_ directory: String, log: String, advertise: String? = nil) throws -> NodeChildProcess {
     let setting = advertise.map { "BLOCKTREE_ADVERTISE=\($0)" }
-    self.command("\(setting.map { "\($0) " } ?? "")btnode run --dir \(directory)")
     let environment = ProcessInfo.processInfo.environment
       .filter { !$0.key.hasPrefix("BLOCKTREE_") }.map { "\($0.key)=\($0.value)" }
     return try NodeChildProcess(
@@ -131,18 +127,14 @@ struct DemoSteps: Sendable {
   /// Adds a process as two machines would: one makes its keys and a request, the other one certifies it.
   private func addProcess(_ path: String, named name: String) async throws -> Member {
     let directory = "\(self.scratchDirectory)/\(name)"
-    self.command("btnode request --dir \(directory) --listen 127.0.0.1:0 > \(name).request")
     let enrollment = Enrollment(NodeDirectory(directory))
     let request = try await enrollment.makeCredentialRequest(
       listen: ListenAddress(host: "127.0.0.1", port: 0), advertise: nil)
-    self.command(
-      "btrpc process add \(path) --services sector,filesystem --request \(name).request > \(name).join")
     let package = try await self.withOwnerClient { client in
       try await client.issueCredential(
         .process(services: ["sector", "filesystem"]), at: path, request: request, lifetime: .seconds(86_400))
     }
     if let process = package.newProcess { try Profile.add(process, in: self.ownerProfilePath) }
-    self.command("btnode join --dir \(directory) --credential \(name).join")
     _ = try enrollment.join(package)
     let process = try self.launch(directory, log: self.log(name))
     let member = Member(path: path, directory: directory, log: self.log(name), process: process)
@@ -152,7 +144,6 @@ struct DemoSteps: Sendable {
 
   /// Waits until all processes are voters.
   private func awaitVoters() async throws {
-    self.command("btrpc --profile \(self.ownerProfilePath) cluster status")
     let end = ContinuousClock.now + Self.stepTimeout
     while true {
       let overview = try await self.withOwnerClient { try await $0.cluster.overview() }
@@ -169,7 +160,6 @@ struct DemoSteps: Sendable {
 
   private func store(_ tree: DemoFiles.Tree) async throws {
     self.title(3, "Store a directory tree, over mutual TLS")
-    self.command("btrpc --profile \(self.ownerProfilePath) put --recursive \(self.source) \(Self.uploadPath)")
     let clock = ContinuousClock.now
     try await self.withOwnerClient { client in
       try await client.makeDirectory(Self.uploadPath)
@@ -182,18 +172,10 @@ struct DemoSteps: Sendable {
     self.result(
       "\(tree.files.count) files in \(tree.directories.count + 1) directories, \(Self.megabytes(tree.byteCount)), "
         + "durable on the disk after \(milliseconds) ms")
-    self.command("btrpc --profile \(self.ownerProfilePath) ls \(Self.uploadPath)")
-    try await self.withOwnerClient { client in
-      var names: [String] = []
-      for try await entry in client.list(Self.uploadPath) { names.append(entry.name) }
-      self.result(names.sorted().prefix(8).joined(separator: "  ") + (names.count > 8 ? "  …" : ""))
-    }
   }
 
   private func compare(_ tree: DemoFiles.Tree, _ title: String) async throws {
     self.title(4, title)
-    self.command(
-      "btrpc --profile \(self.ownerProfilePath) get --recursive \(Self.uploadPath) copy && diff -r \(self.source) copy")
     try await self.compare(tree)
     self.result("\(tree.files.count) files are the same")
   }
@@ -216,8 +198,6 @@ struct DemoSteps: Sendable {
       domainPath: Self.uploadPath, mountPoint: "\(self.scratchDirectory)/mounted", log: self.log(Self.mountLogName),
       operationTimeout: Self.stepTimeout)
     let edit = "sed -i s/noon/three/ \(mount.mountPoint)/\(name)"
-    self.command("echo 'Meet at noon.' | btrpc --profile \(self.ownerProfilePath) put - \(mount.domainPath)/\(name)")
-    self.command("btrpc --profile \(self.ownerProfilePath) mount \(mount.domainPath) \(mount.mountPoint)")
     let text = try await self.withOwnerClient { client -> [UInt8]? in
       _ = try await client.write(Array("Meet at noon.\n".utf8), to: "\(mount.domainPath)/\(name)")
       if let reason = try await mount.run(edit, client) {
@@ -227,17 +207,13 @@ struct DemoSteps: Sendable {
       return try await client.readAll("\(mount.domainPath)/\(name)").bytes
     }
     guard let text else { return }
-    self.command(edit)
-    self.command("btrpc umount \(mount.mountPoint)")
-    self.command("btrpc --profile \(self.ownerProfilePath) cat \(mount.domainPath)/\(name)")
     guard text == Array("Meet at three.\n".utf8) else { throw DemoFailure("the file is not as it was edited") }
-    self.result("Meet at three.")
+    self.result("the domain has the edited text")
   }
 
   /// Searches the disks of all stores for pieces of the files, and for their names.
   private func searchDisks(_ tree: DemoFiles.Tree, _ members: [Member]) throws {
     self.title(6, "Search the disks for the content of the files")
-    self.command("grep --recursive --text 'a line of each file' \(self.scratchDirectory)/node*/generation-1")
     var patterns: [[UInt8]] = []
     var originals: [String] = []
     for file in tree.files where file.byteCount >= 64 && patterns.count < 100 {
@@ -278,7 +254,6 @@ struct DemoSteps: Sendable {
     let target = "\(Self.uploadPath)/large"
     let index = try await self.leaderIndex(members)
     let victim = members[index]
-    self.command("btrpc --profile \(self.ownerProfilePath) put \(large) \(target) &")
     let start = ContinuousClock.now
     try await withThrowingTaskGroup(of: Void.self) { group in
       group.addTask {
@@ -286,7 +261,6 @@ struct DemoSteps: Sendable {
       }
       // Part of the file has been written by then.
       try await Task.sleep(for: .milliseconds(400))
-      self.command("kill -KILL \(victim.process.pid)    # \(victim.path), which leads")
       victim.process.signal(9)
       guard try await victim.process.end(within: Self.stepTimeout) != nil else {
         throw DemoFailure("the process did not end")
@@ -316,17 +290,14 @@ struct DemoSteps: Sendable {
       _ = try await client.write(Array("for my eyes only\n".utf8), to: path, mode: 0o600)
     }
     let profile = try Profile(contentsOf: self.ownerProfilePath)
-    self.command("btrpc --profile \(self.ownerProfilePath) --anonymous cat \(path)")
     try await self.expectRefusal(.permissionDenied) {
       _ = try await withClient(profile.anonymous, configuration: Self.configuration) { try await $0.readAll(path) }
     }
-    self.command("btrpc --profile \(self.ownerProfilePath) --anonymous put note \(Self.uploadPath)/note")
     try await self.expectRefusal(.permissionDenied) {
       _ = try await withClient(profile.anonymous, configuration: Self.configuration) {
         try await $0.write([1], to: "\(Self.uploadPath)/note")
       }
     }
-    self.command("btrpc --profile another-domain/profile --address \(made.address) ls /")
     try await self.dialFromOtherDomain(made)
     self.result("refused: the process did not accept the certificate in the TLS handshake")
   }
@@ -364,7 +335,6 @@ struct DemoSteps: Sendable {
   private func delegateDirectory(_ members: [Member]) async throws -> Member {
     self.title(9, "Give a directory a process of its own")
     let (old, new) = ("\(Self.delegatedDirectory)/before.txt", "\(Self.delegatedDirectory)/after.txt")
-    self.command("btrpc --profile \(self.ownerProfilePath) mkdir \(Self.delegatedDirectory)")
     try await self.withOwnerClient { client in
       try await client.makeDirectory(Self.delegatedDirectory)
       try await client.write(Array("Here before.\n".utf8), to: old)
@@ -372,7 +342,6 @@ struct DemoSteps: Sendable {
     let member = try await self.addProcess(
       "\(Self.delegatedDirectory)/\(Self.delegatedProcessName)", named: Self.delegatedProcessName)
     // The profile names only the other three processes, which redirect the client.
-    self.command("echo 'Stored elsewhere.' | btrpc --profile \(self.ownerProfilePath) put - \(new)")
     let bytes = Array("Stored elsewhere.\n".utf8)
     try await withClient(self.profile(startingFrom: members), configuration: Self.configuration) { client in
       _ = try await client.write(bytes, to: new)
@@ -380,8 +349,7 @@ struct DemoSteps: Sendable {
     try await withClient(self.profile(startingFrom: members), configuration: Self.configuration) { client in
       guard try await client.readAll(new).bytes == bytes else { throw DemoFailure("\(new) is not what was stored") }
       for path in [old, new] {
-        self.command("btrpc --profile \(self.ownerProfilePath) stat \(path)")
-        self.result("generation \(try await client.stat(path).id.generation)")
+        self.result("\(path) is in generation \(try await client.stat(path).id.generation)")
       }
       let generations = (try await client.stat(old).id.generation, try await client.stat(new).id.generation)
       guard generations == (1, 2) else { throw DemoFailure("the files are stored by the wrong clusters") }
@@ -397,7 +365,6 @@ struct DemoSteps: Sendable {
     let process = try self.launch(site.directory, log: site.log, advertise: Self.unreachableAddress)
     let hidden = Member(path: site.path, directory: site.directory, log: site.log, process: process)
     try await self.awaitReady(hidden)
-    self.command("btrpc --profile \(self.ownerProfilePath) cat \(Self.delegatedDirectory)/after.txt")
     let profile = try self.profile(startingFrom: members)
     let deadline = ContinuousClock.now + Self.stepTimeout
     var relay: String?
@@ -422,12 +389,6 @@ struct DemoSteps: Sendable {
 
   /// Attaches a program to the process that cannot be dialled, and sends it a request from another program.
   private func sendMessage(_ profile: Profile) async throws {
-    self.command(
-      "btrpc --profile \(self.ownerProfilePath) message serve --scope \(Self.delegatedDirectory) --service shout -- tr a-z A-Z &"
-    )
-    self.command(
-      "btrpc --profile \(self.ownerProfilePath) message call --scope \(Self.delegatedDirectory) --service shout 'anybody there?'"
-    )
     let answer = try await withClient(profile, configuration: Self.configuration) { client in
       try await withThrowingTaskGroup(of: Void.self) { group in
         let (attached, attach) = AsyncStream.makeStream(of: String.self)
@@ -448,7 +409,7 @@ struct DemoSteps: Sendable {
       }
     }
     guard answer == "ANYBODY THERE?" else { throw DemoFailure("the answer is \(answer)") }
-    self.result(answer)
+    self.result("a program at that node answered: \(answer)")
   }
 
   private func profile(startingFrom members: [Member]) throws -> Profile {
@@ -484,7 +445,6 @@ struct DemoSteps: Sendable {
         try DemoFiles.flipBit(DemoFiles.FilePosition(file: place.file, offset: place.offset + 100))
         self.result("sector 1 of \(path) is at byte \(place.offset) of \(place.file)")
       }
-      self.command("btrpc --profile \(self.ownerProfilePath) cat \(path)")
       do {
         try await client.read(path) { file in for try await _ in file {} }
       } catch let error as BlocktreeError where error.code == .dataLoss {
@@ -502,7 +462,6 @@ struct DemoSteps: Sendable {
   }
 
   private func end(_ member: Member) async throws {
-    self.command("kill -TERM \(member.process.pid)    # \(member.path)")
     member.process.signal(15)
     guard try await member.process.end(within: Self.stepTimeout) == .exited(0) else {
       throw DemoFailure("the process \(member.path) did not shut down cleanly")
