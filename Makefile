@@ -7,9 +7,11 @@ SHELL := /bin/bash
 # Debian packages for builds, and further ones for tests and benchmarks.
 BUILD_PACKAGES := libc-ares-dev libnghttp2-dev libsqlite3-dev pkg-config zlib1g-dev
 SHIPPED_PACKAGES := $(BUILD_PACKAGES) binutils libstdc++-12-dev
-TEST_PACKAGES := cadaver chromium curl dnsmasq-base dpkg-dev e2fsprogs fio fuse3 g++ gcc git golang-go golang-google-grpc-dev \
-	golang-goprotobuf-dev groff-base iproute2 libgrpc++-dev libnghttp2-dev libprotobuf-c-dev libpython3.11-testsuite libssl-dev libvips-tools litmus mount nftables nghttp2-client openssl protobuf-c-compiler \
-	protobuf-compiler protobuf-compiler-grpc python3 python3-venv rclone rsync sqlite3 zsh
+# `make test` needs these for the C client and its summary. Debian 12, Debian 13 and Ubuntu 24.04 must all have them.
+TEST_PACKAGES := gcc libprotobuf-c-dev libssl-dev openssl protobuf-c-compiler python3
+SYSTEM_TEST_PACKAGES := cadaver chromium curl dnsmasq-base dpkg-dev e2fsprogs fio fuse3 g++ git golang-goprotobuf-dev \
+	groff-base iproute2 libgrpc++-dev libvips-tools litmus mount nftables nghttp2-client protobuf-compiler \
+	protobuf-compiler-grpc python3-venv rclone rsync sqlite3 zsh
 # For generating and compiling the Go client.
 GO_PACKAGES := golang-go golang-google-grpc-dev golang-google-protobuf-dev
 MOUNT_TEST_PACKAGES := bonnie++ dbench stress-ng
@@ -40,46 +42,40 @@ build-shipped := scripts/build-static .build/shipped
 build-btbench := BLOCKTREE_BENCHMARKS=1 $(build-shipped) btbench btnode btrpc
 
 .PHONY: demo
-demo: ## Builds what is missing and runs the tour, in a temporary directory.
-	@scripts/install-packages $(BUILD_PACKAGES)
-	scripts/swift build --product btnode
-	.build/release/btnode demo
+demo: build ## Builds the programs, and runs a cluster of three nodes in a temporary directory.
+	@scripts/demo
 
-# The tests to run: a pattern for `swift test --filter`. Empty for all tests.
+# The tests to run: a pattern for `swift test --filter`. It finds tests of both tiers.
 FILTER ?=
 
 # The test module that FILTER begins with, unless the pattern has alternatives.
 filtered-module = $(if $(findstring |,$(FILTER)),,$(filter $(notdir $(wildcard Tests/*/*Tests)),$(firstword $(subst ., ,$(FILTER)))))
 
-install-test-packages := scripts/install-packages $(BUILD_PACKAGES) $(TEST_PACKAGES) $(GO_PACKAGES)
-# Unlike Debian's packages, these tools replace no file that the compiler reads, so a build can run meanwhile.
-install-test-tools := scripts/install-python && scripts/install-program prometheus promtool && \
-	scripts/install-conda grpcurl && scripts/install-conda rclone --resync-mode bisync --help
+.PHONY: build-tests
+build-tests:
+	@scripts/install-packages $(BUILD_PACKAGES) $(TEST_PACKAGES)
+	scripts/build-tests $(filtered-module)
+
+.PHONY: test
+test: build-tests ## Runs the module tests and the end-to-end tests, or any tests that FILTER names.
+	scripts/test '$(or $(FILTER),--basic)'
 
 .PHONY: test-tools
-test-tools:
-	@$(install-test-packages)
-	@$(install-test-tools)
+test-tools: ## Installs the tools of the system tests, and lists what this machine still lacks.
+	@scripts/install-test-tools $(BUILD_PACKAGES) $(TEST_PACKAGES) $(SYSTEM_TEST_PACKAGES) $(GO_PACKAGES)
 
-# The pipe carries nothing. It runs both sides in the foreground, and fails if either does.
-.PHONY: test
-test: ## Runs all tests, interoperability included; or those that FILTER names.
-	@$(install-test-packages)
-	@($(install-test-tools)) >&2 | scripts/build-tests $(filtered-module)
-	$(if $(FILTER),,scripts/check-api)
-	scripts/test $(if $(FILTER),'$(FILTER)')
+.PHONY: test-system
+test-system: test-tools build-tests ## Runs all other tests: clusters, mounts, browsers, other languages, simulations.
+	scripts/test '$(or $(FILTER),--system)'
 
 .PHONY: test-bench
-test-bench: ## Builds btbench, and tests that the benchmarks run.
-	@scripts/install-packages $(BUILD_PACKAGES) $(TEST_PACKAGES)
-	@scripts/install-python
+test-bench: test-tools ## Builds btbench, and tests that the benchmarks run.
 	BLOCKTREE_BENCHMARKS=1 scripts/build-tests BenchmarkTests
 	scripts/test '^BenchmarkTests\.'
 
 .PHONY: test-mount
-test-mount: ## Has real programs work in mounted folders as long as it takes to find rare faults: an hour.
-	@scripts/install-packages $(BUILD_PACKAGES) $(TEST_PACKAGES) $(MOUNT_TEST_PACKAGES)
-	@scripts/install-python
+test-mount: test-tools ## Has real programs work in mounted folders as long as it takes to find rare faults: an hour.
+	@scripts/install-packages $(MOUNT_TEST_PACKAGES)
 	scripts/build-tests
 	BLOCKTREE_SOAK=1 MOUNT_JOBS=all scripts/test '^(Cluster|Interop)Tests\.Mount'
 
@@ -90,7 +86,7 @@ FORMER ?=
 test-upgrade: ## Upgrades clusters that the programs in FORMER=DIR, of an earlier release, have made, and goes back, under load.
 	@[ -x '$(FORMER)/btnode' ] && [ -x '$(FORMER)/btrpc' ] || \
 		{ echo 'make test-upgrade FORMER=DIR: the folder needs the btnode and btrpc of an earlier release' >&2; exit 1; }
-	@scripts/install-packages $(BUILD_PACKAGES) $(TEST_PACKAGES)
+	@scripts/install-packages $(BUILD_PACKAGES) $(TEST_PACKAGES) curl fuse3
 	scripts/build-tests
 	BLOCKTREE_FORMER_PROGRAMS="$$(realpath '$(FORMER)')" scripts/test '^ClusterTests\.UpgradeTests'
 
@@ -103,7 +99,8 @@ soak: ## Runs all tests in their long variants, random ones with SOAK=10 times a
 	scripts/generate --check
 	scripts/generate-go --check
 	BLOCKTREE_BENCHMARKS=1 scripts/build-tests
-	BLOCKTREE_SOAK=1 scripts/test
+	BLOCKTREE_SOAK=1 scripts/test --basic
+	BLOCKTREE_SOAK=1 scripts/test --system
 	for round in $$(seq 2 $(SOAK)); do BLOCKTREE_SOAK=1 scripts/test '^(Cluster|Security)Tests\.'; done
 	BLOCKTREE_SOAK=$(SOAK) scripts/test '^(Actors|DiscoverySimulation|Filesystem|Inodes|Linearizability|Raft)Tests\.'
 	BLOCKTREE_SOAK=$(SOAK) scripts/test '^(RaftSimulation|Replication|Routes|SectorStore|Sectors)Tests\.'
@@ -116,7 +113,7 @@ build: ## Builds the programs, btnode and btrpc, into .build/release.
 	scripts/swift build --product btrpc
 
 .PHONY: release
-release: ## Builds them as they are shipped, without assertions, into .build/shipped/release.
+release: ## Builds them as they are shipped, without assertions and with separate symbols, into .build/shipped/release.
 	@scripts/install-packages $(SHIPPED_PACKAGES)
 	$(build-shipped) btnode btrpc
 
@@ -132,7 +129,7 @@ test-package: ## Installs, upgrades, removes and purges that package on a fresh 
 	scripts/test-package .build/package/blocktree_*.deb
 
 .PHONY: test-library
-test-library: ## Has another package use our libraries, by git, and call a process with them.
+test-library: ## Has another package use our libraries, by a version tag, and call a process with them.
 	@scripts/install-packages $(BUILD_PACKAGES) git
 	scripts/swift build --product btnode
 	scripts/test-library .build/release/btnode
@@ -262,7 +259,8 @@ lint: ## Checks all that needs no tests.
 	@scripts/install-packages $(LINT_PACKAGES) $(GO_PACKAGES)
 	@scripts/install-python
 	@$(MAKE) --no-print-directory --jobs=$$(nproc) --output-sync check-schema check-format check-go check-python \
-		check-browser check-defects check-english check-imports check-lines check-links check-paths check-promises
+		check-browser check-defects check-english check-imports check-int128 check-lines check-links check-paths \
+		check-promises
 	scripts/check-generated
 
 .PHONY: format
@@ -312,6 +310,11 @@ check-imports: ## Checks that modules import only what scripts/imports.txt allow
 	@scripts/install-packages $(LINT_PACKAGES)
 	scripts/check-imports
 
+.PHONY: check-int128
+check-int128: ## Checks that no Int128 can be passed to an async function, which Swift miscompiles.
+	@scripts/install-packages $(LINT_PACKAGES)
+	scripts/check-int128
+
 .PHONY: check-lines
 check-lines: ## Checks that comments and pages keep to 120 characters in a line.
 	@scripts/install-packages $(LINT_PACKAGES)
@@ -328,7 +331,7 @@ check-paths: ## Checks that no file names a place of one machine.
 	scripts/check-paths
 
 .PHONY: check-promises
-check-promises: ## Checks that each promise of docs/guarantees.md names a test that `make test` runs.
+check-promises: ## Checks that each promise of docs/guarantees.md names a test that CI runs.
 	@scripts/install-packages $(LINT_PACKAGES)
 	scripts/check-promises
 

@@ -393,6 +393,8 @@ package.targets += folder(
 package.targets += folder(
   "Tests/Support",
   [
+    // Limits of the test process, which must be set before it starts any test.
+    .target(name: "CTestDefaults"),
     // Clusters of real `btnode` processes. Tests that use them need the programs.
     module(
       "DaemonClusters",
@@ -419,7 +421,7 @@ package.targets += folder(
     // Domains for tests, with principals and their credentials.
     module("TestDomains", ["Trust"], settings: directing),
     // Shared helpers for random tests.
-    module("TestSupport", ["Signals"]),
+    module("TestSupport", ["CTestDefaults", "Signals"]),
   ])
 
 package.targets += folder(
@@ -436,13 +438,16 @@ package.targets += folder(
         "Inodes", "Linearizability", "Node", "TestSupport", "Transport", "Trust", "btnode", "btrpc",
         .grpcCore, .nioCore, .nioPosix, .protobuf,
       ]),
+    // The part of this folder that `make test` runs: real daemons, `btrpc` and the C client.
+    tests(
+      "EndToEndTests", ["BlocktreeClient", "DaemonClusters", "TestSupport", "Trust", "btnode", "btrpc"], exclude: ["c"]),
     // Clients in other languages, the programs themselves, and bad input, against a real node.
     tests(
       "InteropTests",
       [
         "BlocktreeActors", "BlocktreeClient", "BlocktreeSchema", "DaemonClusters", "EmbeddedClusters", "TestSupport",
         "Trust", "btnode", "btrpc", "greeter", .protobuf,
-      ], exclude: ["README.md", "c", "cpp", "go", "python"]),
+      ], exclude: ["README.md", "cpp", "go", "python"]),
     // A table of the permissions for each call, tested in one domain of whole nodes.
     tests(
       "SecurityTests",

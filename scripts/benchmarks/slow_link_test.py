@@ -1,13 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests that an upload over real thin uplinks keeps its leader, and reaches each member once."""
 
-import os
 import sys
 from pathlib import Path
 
 from .distant import THIN_LINE, Upload, distant_cluster
 from .files import make_large
-from .programs import Failure, run
 from .workspace import home, isolate
 
 MOST_NEW_TERMS: int = 1
@@ -17,19 +15,7 @@ MOST_COPIES: float = 2.8
 TIMEOUT: int = 150
 
 
-def can_make_links() -> bool:
-    try:
-        run("unshare", "--net", "--pid", "--fork", "--mount-proc", "true")
-        Path("/dev/net/tun").open("r+b", buffering=0).close()
-    except (Failure, OSError):
-        return False
-    return os.geteuid() == 0
-
-
 def main(programs: Path) -> None:
-    if not can_make_links():
-        print("The upload over a slow link is skipped: it needs root, namespaces and /dev/net/tun.")
-        return
     isolate()
     # In memory, so that the syncs of other tests cause no election.
     with home(Path("/dev/shm")) as top, distant_cluster(programs, top, [THIN_LINE] * 3) as homes:

@@ -5,12 +5,13 @@ import DNSFixture
 import Foundation
 import Synchronization
 import TestDomains
+import TestSupport
 import Testing
 import Trust
 
 @Suite(
   "Finding processes by DNS",
-  .enabled(if: DNSServer.program != nil, "It needs dnsmasq, from the package dnsmasq-base."))
+  .needs("dnsmasq"))
 struct DNSBootstrapTests {
   /// A DNS server with records for these members, in this order.
   private func dns(_ members: [MockCluster.Member]) async throws -> DNSServer {

@@ -65,7 +65,7 @@ struct FUSEMountTests {
     #expect(Fusermount.escape("a,\u{301}").utf8.elementsEqual("a\\,\u{301}".utf8))
   }
 
-  @Test("A working mount is not replaced, and one whose program has ended is", .needsFUSE)
+  @Test("A working mount is not replaced, and one whose program has ended is", .needs("fuse"))
   func former() async throws {
     let options = FUSEMount.Options(source: "next", type: MemoryMount.type)
     try await MemoryMount.with { mount in
@@ -87,7 +87,7 @@ struct FUSEMountTests {
     }
   }
 
-  @Test("A mount that does not answer is not replaced, and can be unmounted by force", .needsFUSE)
+  @Test("A mount that does not answer is not replaced, and can be unmounted by force", .needs("fuse"))
   func silent() async throws {
     let scratch = try Scratch()
     let options = FUSEMount.Options(source: "nobody", type: MemoryMount.type)
@@ -101,7 +101,7 @@ struct FUSEMountTests {
     withExtendedLifetime(device) {}
   }
 
-  @Test("Mounting works without root through fusermount3, and reports its errors", .needsFUSE)
+  @Test("Mounting works without root through fusermount3, and reports its errors", .needs("fuse"))
   func helper() async throws {
     let scratch = try Scratch()
     var options = FUSEMount.Options(source: "a, b\\c", type: MemoryMount.type)

@@ -5,24 +5,44 @@ import Foundation
 import TestSupport
 import Testing
 
-@Suite("A mounted filesystem", .needsFUSE, .timed, .timeLimit(.minutes(15)))
+@Suite("A mounted filesystem", .needs("fuse"), .timed, .timeLimit(.minutes(15)))
 struct FUSESessionTests {
   @Test("Common programs work in the folder")
   func programs() async throws {
     try await MemoryMount.with { mount in
       try await mount.succeed(
         """
-        mkdir -p a/b && echo one > a/b/one && echo two >> a/b/one && [ "$(cat a/b/one)" = $'one\\ntwo' ]
-        source=$(mktemp) && head -c 5000000 /dev/urandom > $source && cp $source big && cmp $source big && rm $source
-        ln big hard && [ "$(stat -c %h big)" = 2 ] && ln -s a/b link && [ "$(ls link/)" = one ]
-        mv a/b/one a/two && [ ! -e a/b/one ] && rmdir a/b && ! rmdir a
-        chmod 600 big && touch -d '1969-07-20 20:17:40.123456789 UTC' big
+        mkdir -p a/b
+        echo one > a/b/one
+        echo two >> a/b/one
+        [ "$(cat a/b/one)" = $'one\\ntwo' ]
+        source=$(mktemp)
+        head -c 5000000 /dev/urandom > $source
+        cp $source big
+        cmp $source big
+        rm $source
+        ln big hard
+        [ "$(stat -c %h big)" = 2 ]
+        ln -s a/b link
+        [ "$(ls link/)" = one ]
+        mv a/b/one a/two
+        [ ! -e a/b/one ]
+        rmdir a/b
+        (! rmdir a)
+        chmod 600 big
+        touch -d '1969-07-20 20:17:40.123456789 UTC' big
         [ "$(stat -c '%a %.9Y %s' big)" = '600 -14182939.876543211 5000000' ]
-        truncate -s 3 big && [ "$(stat -c %s hard)" = 3 ]
-        touch $'odd \\n\\xff name' && [ "$(find . -name 'odd*' | wc -l)" = 2 ]
-        mkdir many && (cd many && seq 500 | xargs touch && [ "$(ls | wc -l)" = 500 ] && ls -l | tail -1)
-        rm -r many && [ "$(df --output=size . | tail -1)" -gt 0 ]
-        exec 3<> gone && rm gone && echo still >&3 && [ "$(cat /proc/$$/fd/3)" = still ]
+        truncate -s 3 big
+        [ "$(stat -c %s hard)" = 3 ]
+        touch $'odd \\n\\xff name'
+        [ "$(find . -name 'odd*' | wc -l)" = 2 ]
+        mkdir many; (cd many; seq 500 | xargs touch; [ "$(ls | wc -l)" = 500 ]; ls -l | tail -1)
+        rm -r many
+        [ "$(df --output=size . | tail -1)" -gt 0 ]
+        exec 3<> gone
+        rm gone
+        echo still >&3
+        [ "$(cat /proc/$$/fd/3)" = still ]
         rm -r *
         """)
       // The kernel has released all files and lookups.
@@ -112,7 +132,8 @@ struct FUSESessionTests {
     try await MemoryMount.with(limits) { mount in
       try await mount.succeed(
         """
-        for i in 1 2 3 4 5 6; do (head -c 3000000 /dev/zero > $i; cmp -n 3000000 $i /dev/zero) & done; wait
+        for i in 1 2 3 4 5 6; do (head -c 3000000 /dev/zero > $i; cmp -n 3000000 $i /dev/zero) & jobs[i]=$!; done
+        for job in ${jobs[@]}; do wait $job; done
         [ "$(cat ? | wc -c)" = 18000000 ]
         """)
       let holder = try mount.start("exec 3> file; flock 3; echo locked; cat")

@@ -5,7 +5,7 @@ import Synchronization
 import TestSupport
 import Testing
 
-@Suite("A disk that reports only on closing a file that it is full", .needsFUSE, .timed, .timeLimit(.minutes(15)))
+@Suite("A disk that reports only on closing a file that it is full", .needs("fuse"), .timed, .timeLimit(.minutes(15)))
 struct FullDiskTests {
   @Test("A file that could not be written completely does not replace the old one")
   func replacing() async throws {

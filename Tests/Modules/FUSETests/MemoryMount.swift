@@ -18,7 +18,7 @@ struct MemoryMount {
 
   /// Runs lines of bash in the mounted folder.
   func start(_ lines: String) throws -> Program {
-    try Program("bash", ["-c", "cd '\(self.path)' && \(lines)"], environment: ["LC_ALL": "C.UTF-8"])
+    try Program("bash", ["-c", "cd '\(self.path)' || exit\n\(lines)"], environment: ["LC_ALL": "C.UTF-8"])
   }
 
   @discardableResult
@@ -54,20 +54,5 @@ struct MemoryMount {
     }
     try await session.value
     try result.get()
-  }
-
-  /// Whether this process may mount filesystems, which containers often forbid.
-  static func isPossible() async -> Bool {
-    guard let scratch = try? Scratch() else { return false }
-    let options = FUSEMount.Options(source: "a try", type: Self.type)
-    guard let device = try? await FUSEMount.make(at: scratch.path, options) else { return false }
-    defer { withExtendedLifetime(device) {} }
-    return (try? await FUSEMount.unmount(scratch.path, ofType: Self.type, .lazily)) != nil
-  }
-}
-
-extension Trait where Self == ConditionTrait {
-  static var needsFUSE: Self {
-    .enabled("It needs /dev/fuse, and root or fusermount3, from the package fuse3.") { await MemoryMount.isPossible() }
   }
 }

@@ -425,11 +425,9 @@ struct ConnectTests {
       let home = try await LinkProcess(self.domain, "/site/nas1")
       try await running([home, stranger]) {
         let channel = try await stranger.dialer.connectSocket(to: try await home.address, beginningWith: .keptForCalls)
-        await #expect(throws: (any Error).self) {
-          try await stranger.transport.connections.beginServingAfterHandshake(channel, kind: .keptForCalls)
-          try await channel.closeFuture.get()
-          throw CancellationError()
-        }
+        // With TLS 1.3, this side may complete its handshake before the other one refuses it.
+        _ = try? await stranger.transport.connections.beginServingAfterHandshake(channel, kind: .keptForCalls)
+        try await eventually("the connection is closed") { !channel.isActive }
         #expect(home.kept.connections.isEmpty)
       }
     }

@@ -111,9 +111,6 @@ struct MonitoringFilesTests {
       }
       #expect(headings.contains(place[1]), "\(alert)")
     }
-    // Prometheus's own tool checks the rules if it is installed.
-    guard let promtool = Self.promtool else { return }
-    try await Program.succeed(promtool, ["check", "rules", Self.rules.path()])
   }
 
   private static var promtool: String? {
@@ -123,11 +120,10 @@ struct MonitoringFilesTests {
 
   @Test(
     "Alerts fire when their cause exists, and only then",
-    .enabled("There is no promtool: 'scripts/install-program prometheus promtool' fetches it.") {
-      Self.promtool != nil
-    }, arguments: ["alerts", "slow-alerts"])
+    .needs("promtool"), arguments: ["alerts", "slow-alerts"])
   func firing(name: String) async throws {
     let tests = Built.package.appending(path: "Tests/System/Monitoring/\(name).test.yml").path()
+    try await Program.succeed(#require(Self.promtool), ["check", "rules", Self.rules.path()])
     try await Program.succeed(#require(Self.promtool), ["test", "rules", tests])
   }
 

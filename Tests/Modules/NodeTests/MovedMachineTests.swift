@@ -6,7 +6,7 @@ import Testing
 
 @Suite(
   "A machine that gets another address", .timeLimit(.minutes(15)), .timed,
-  .enabled("Network namespaces can be made here.") { await Namespaces.obstacle() == nil })
+  .needs("network-namespaces"))
 struct MovedMachineTests {
   @Test("A running process publishes the new address, its profile works, and doctor names a chosen address")
   func moved() async throws {

@@ -116,7 +116,7 @@ struct ServicesTests {
         validity: Validity(from: .now, lifetime: .seconds(600)))
       let security = try TransportSecurity(
         root: profile.root, identity: TransportSecurity.Identity(chain: chain, key: key))
-      await #expect(throws: ConnectionError.self) {
+      await expectError("the TLS handshake failed") {
         try await Dialer(security, group: .singletonMultiThreadedEventLoopGroup)
           .withConnection(to: point.address, expecting: point.path) { _ in }
       }
@@ -148,7 +148,7 @@ struct ServicesTests {
           connection.close()
         }
       }
-      await #expect(throws: ConnectionError.self) {
+      await expectError("the TLS handshake failed") {
         try await dialer.withConnection(to: point.address, expecting: point.path) { _ in }
       }
     }

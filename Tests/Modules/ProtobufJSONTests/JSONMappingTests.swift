@@ -7,7 +7,7 @@ internal import SwiftProtobuf
 internal import TestSupport
 internal import Testing
 
-@Suite(.timed) struct JSONMappingTests {
+@Suite(.needs("python"), .timed) struct JSONMappingTests {
   let reference: Reference
   let pool: DescriptorPool
 

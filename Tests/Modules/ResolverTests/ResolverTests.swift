@@ -8,7 +8,7 @@ import Testing
 
 @Suite(
   "Lookups with a real DNS server",
-  .enabled(if: DNSServer.program != nil, "It needs dnsmasq, from the package dnsmasq-base."))
+  .needs("dnsmasq"))
 struct ResolverTests {
   private func addresses(_ text: String, at server: DNSServer) async throws -> [String] {
     var random = SystemRandomNumberGenerator()

@@ -8,7 +8,7 @@ import Testing
 struct GeneratedTests {
   @Test("The generated sources match the schema")
   func isCurrent() async throws {
-    try await Program.succeed(Built.package.appending(path: "scripts/check-generated").path(), [])
+    try await Program.succeed(Built.package.appending(path: "scripts/check-generated").path(), ["--digests"])
   }
 
   @Test(
@@ -78,7 +78,9 @@ struct GeneratedForBuildTests {
     #expect(try package.contents(of: "output/a.pb.swift") == Data("messages\ncalls\n".utf8))
   }
 
-  @Test("A build generates the messages and calls of a changed schema", .enabled(if: PackageCopy.hasGenerators))
+  @Test(
+    "A build generates the messages and calls of a changed schema",
+    .enabled(if: PackageCopy.hasGenerators, "Only 'make soak' runs it."))
   func generates() async throws {
     let package = try PackageCopy()
     // When the build was planned, this file had no service.
@@ -143,7 +145,7 @@ private struct PackageCopy {
   }
 
   func expectCheckFails(naming path: String) async throws {
-    let end = try await Program.run(self.url("scripts/check-generated").path(), [])
+    let end = try await Program.run(self.url("scripts/check-generated").path(), ["--digests"])
     #expect(end.status == 1 && end.errors.contains("/\(self.url(path).lastPathComponent)\n"), "\(end)")
   }
 

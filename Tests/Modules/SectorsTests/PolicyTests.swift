@@ -5,6 +5,7 @@ import SectorStore
 import Sectors
 import TestClusters
 import TestDomains
+import TestSupport
 import Testing
 import Trust
 
@@ -421,21 +422,18 @@ struct VerifiedCredentialTests {
     let byPrincipal = try await commit(dora.file.bytes, by: ann)
     await expectRefused(.permissionDenied) { try await test.apply(byPrincipal, by: ann) }
     let foreign = try TestDomain().principal(.user, "/ann").file.bytes
-    for (bytes, what): ([UInt8], Comment) in [
-      (foreign, "of another domain"), ([1, 2, 3], "no credential"),
-      (Array(dora.file.bytes.dropLast()), "cut off"),
-    ] {
+    for bytes in [foreign, [1, 2, 3], Array(dora.file.bytes.dropLast())] {
       let bad = try await commit(bytes, by: test.domain.node)
-      await #expect(throws: SectorError.self, what) { try await test.apply(bad, by: test.domain.node) }
+      await expectError("badSignature", #"malformed("credential")"#) { try await test.apply(bad, by: test.domain.node) }
     }
     let good = try await commit(dora.file.bytes, by: test.domain.node)
     // Two concurrent commits of the same path: one of them succeeds.
     let rival = try await commit(dora.file.bytes, by: test.domain.node)
     let outcomes = await test.perform([good, rival], by: test.domain.node)
     #expect(outcomes.map { (try? $0.get()) != nil } == [true, false])
-    await #expect(throws: SectorError.self) { try await test.apply(rival, by: test.domain.node) }
+    await expectError(#"contradiction("credential")"#) { try await test.apply(rival, by: test.domain.node) }
     let taken = try await commit(test.domain.principal(.user, "/bob").file.bytes, by: test.domain.node)
-    await #expect(throws: SectorError.self) { try await test.apply(taken, by: test.domain.node) }
+    await expectError(#"contradiction("credential")"#) { try await test.apply(taken, by: test.domain.node) }
   }
 
   @Test("Only a newer credential replaces one, and a process may change only its own addresses")
@@ -465,11 +463,11 @@ struct VerifiedCredentialTests {
       try copy.take(commit.records[0])
       inode = copy
     }
-    await #expect(throws: SectorError.self, "older") { try await replace(process(1).file, by: node) }
-    await #expect(throws: SectorError.self, "as old, with other marks") {
+    await expectError(#"contradiction("credential")"#) { try await replace(process(1).file, by: node) }
+    await expectError(#"contradiction("credential")"#) {
       try await replace(process(2, services: [.sector]).file, by: node)
     }
-    await #expect(throws: SectorError.self, "another path") { try await replace(ann.file, by: node) }
+    await expectError(#"contradiction("credential")"#) { try await replace(ann.file, by: node) }
     let moved = try CredentialAddresses(
       keyID: second.credential.keyID, addresses: [NetworkAddress(parsing: "10.0.0.2:7000")], serial: 2,
       issuedAtMilliseconds: 1
@@ -478,15 +476,15 @@ struct VerifiedCredentialTests {
     await expectRefused(.permissionDenied) { try await replace(elsewhere, by: ann) }
     let forged = SignedAddresses(
       addresses: moved.addresses, signature: try ann.key.sign(.zero, purpose: .credentialAddresses))
-    await #expect(throws: SectorError.self) {
+    await expectError("badSignature") {
       try await replace(second.file.replacing(addresses: forged), by: second)
     }
     try await replace(elsewhere, by: second)
     #expect(try test.group.credentials.entry(second.path)?.credential.addresses?.addresses.serial == 2)
-    await #expect(throws: SectorError.self, "older addresses") { try await replace(second.file, by: second) }
+    await expectError(#"contradiction("credential")"#) { try await replace(second.file, by: second) }
     // New marks need an authority's signature, and a filesystem service to commit them.
     let third = try process(3, services: [.filesystem])
-    await #expect(throws: SectorError.self) { try await replace(third.file, by: second) }
+    await expectError("permissionDenied") { try await replace(third.file.replacing(addresses: moved), by: second) }
     try await replace(third.file.replacing(addresses: moved), by: node)
     #expect(try test.group.roles.filesystemServiceDirectory(of: third.credential) == .rootDirectory)
   }

@@ -65,9 +65,9 @@ struct ClientTests {
   @Test("A server with a user's certificate is refused")
   func userAsServer() async throws {
     try await withServer(self.security(self.domain.identity(.user, "/users/eve"))) { server in
-      await #expect(throws: ConnectionError.self) { try await dialer(self.security(nil)).dial(server.address) }
+      await expectError("/users/eve", "cannot be trusted") { try await dialer(self.security(nil)).dial(server.address) }
       // Even if the client asked for that path.
-      await #expect(throws: ConnectionError.self) {
+      await expectError("/users/eve", "cannot be trusted") {
         try await dialer(self.security(nil)).dial(server.address, expecting: TreePath(parsing: "/users/eve"))
       }
     }

@@ -9,7 +9,7 @@ import Trust
 
 /// Uses an ordinary TLS client that resumes sessions, which ours never does.
 @Suite(
-  "Resumed TLS sessions", .enabled(if: FileManager.default.isExecutableFile(atPath: OpenSSL.path)),
+  "Resumed TLS sessions", .needs("openssl"),
   .timeLimit(.minutes(15)))
 struct ResumptionTests {
   @Test("A resumed session has its original caller", arguments: [true, false])

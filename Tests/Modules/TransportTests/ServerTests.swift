@@ -199,7 +199,7 @@ struct ServerTests {
     }
     let eve = dialer(try TransportSecurity(root: self.domain.root, identity: identity))
     try await withServer(self.security) { server in
-      await #expect(throws: ConnectionError.self) { try await eve.dial(server.address) }
+      await expectError("the TLS handshake failed") { try await eve.dial(server.address) }
       try await self.user().withConnection(to: server.address) {
         expectEqual(try await $0.text(TestMethod.caller), "user /users/ada")
       }
@@ -224,9 +224,9 @@ struct ServerTests {
           revoked.withLock { _ = $0.insert(key) }
           #expect(server.connections.closeConnections { $0.caller.credential?.keyID == key } == 1)
           try await eventually { !connection.isUsable }
-          await #expect(throws: (any Error).self) { try await connection.call(TestMethod.echo) }
+          await expectError("unavailable", "clientIsStopped") { try await connection.call(TestMethod.echo) }
         }
-        await #expect(throws: ConnectionError.self) { try await eve.dial(server.address) }
+        await expectError("the TLS handshake failed") { try await eve.dial(server.address) }
         expectEqual(try await bob.text(TestMethod.caller), "user /users/bob")
       }
     }
@@ -266,7 +266,7 @@ struct ServerTests {
         try await eventually { !connection.isUsable }
       }
       clock.withLock { $0 = validity.notAfter + 1 }
-      await #expect(throws: ConnectionError.self) { try await dialer.dial(server.address) }
+      await expectError("the TLS handshake failed") { try await dialer.dial(server.address) }
     }
   }
 

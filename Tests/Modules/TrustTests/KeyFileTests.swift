@@ -57,7 +57,7 @@ struct KeyFileTests {
     #expect(throws: Never.self) { try KeyFile.load(from: self.file) }
   }
 
-  @Test("A key file of another user is refused", .enabled(if: geteuid() == 0))
+  @Test("A key file of another user is refused", .needs("root"))
   func foreignOwner() throws {
     try KeyFile.create(self.keys, at: self.file)
     #expect(chown(self.file, 65534, 65534) == 0)

@@ -11,7 +11,7 @@ import X509
 
 /// An ordinary TLS library that does not know paths must reach the same verdicts by DNS names.
 @Suite(
-  "OpenSSL", .enabled(if: FileManager.default.isExecutableFile(atPath: OpenSSL.path)), .timeLimit(.minutes(15)))
+  "OpenSSL", .needs("openssl"), .timeLimit(.minutes(15)))
 struct OpenSSLTests {
   let domain: TestDomain
   let site: CertificateAuthority

@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 import Web
 
-@Suite("Confined programs", .timeLimit(.minutes(5)), .timed)
+@Suite("Confined programs", .needs("landlock"), .timeLimit(.minutes(5)), .timed)
 struct ConfinedProgramTests {
   private static let limits = ConfinedProgram.Limits(memoryBytes: 16 << 20)
 
@@ -45,7 +45,7 @@ struct ConfinedProgramTests {
       echo end
       """
     #expect(try await self.confined(script) == "end\n")
-    let free = try await Shell(directory: scratch.path, profile: scratch.path).succeed(script)
+    let free = try await Shell(directory: scratch.path, profile: scratch.path).run(script).output
     #expect(free == "read\nwrite\ncreate\nlist\nconnect\nsignal\nenvironment\nend\n")
   }
 

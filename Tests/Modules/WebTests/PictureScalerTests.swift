@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 import Web
 
-@Suite("Scaling pictures", .timeLimit(.minutes(5)), .timed)
+@Suite("Scaling pictures", .needs("landlock", "vips"), .timeLimit(.minutes(5)), .timed)
 struct PictureScalerTests {
   private let scratch: Scratch
 

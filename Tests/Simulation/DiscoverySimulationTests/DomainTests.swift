@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// Compares counters only, which follow from the seed; no time is measured.
-@Suite("Simulated domains")
+@Suite("Simulated domains", .needsMake)
 struct DomainTests {
   private func run(_ shape: DomainShape, seed: UInt64, _ change: (inout Behaviour) -> Void) async -> SimulationReport {
     var behaviour = Behaviour()

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import Linearizability
+import TestSupport
 import Testing
 
 /// Expects that the history is violated, and that the report names the operation that cannot be placed. Compares the
@@ -18,7 +19,7 @@ private func expectViolated<M: Model>(
   #expect(explanation.text.contains("\n  \(culprit) client "), "\(verdict)", sourceLocation: sourceLocation)
 }
 
-@Suite("Register histories that are not linearizable")
+@Suite("Register histories that are not linearizable", .needsMake)
 struct BadRegisterTests {
   private let model = RegisterModel<Int>()
   private var history = History<RegisterModel<Int>>()
@@ -174,7 +175,7 @@ struct BadRegisterTests {
   }
 }
 
-@Suite("Versioned file histories that are not linearizable")
+@Suite("Versioned file histories that are not linearizable", .needsMake)
 struct BadFileTests {
   private let model = VersionedModel<String>()
   /// A single write, which created version 1.
@@ -283,7 +284,7 @@ struct BadFileTests {
   }
 }
 
-@Suite("List and set histories that are not linearizable")
+@Suite("List and set histories that are not linearizable", .needsMake)
 struct BadCollectionTests {
   private let list = ListModel<Int>()
   private let set = SetModel<String>()
@@ -362,7 +363,7 @@ struct BadCollectionTests {
   }
 }
 
-@Suite("Explanations of violated histories")
+@Suite("Explanations of violated histories", .needsMake)
 struct ExplanationTests {
   @Test("An explanation is readable text")
   func text() {

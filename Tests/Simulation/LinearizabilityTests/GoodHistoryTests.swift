@@ -2,6 +2,7 @@
 
 import Foundation
 import Linearizability
+import TestSupport
 import Testing
 
 private func expectLinearizable<M: Model>(
@@ -11,7 +12,7 @@ private func expectLinearizable<M: Model>(
   #expect(verdict.isLinearizable, "\(verdict)", sourceLocation: sourceLocation)
 }
 
-@Suite("Linearizable histories")
+@Suite("Linearizable histories", .needsMake)
 struct GoodHistoryTests {
   typealias Registers = History<RegisterModel<Int>>
   typealias Files = History<VersionedModel<String>>
@@ -152,7 +153,7 @@ struct GoodHistoryTests {
   }
 }
 
-@Suite("The budget of a check")
+@Suite("The budget of a check", .needsMake)
 struct SearchBudgetTests {
   private static func history() -> History<RegisterModel<Int>> {
     var history = History<RegisterModel<Int>>()

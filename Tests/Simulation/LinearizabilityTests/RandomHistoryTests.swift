@@ -4,7 +4,7 @@ import Linearizability
 import TestSupport
 import Testing
 
-@Suite("Random histories")
+@Suite("Random histories", .needsMake)
 struct RandomHistoryTests {
   /// Checks two hundred correct histories for each seed, of one to ten clients.
   private func accepts<A: Machine>(_ machine: A.Type, _ model: A.M, seed: UInt64) {
@@ -82,7 +82,7 @@ struct RandomHistoryTests {
   func setsByBruteForce(seed: UInt64) { self.agrees(SetMachine.self, SetModel(), seed: seed) }
 }
 
-@Suite("Long histories", .serialized)
+@Suite("Long histories", .needsMake, .serialized)
 struct LongHistoryTests {
   /// Fixed, because the search is exponential at worst: a rare history exceeds any budget.
   private static let seeds: [UInt64] = [1, 2]

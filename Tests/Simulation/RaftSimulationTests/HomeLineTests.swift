@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// All times are virtual.
-@Suite("Raft groups behind home lines", .serialized)
+@Suite("Raft groups behind home lines", .needsMake, .serialized)
 struct HomeLineTests {
   private static func line(delay: UInt64 = 10, megabits: UInt64 = 50, queue: UInt64 = 100) -> Line {
     Line(delayMilliseconds: delay, megabits: megabits, queueMilliseconds: queue)

@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 // Serialized, so that tests that wait for processes get processor time, too.
-@Suite("Simulated Raft groups", .serialized)
+@Suite("Simulated Raft groups", .needsMake, .serialized)
 struct RaftWorldTests {
   @Test("Safety holds under every fault, and the group recovers after repair")
   func anything() async {
@@ -122,7 +122,7 @@ struct RaftWorldTests {
   }
 }
 
-@Suite("The clock drift bound of leases")
+@Suite("The clock drift bound of leases", .needsMake)
 struct ClockTests {
   private func firstFailure(bound: UInt64) async -> Failure? {
     for seed in Seeds.first(6) {

@@ -6,19 +6,15 @@ import Testing
 
 /// A real DNS server (dnsmasq) on the loopback interface, with its own records.
 package final class DNSServer: Sendable {
-  package static let program = ["/usr/sbin/dnsmasq", "/usr/local/sbin/dnsmasq", "/usr/bin/dnsmasq"]
-    .first { FileManager.default.isExecutableFile(atPath: $0) }
-
   package let port: UInt16
   private let program: Program
 
   /// Starts the server and waits until it answers. It knows only names in `example.test`.
   package init(_ records: [String]) async throws {
-    guard let path = Self.program else { throw TestError("there is no dnsmasq") }
     for _ in 0..<10 {
       // The port is free for UDP. Another process may use it for TCP, or take it before the server does.
       let port = try DatagramSocket().port
-      let program = try Program(path, Self.arguments(port) + records)
+      let program = try Program("dnsmasq", Self.arguments(port) + records)
       try await eventually("dnsmasq answers") { !program.isRunning || Self.isListening(at: port) }
       if program.isRunning {
         (self.port, self.program) = (port, program)

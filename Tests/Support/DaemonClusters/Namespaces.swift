@@ -98,23 +98,6 @@ package final class Namespaces: Sendable {
 
   // MARK: Support
 
-  /// Why this machine cannot make namespaces; nil if it can.
-  package static func obstacle() async -> String? {
-    do {
-      let network = try await self.make(1)
-      do {
-        try await network.cut([Cut(sender: .clients, receiver: .member(0))])
-      } catch {
-        await network.remove()
-        throw error
-      }
-      await network.remove()
-      return nil
-    } catch {
-      return "Network namespaces cannot be made here: \(error)"
-    }
-  }
-
   // MARK: Creating and removing
 
   /// - Parameter placements: the members behind firewalls or routers.

@@ -23,22 +23,6 @@ package final class TestDisk: Sendable {
 
   // MARK: Support
 
-  /// Why this machine cannot make or freeze disks; nil if it can.
-  package static func obstacle() async -> String? {
-    do {
-      let scratch = try Scratch()
-      let disks = try await self.make([0: 16 << 20], in: scratch.path)
-      var failure: (any Error)?
-      for disk in disks.values {
-        do { try await disk.freeze() } catch { failure = error }
-        await disk.remove()
-      }
-      return failure.map { "Disks cannot be frozen here: \($0)" }
-    } catch {
-      return "Disks cannot be made here: \(error)"
-    }
-  }
-
   // MARK: Creating and removing
 
   /// - Parameter sizes: the size of each disk in bytes, by the member that uses it.
@@ -137,18 +121,5 @@ package final class TestDisk: Sendable {
   package func thaw() async {
     guard self.isFrozen.withLock({ $0 }) else { return }
     if (try? await Program.succeed("fsfreeze", ["-u", self.path])) != nil { self.isFrozen.withLock { $0 = false } }
-  }
-}
-
-package enum DiskSupport {
-  /// Whether this machine can make and freeze disks. Prints the reason once if it cannot.
-  package static var isPresent: Bool {
-    get async { await Self.finding.value }
-  }
-
-  private static let finding = Task {
-    guard let obstacle = await TestDisk.obstacle() else { return true }
-    print("Tests with disks that fill up and hang are skipped. \(obstacle)")
-    return false
   }
 }

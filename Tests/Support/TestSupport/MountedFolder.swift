@@ -4,14 +4,6 @@ import Foundation
 
 /// Mounts directories of a domain as folders of this machine while a test runs.
 package enum MountedFolder {
-  /// The reason to print when suites that mount are skipped.
-  package static let condition = "Only root can mount here, with /dev/fuse."
-
-  package static func isPossible() async throws -> Bool {
-    guard access("/dev/fuse", R_OK | W_OK) == 0 else { return false }
-    return try await Program.run("unshare", ["--mount", "true"]).status == 0
-  }
-
   /// Mounts a directory with `btrpc`, and calls `body` with the folder. Fails if `btrpc` reports an error that it could
   /// not return to a program, or if it does not end with status 0.
   ///

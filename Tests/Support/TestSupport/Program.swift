@@ -65,6 +65,7 @@ package final class Program: Sendable {
     _ name: String, _ arguments: [String], environment: [String: String] = [:], log: String? = nil,
     isStoppable: Bool = false
   ) throws {
+    try ShellScript.check(arguments: arguments)
     self.scratch = try Scratch()
     self.log = log ?? "\(self.scratch.path)/errors"
     var variables = ProcessInfo.processInfo.environment.filter { !$0.key.hasPrefix("BLOCKTREE_") }
@@ -244,7 +245,7 @@ package final class Program: Sendable {
     let folders = try Built.folders + ["/usr/sbin", "/sbin", "/usr/bin", "/bin"].map { URL(filePath: $0) }
     let places = folders.map { $0.appending(path: name).path() }
     guard let found = places.first(where: { FileManager.default.isExecutableFile(atPath: $0) }) else {
-      throw TestError("\(name) is neither built nor installed: TEST_PACKAGES in the Makefile has what tests need")
+      throw TestError("\(name) is neither built nor installed: name it in the test's `.needs`")
     }
     return found
   }

@@ -11,10 +11,21 @@ package struct Shell {
   /// - Parameter profile: the caller's profile, unless a script sets another one.
   package init(directory: String, profile: String) { (self.directory, self.profile) = (directory, profile) }
 
-  /// Runs a script in which each command must succeed, and returns its output.
+  private static let prelude: String = """
+    set -euo pipefail
+    fails_with() {
+      local errors
+      if errors=$(set +x; "${@:2}" 2>&1 > /dev/null); then return 1; fi
+      grep --quiet --ignore-case --extended-regexp -- "$1" <<< "$errors"
+    }
+    denied() { fails_with 'permission denied|may not do this' "$@"; }
+    """
+
+  /// Runs a script in which each command must succeed, and returns its output. To expect an error, a script calls
+  /// `fails_with PATTERN COMMAND...` or `denied COMMAND...`.
   @discardableResult
   package func succeed(_ lines: String) async throws -> String {
-    let end = try await self.run("set -euo pipefail\n\(lines)", trace: true)
+    let end = try await self.run("\(Self.prelude)\n\(lines)", trace: true)
     guard end.status == 0 else { throw TestError("\(end)") }
     return end.output
   }

@@ -16,5 +16,5 @@ package func usually<Value>(_ short: Value, soak long: Value) -> Value { Soak.is
 
 extension Trait where Self == ConditionTrait {
   /// Marks a test or suite that only `make soak` runs.
-  package static var soak: Self { .enabled(if: Soak.isOn, "'make soak' runs it.") }
+  package static var soak: Self { .enabled(if: Soak.isOn, "Only 'make soak' runs it.") }
 }

@@ -21,8 +21,6 @@ from scene import Scene
 
 
 def play(scenario: Scenario, domain: Domain, folder: Path, command: list[str]) -> str:
-    if scenario.needs_fuse and not os.access("/dev/fuse", os.W_OK):
-        return "skipped"
     try:
         with Scene(domain, folder, command) as scene:
             scenario.play(scene, scene.connect())

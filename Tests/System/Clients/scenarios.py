@@ -31,17 +31,14 @@ Play = Callable[[Scene, Driver], None]
 class Scenario:
     play: Play
     domain: type[Domain]
-    needs_fuse: bool
     suits_member: bool
 
 
 TABLE: list[Scenario] = []
 
 
-def scenario(
-    domain: type[Domain] = ProxiedDomain, *, needs_fuse: bool = False, needs_owner: bool = False
-) -> Callable[[Play], None]:
-    return lambda play: TABLE.append(Scenario(play, domain, needs_fuse, domain is ProxiedDomain and not needs_owner))
+def scenario(domain: type[Domain] = ProxiedDomain, *, needs_owner: bool = False) -> Callable[[Play], None]:
+    return lambda play: TABLE.append(Scenario(play, domain, domain is ProxiedDomain and not needs_owner))
 
 
 # Paths and redirects
@@ -848,7 +845,7 @@ def channel_reports_a_refused_caller(scene: Scene, client: Driver) -> None:
 # Mounts show the client's data
 
 
-@scenario(needs_fuse=True)
+@scenario()
 def sendfile_in_a_mount_sends_appended_data(scene: Scene, client: Driver) -> None:
     client.do("write", scene.file, text="line\n")
     copy = scene.folder / "copy"
@@ -867,7 +864,7 @@ def sendfile_in_a_mount_sends_appended_data(scene: Scene, client: Driver) -> Non
             expect_equal(copy.read_bytes(), b"line\n" * (count + 1))
 
 
-@scenario(needs_fuse=True)
+@scenario()
 def saved_file_is_whole_offline(scene: Scene, client: Driver) -> None:
     def keeps(count: int) -> bool:
         status = scene.domain.run("btrpc", "mount", "--status", folder).decode()

@@ -12,7 +12,7 @@ import Transport
 import Trust
 
 /// Checks the route of a file's bytes, by the number of bytes that each process reports as sent.
-@Suite("The route of a file's bytes", .timeLimit(.minutes(15)))
+@Suite("The route of a file's bytes", .needsMake, .timeLimit(.minutes(15)))
 struct AccessCasesTests {
   /// The bytes that each process has sent so far, by member.
   private struct Sent {
@@ -171,7 +171,8 @@ struct AccessCasesTests {
         let error = await #expect(throws: BlocktreeError.self) { try await client.readAll(name) }
         #expect(error?.code == .permissionDenied, "\(name): \(String(describing: error))")
       }
-      await #expect(throws: BlocktreeError.self) { try await client.write([1], to: "/vault/file") }
+      let refusal = await #expect(throws: BlocktreeError.self) { try await client.write([1], to: "/vault/file") }
+      #expect(refusal?.code == .permissionDenied)
       let own = try await scene.sent(reading: "/site/file", by: client)
       #expect(own.plain == [0: 0, 1: Self.byteCount, 2: 0])
     }

@@ -13,7 +13,7 @@ import Testing
 import Transport
 
 /// Uses plain gRPC clients, which know one process, do not look for the leader, and retry nothing by themselves.
-@Suite("Any member of a cluster", .timeLimit(.minutes(15)), .timed)
+@Suite("Any member of a cluster", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct AnyMemberTests {
   private typealias Files = Blocktree_V1_FilesystemService
 
@@ -427,7 +427,10 @@ struct AnyMemberTests {
       try await cluster.withConnection(to: follower, as: ann) { connection in
         let files = Files.Client(wrapping: connection.client)
         try await cluster.withClient { try await $0.removeCredential("/ann") }
-        await #expect(throws: (any Error).self) { _ = try await files.makeDirectory(.with { $0.path = "/open/late" }) }
+        // The node refuses the call, or has closed the connection already.
+        await expectError("permissionDenied", "unauthenticated", "unavailable", "clientIsStopped") {
+          try await files.makeDirectory(.with { $0.path = "/open/late" })
+        }
       }
       try await cluster.withClient { owner in
         let names = try await owner.list("/open").reduce(into: []) { $0.append($1.name) }

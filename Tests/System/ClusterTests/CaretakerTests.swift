@@ -9,7 +9,7 @@ import Synchronization
 import TestSupport
 import Testing
 
-@Suite("Processes that only store", .timeLimit(.minutes(15)), .timed)
+@Suite("Processes that only store", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct CaretakerTests {
   private final class Flag: Sendable {
     let isSet = Atomic(false)

@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// Runs the table of `Tests/System/Clients`. One run serves all clients, so that they share its clusters.
-@Suite("The duties of a client", .timeLimit(.minutes(20)), .timed)
+@Suite("The duties of a client", .needsMake, .needs("python", "grpc-go", "fuse"), .timeLimit(.minutes(20)), .timed)
 struct ClientScenarioTests {
   @Test("the clients for Swift, Python and Go pass all scenarios")
   func table() async throws {

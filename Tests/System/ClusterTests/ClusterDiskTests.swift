@@ -8,8 +8,8 @@ import TestSupport
 import Testing
 
 @Suite(
-  "A cluster of three members, one of which has a full or hanging disk", .timeLimit(.minutes(15)), .timed,
-  .enabled("Disks can be made and frozen here.") { await DiskSupport.isPresent })
+  "A cluster of three members, one of which has a full or hanging disk", .needsMake, .timeLimit(.minutes(15)), .timed,
+  .needs("disks"))
 struct ClusterDiskTests {
   /// The role of the member whose disk fails.
   enum Part: CaseIterable, Sendable {

@@ -7,7 +7,7 @@ import Synchronization
 import TestSupport
 import Testing
 
-@Suite("Taking a directory back from its cluster", .timeLimit(.minutes(15)), .timed)
+@Suite("Taking a directory back from its cluster", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct ClusterDrainTests {
   /// The state that the writers share with the test.
   private final class Load: Sendable {

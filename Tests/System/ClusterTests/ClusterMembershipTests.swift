@@ -9,7 +9,7 @@ import Testing
 
 @testable import BlocktreeClient
 
-@Suite("Members that join and leave a cluster", .timeLimit(.minutes(15)), .timed)
+@Suite("Members that join and leave a cluster", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct ClusterMembershipTests {
   @Test("a member catches up although the leader has joined while it was away")
   func unknownLeader() async throws {

@@ -7,7 +7,7 @@ import Foundation
 import TestSupport
 import Testing
 
-@Suite("Recovery of a cluster that has lost two of three members", .timeLimit(.minutes(15)), .timed)
+@Suite("Recovery of a cluster that has lost two of three members", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct ClusterRecoveryTests {
   @Test("the third member goes on under load, loses nothing, and takes the lost members back as new ones")
   func recovered() async throws {

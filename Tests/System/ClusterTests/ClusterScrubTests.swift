@@ -8,7 +8,7 @@ import SwiftProtobuf
 import TestSupport
 import Testing
 
-@Suite("A cluster of three members, one of which has damaged data", .timeLimit(.minutes(15)), .timed)
+@Suite("A cluster of three members, one of which has damaged data", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct ClusterScrubTests {
   /// The data files of a store.
   enum Blocks: String, CaseIterable, Sendable {

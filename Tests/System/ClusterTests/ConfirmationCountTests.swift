@@ -10,7 +10,7 @@ import Testing
 import Transport
 
 /// Each confirmation is a round trip between the members, and a span in the call's trace.
-@Suite("The confirmations that calls wait for", .timeLimit(.minutes(15)), .timed)
+@Suite("The confirmations that calls wait for", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct ConfirmationCountTests {
   private struct Call {
     let name: String

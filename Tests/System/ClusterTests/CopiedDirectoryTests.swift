@@ -5,7 +5,7 @@ import Foundation
 import TestSupport
 import Testing
 
-@Suite("A copy of a process's directory", .timeLimit(.minutes(15)), .timed)
+@Suite("A copy of a process's directory", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct CopiedDirectoryTests {
   @Test("a copy does not serve while the original runs, and two copies that start at once do not both serve")
   func copies() async throws {

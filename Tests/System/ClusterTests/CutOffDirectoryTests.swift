@@ -7,7 +7,7 @@ import TestSupport
 import Testing
 
 /// Tests a delegated directory whose key is in no directory entry: only its own processes have it, by their readcaps.
-@Suite("A delegated directory that is cut off from the directory above", .timeLimit(.minutes(15)), .timed)
+@Suite("A delegated directory that is cut off from the directory above", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct CutOffDirectoryTests {
   @Test("a cut-off directory can be read and written, can gain and lose processes, and can be joined again")
   func all() async throws {

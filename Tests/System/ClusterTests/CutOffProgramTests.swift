@@ -6,8 +6,8 @@ import TestSupport
 import Testing
 
 @Suite(
-  "A program that hosts a service and is cut off", .timeLimit(.minutes(15)), .timed,
-  .enabled("Network namespaces cannot be made here.") { await NamespaceSupport.isPresent })
+  "A program that hosts a service and is cut off", .needsMake, .timeLimit(.minutes(15)), .timed,
+  .needs("network-namespaces"))
 struct CutOffProgramTests {
   @Test("a program that was cut off receives each accepted message, and none twice")
   func acceptedMessages() async throws {

@@ -11,7 +11,7 @@ import Trust
 
 @testable import Node
 
-@Suite("Sites that cannot reach the cluster above", .timeLimit(.minutes(15)), .timed)
+@Suite("Sites that cannot reach the cluster above", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct CutOffSiteTests {
   private static func bytes(_ text: String) -> [UInt8] { Array(text.utf8) }
 

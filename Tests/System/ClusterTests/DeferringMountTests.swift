@@ -8,8 +8,8 @@ import TestSupport
 import Testing
 
 @Suite(
-  "A mount that defers new files", .timeLimit(.minutes(15)), .timed,
-  .enabled("\(MountedFolder.condition)") { try await MountedFolder.isPossible() })
+  "A mount that defers new files", .needsMake, .timeLimit(.minutes(15)), .timed,
+  .needs("mounts"))
 struct DeferringMountTests {
   private static let archive: String = """
     mkdir -p source/{a,b,c}/sub

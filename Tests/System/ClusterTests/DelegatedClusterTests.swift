@@ -8,7 +8,7 @@ import Foundation
 import TestSupport
 import Testing
 
-@Suite("Directories with clusters of their own", .timeLimit(.minutes(15)), .timed)
+@Suite("Directories with clusters of their own", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct DelegatedClusterTests {
   private static func bytes(_ text: String) -> [UInt8] { Array(text.utf8) }
 

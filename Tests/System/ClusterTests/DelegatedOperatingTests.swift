@@ -7,7 +7,7 @@ import Foundation
 import TestSupport
 import Testing
 
-@Suite("Operating the cluster of a directory", .timeLimit(.minutes(15)), .timed)
+@Suite("Operating the cluster of a directory", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct DelegatedOperatingTests {
   @Test("the owner of a directory can transfer leadership, scrub, back up, recover and restore its cluster")
   func all() async throws {

@@ -13,7 +13,7 @@ import Trust
 
 @testable import Node
 
-@Suite("A tree of four clusters", .timeLimit(.minutes(15)), .timed)
+@Suite("A tree of four clusters", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct DemoStepsTests {
   /// The directories of the clusters, beginning with the root directory.
   private static let places = ["", "/site-a", "/site-b", "/site-b/lab"]
@@ -178,7 +178,7 @@ struct DemoStepsTests {
             try await tasks.waitForAll()
           }
           // A new connection fails, or its calls do.
-          await #expect(throws: (any Error).self, "\(expected)") {
+          await expectError("the TLS handshake failed", "permissionDenied", "unavailable", "clientIsStopped") {
             try await dialer.withConnection(to: address, expecting: try TreePath(parsing: expected)) {
               try await Self.ask($0)
             }

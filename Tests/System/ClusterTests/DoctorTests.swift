@@ -7,7 +7,7 @@ import Testing
 
 /// Runs `btrpc doctor` for healthy and damaged domains of real processes. `DiagnosisTests` covers the conclusions
 /// from single facts.
-@Suite("btrpc doctor", .timeLimit(.minutes(15)), .timed)
+@Suite("btrpc doctor", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct DoctorTests {
   private struct Report: Decodable {
     struct Finding: Decodable {
@@ -174,7 +174,7 @@ struct DoctorTests {
 
   @Test(
     "the doctor tells a process behind a firewall from a stopped one",
-    .enabled("Network namespaces cannot be made here.") { await NamespaceSupport.isPresent })
+    .needs("network-namespaces"))
   func relayed() async throws {
     try await DaemonCluster.with(1, on: .namespaces, spare: 2, [1: .firewalled]) { cluster in
       try await cluster.btrpc("mkdir", "/site")

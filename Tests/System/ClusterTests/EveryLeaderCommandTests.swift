@@ -7,12 +7,14 @@ import Testing
 
 /// Checks that commands work no matter which process leads. The order of processes in the profile does not depend on
 /// the leader.
-@Suite("Commands with any member as the leader", .timeLimit(.minutes(15)), .timed)
+@Suite(
+  "Commands with any member as the leader", .needsMake, .needs("python", "openssl", "fuse"), .timeLimit(.minutes(15)),
+  .timed)
 struct EveryLeaderCommandTests {
   /// Commands of `btrpc`, and a script that fails unless they work.
   ///
   /// `$leader` leads when the script begins. `$n` is another number for each leader. `$d` is a directory that the first
-  /// script creates. `$mounts` is empty if this machine cannot mount.
+  /// script creates.
   private struct Case {
     let commands: [String]
     let script: String
@@ -113,10 +115,8 @@ struct EveryLeaderCommandTests {
     Case(
       ["mount", "umount"],
       #"""
-      test -z "$mounts" || {
-        mkdir folder && btrpc mount $d folder && printf text >folder/mounted && test "$(btrpc cat $d/mounted)" = text;
-        result=$?; btrpc umount folder && rmdir folder && test $result = 0
-      }
+      mkdir folder && btrpc mount $d folder && printf text >folder/mounted && test "$(btrpc cat $d/mounted)" = text;
+      result=$?; btrpc umount folder && rmdir folder && test $result = 0
       """#),
     Case(["process drain"], #"btrpc process drain $d 2>&1 | grep "no cluster of its own""#),
     // The doctor may find a problem with a member that has just led.
@@ -237,7 +237,6 @@ struct EveryLeaderCommandTests {
   func commands() async throws {
     #expect(try await Self.allCommands().sorted() == Self.cases.flatMap(\.commands).sorted())
     let scratch = try Scratch()
-    let mounts = try await MountedFolder.isPossible() ? "yes" : ""
     try await DaemonCluster.with(3) { cluster in
       let shell = Shell(directory: scratch.path, profile: cluster.profileDirectory)
       // The last member is the hardest case, because the profile names it last.
@@ -247,7 +246,7 @@ struct EveryLeaderCommandTests {
           let end = try await shell.run(
             entry.script,
             environment: [
-              "n": "\(number)", "d": "/round\(number)", "leader": cluster.path(of: leader), "mounts": mounts,
+              "n": "\(number)", "d": "/round\(number)", "leader": cluster.path(of: leader),
             ])
           #expect(end.status == 0, "\(cluster.path(of: leader)) leads, \(entry.commands): \(end)")
         }

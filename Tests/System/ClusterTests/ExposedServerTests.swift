@@ -8,8 +8,8 @@ import Testing
 
 /// Tests `btrpc expose` and `connect` between programs that use none of our code. All checks share one domain.
 @Suite(
-  "A stock gRPC server behind a router", .timeLimit(.minutes(15)), .timed,
-  .enabled("Network namespaces cannot be made here.") { await NamespaceSupport.isPresent })
+  "A stock gRPC server behind a router", .needsMake, .needs("network-namespaces", "python", "grpc-go", "grpcurl"),
+  .timeLimit(.minutes(15)), .timed)
 struct ExposedServerTests {
   @Test("all kinds of calls pass, restarts lose none of 10,000, and kills repeat none and fail only running ones")
   func calls() async throws {

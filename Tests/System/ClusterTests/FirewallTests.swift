@@ -11,8 +11,8 @@ import Testing
 /// Tests real processes behind real firewalls: in network namespaces, with the kernel's packet filter and address
 /// translation.
 @Suite(
-  "Processes behind firewalls", .serialized, .timeLimit(.minutes(15)), .timed,
-  .enabled("Network namespaces cannot be made here.") { await NamespaceSupport.isPresent })
+  "Processes behind firewalls", .needsMake, .needs("network-namespaces", "dnsmasq"), .serialized,
+  .timeLimit(.minutes(15)), .timed)
 struct FirewallTests {
   struct Case: Sendable, CustomTestStringConvertible {
     let target: Namespaces.Placement

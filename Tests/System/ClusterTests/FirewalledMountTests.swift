@@ -7,9 +7,8 @@ import Testing
 
 /// Mounts one directory at two places, one of which is behind a firewall.
 @Suite(
-  "Two mounts, one of them behind a firewall", .timeLimit(.minutes(15)), .timed,
-  .enabled("\(MountedFolder.condition)") { try await MountedFolder.isPossible() },
-  .enabled("Network namespaces cannot be made here.") { await NamespaceSupport.isPresent })
+  "Two mounts, one of them behind a firewall", .needsMake, .timeLimit(.minutes(15)), .timed,
+  .needs("network-namespaces", "mounts"))
 struct FirewalledMountTests {
   @Test("real programs use both mounts as one folder, though one mount reaches a single process, which does not lead")
   func oneProcess() async throws {

@@ -7,7 +7,7 @@ import Foundation
 import TestSupport
 import Testing
 
-@Suite("The format level of a cluster", .timeLimit(.minutes(15)), .timed)
+@Suite("The format level of a cluster", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct FormatLevelTests {
   /// The first line of a member's store header: its format.
   private static func storeFormat(_ member: Int, of cluster: DaemonCluster) throws -> String {

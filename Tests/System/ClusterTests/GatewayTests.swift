@@ -14,7 +14,7 @@ import Trust
 @testable import Node
 
 /// Tests processes with the filesystem mark that store nothing.
-@Suite("Gateways", .timeLimit(.minutes(15)), .timed)
+@Suite("Gateways", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct GatewayTests {
   private static let marker = "the-plain-text-that-must-not-be-there\n"
   private static let bytes = Array(String(repeating: Self.marker, count: (3 << 20) / Self.marker.utf8.count).utf8)

@@ -5,11 +5,11 @@ import TestSupport
 import Testing
 
 /// Runs the tests of `Sources/Clients/go`, which start clusters of their own, with the built programs.
-@Suite("The Go package", .timeLimit(.minutes(15)), .timed)
+@Suite("The Go package", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct GoPackageTests {
   private static let package = "example.org/blocktree"
 
-  @Test("the Go package passes all its tests")
+  @Test("the Go package passes all its tests", .needs("grpc-go"))
   func tests() async throws {
     let end = try await Self.go("test", "-count=1", "-timeout=14m", "-v", Self.package)
     // A skipped test proves nothing.

@@ -7,7 +7,7 @@ import TestSupport
 import Testing
 
 /// Shows that the test harness would find faults.
-@Suite("The test harness for clusters", .timeLimit(.minutes(15)), .timed)
+@Suite("The test harness for clusters", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct HarnessTests {
   @Test("the checker finds that acknowledged writes are gone when a member comes back with an old disk")
   func oldDisk() async throws {
@@ -40,7 +40,7 @@ struct HarnessTests {
 
   @Test(
     "the harness drops packets between two members in either direction, and heals the network",
-    .enabled("Network namespaces can be made here.") { await NamespaceSupport.isPresent })
+    .needs("network-namespaces"))
   func cuts() async throws {
     let network = try await Namespaces.make(3)
     do {
@@ -82,18 +82,5 @@ struct HarnessTests {
     let (program, arguments) = try network.command(
       of: sender, "timeout", ["5", "bash", "-c", "exec 3<>/dev/tcp/\(network.address(of: receiver))/9 || echo refused"])
     return try await Program.run(program, arguments).output == "refused\n"
-  }
-}
-
-enum NamespaceSupport {
-  /// Whether this machine can make network namespaces. Prints the reason once if it cannot.
-  static var isPresent: Bool {
-    get async { await Self.finding.value }
-  }
-
-  private static let finding = Task {
-    guard let obstacle = await Namespaces.obstacle() else { return true }
-    print("Tests with network namespaces are skipped. \(obstacle)")
-    return false
   }
 }

@@ -15,7 +15,7 @@ import Transport
 
 @testable import Node
 
-@Suite("Hosted services at any process", .timeLimit(.minutes(15)), .timed)
+@Suite("Hosted services at any process", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct HostedServiceTests {
   private typealias Relay = Blocktree_V1_RelayService.Client<NodeClientTransport>
 

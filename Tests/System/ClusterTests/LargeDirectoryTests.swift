@@ -6,7 +6,7 @@ import Foundation
 import TestSupport
 import Testing
 
-@Suite("Directories with many names", .timeLimit(.minutes(30)), .timed)
+@Suite("Directories with many names", .needsMake, .timeLimit(.minutes(30)), .timed)
 struct LargeDirectoryTests {
   private static let directory = "/many"
 

@@ -11,7 +11,7 @@ import Testing
 /// made each operation more expensive before you raise a limit.
 ///
 /// Programs that tests start are only partly optimized, so these numbers are higher than in released programs.
-@Suite("The cost of one small operation", .timeLimit(.minutes(15)), .timed)
+@Suite("The cost of one small operation", .needsMake, .needs("gcc"), .timeLimit(.minutes(15)), .timed)
 struct LeanProcessTests {
   private static let content = [UInt8](repeating: 7, count: 4_096)
   private static let path = "/file"

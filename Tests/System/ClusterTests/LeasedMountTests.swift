@@ -9,8 +9,8 @@ import Testing
 
 /// Changes files whose former state the kernel has just cached under a lease.
 @Suite(
-  "A mount that caches under leases", .timeLimit(.minutes(15)), .timed,
-  .enabled("\(MountedFolder.condition)") { try await MountedFolder.isPossible() },
+  "A mount that caches under leases", .needsMake, .timeLimit(.minutes(15)), .timed,
+  .needs("mounts"),
   .enabled("The kernel caches names under leases since Linux 6.2.") {
     ProcessInfo.processInfo.isOperatingSystemAtLeast(.init(majorVersion: 6, minorVersion: 2, patchVersion: 0))
   })

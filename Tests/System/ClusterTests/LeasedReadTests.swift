@@ -7,7 +7,7 @@ import TestSupport
 import Testing
 import Trust
 
-@Suite("Reading ahead under leases", .timeLimit(.minutes(10)))
+@Suite("Reading ahead under leases", .needsMake, .timeLimit(.minutes(10)))
 struct LeasedReadTests {
   private struct EmptyCache: LeaseUser {
     var isIdle: Bool { false }

@@ -7,7 +7,7 @@ import Glibc
 import TestSupport
 import Testing
 
-@Suite("btrpc lock", .timeLimit(.minutes(15)), .timed)
+@Suite("btrpc lock", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct LockCommandTests {
   private static let path = "/lock"
 

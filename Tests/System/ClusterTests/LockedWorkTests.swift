@@ -6,7 +6,7 @@ import EmbeddedClusters
 import TestSupport
 import Testing
 
-@Suite("Work under a lock", .timeLimit(.minutes(15)), .timed)
+@Suite("Work under a lock", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct LockedWorkTests {
   private static let path = "/lock"
 

@@ -10,7 +10,7 @@ import Testing
 @testable import BlocktreeClient
 
 /// Sends many messages over one stream, to a node in the test's own process.
-@Suite("Sessions for messages", .serialized, OneNode(), .timeLimit(.minutes(15)), .timed)
+@Suite("Sessions for messages", .needsMake, .serialized, OneNode(), .timeLimit(.minutes(15)), .timed)
 struct MessageSessionTests {
   private let owner: Profile
 

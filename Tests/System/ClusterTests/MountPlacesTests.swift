@@ -6,8 +6,8 @@ import Testing
 
 /// Mounts one directory at two places, each through another process.
 @Suite(
-  "Two mounts of a directory", .timeLimit(.minutes(usually(15, soak: 60))), .timed,
-  .enabled("\(MountedFolder.condition)") { try await MountedFolder.isPossible() })
+  "Two mounts of a directory", .needsMake, .needs("mounts", "git", "sqlite3"),
+  .timeLimit(.minutes(usually(15, soak: 60))), .timed)
 struct MountPlacesTests {
   @Test(
     "programs use both mounts as one folder, and each file as one", arguments: [.twoFolders, .oneFile] as [MountJobs])

@@ -6,7 +6,7 @@ import Foundation
 import TestSupport
 import Testing
 
-@Suite("Moving files between clusters", .timeLimit(.minutes(15)))
+@Suite("Moving files between clusters", .needsMake, .timeLimit(.minutes(15)))
 struct MoveTests {
   @Test("a moved tree keeps the modes, groups, access lists, owners and extended attributes of all of its files")
   func access() async throws {

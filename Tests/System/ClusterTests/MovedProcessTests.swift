@@ -6,7 +6,7 @@ import Foundation
 import TestSupport
 import Testing
 
-@Suite("A process that has moved", .timeLimit(.minutes(15)), .timed)
+@Suite("A process that has moved", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct MovedProcessTests {
   /// The addresses that the tree has for a member.
   private func published(_ member: Int, _ cluster: DaemonCluster) async throws -> [String] {

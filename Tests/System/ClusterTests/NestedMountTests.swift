@@ -7,8 +7,8 @@ import TestSupport
 import Testing
 
 @Suite(
-  "A disk that is mounted inside a mounted folder", .timeLimit(.minutes(15)), .timed,
-  .enabled("\(MountedFolder.condition)") { try await MountedFolder.isPossible() })
+  "A disk that is mounted inside a mounted folder", .needsMake, .timeLimit(.minutes(15)), .timed,
+  .needs("mounts"))
 struct NestedMountTests {
   @Test("the disk stays while its directory is closed, while no process answers, and when programs are killed")
   func stays() async throws {

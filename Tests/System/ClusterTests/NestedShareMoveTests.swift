@@ -4,7 +4,7 @@ import DaemonClusters
 import TestSupport
 import Testing
 
-@Suite("Moving shared folders by a copy", .timeLimit(.minutes(15)))
+@Suite("Moving shared folders by a copy", .needsMake, .timeLimit(.minutes(15)))
 struct NestedShareMoveTests {
   private static let people: String = """
     btrpc cluster raise-format
@@ -31,7 +31,7 @@ struct NestedShareMoveTests {
     for name in owned keyed; do
       btrpc mkdir /$name; btrpc share add /$name /ann; echo one | ann put - /$name/file
       btrpc mv /$name /site/open
-      ann cat /site/open/$name/file; refused bob cat /site/open/$name/file
+      ann cat /site/open/$name/file; denied bob cat /site/open/$name/file
     done
 
     # A refused move copies nothing.

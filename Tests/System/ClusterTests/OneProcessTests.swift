@@ -5,7 +5,7 @@ import Foundation
 import TestSupport
 import Testing
 
-@Suite("A cluster of one process", .timeLimit(.minutes(15)), .timed)
+@Suite("A cluster of one process", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct OneProcessTests {
   @Test("a single process loses no acknowledged change when it is killed under load")
   func killUnderLoad() async throws {
@@ -66,7 +66,7 @@ struct OneProcessTests {
 
   @Test(
     "a single process loses nothing when its network to the clients is cut under load", .soak,
-    .enabled("Network namespaces can be made here.") { await NamespaceSupport.isPresent })
+    .needs("network-namespaces"))
   func cutUnderLoad() async throws {
     var random = SeededRandom(for: "cut")
     try await DaemonCluster.with(on: .namespaces) { cluster in

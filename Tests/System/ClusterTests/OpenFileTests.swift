@@ -10,7 +10,7 @@ import TestSupport
 import Testing
 
 /// Tests open files and their locks after the client, or the process where the file is open, is gone.
-@Suite("Locks of clients and processes that are gone", .timeLimit(.minutes(15)), .timed)
+@Suite("Locks of clients and processes that are gone", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct OpenFileTests {
   private static let path = "/lock"
 

@@ -8,7 +8,7 @@ import Foundation
 import TestSupport
 import Testing
 
-@Suite("Operating a cluster of three members", .timeLimit(.minutes(15)), .timed)
+@Suite("Operating a cluster of three members", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct OperatingTests {
   private static let memberCount = 3
 

@@ -6,7 +6,7 @@ import Foundation
 import TestSupport
 import Testing
 
-@Suite("Restoring one of two clusters", .timeLimit(.minutes(15)), .timed)
+@Suite("Restoring one of two clusters", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct PartialRestoreTests {
   private static func restore(_ member: Int, generation: Int, from backup: String, in cluster: DaemonCluster)
     async throws

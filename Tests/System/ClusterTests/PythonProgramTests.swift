@@ -7,7 +7,7 @@ import TestSupport
 import Testing
 
 /// Tests the package for Python, as `scripts/install-python` installs it from its wheel.
-@Suite("Programs in Python", .timeLimit(.minutes(15)), .timed)
+@Suite("Programs in Python", .needsMake, .needs("python"), .timeLimit(.minutes(15)), .timed)
 struct PythonProgramTests {
   private static func start(_ arguments: [String], _ environment: [String: String] = [:]) throws -> Program {
     let settings = ["PYTHONDONTWRITEBYTECODE": "1", "GRPC_VERBOSITY": "NONE"]

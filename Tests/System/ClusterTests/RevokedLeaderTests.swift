@@ -13,7 +13,7 @@ import Transport
 
 /// A removed leader of a directory's cluster gets no answers from the cluster above any more. So the other members must
 /// notice the removal.
-@Suite("A leader whose credential was removed", .timeLimit(.minutes(15)), .timed)
+@Suite("A leader whose credential was removed", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct RevokedLeaderTests {
   /// Writes a file, and tries again until the write is acknowledged.
   private static func write(_ path: String, _ client: Client) async throws {
@@ -46,7 +46,7 @@ struct RevokedLeaderTests {
 
   @Test(
     "members stop following a removed leader that does not receive their request",
-    .enabled("Network namespaces can be made here.") { await NamespaceSupport.isPresent })
+    .needs("network-namespaces"))
   func isNotFollowed() async throws {
     try await DaemonCluster.with(1, on: .namespaces, spare: 3) { cluster in
       try await cluster.withClient { _ = try await $0.makeDirectory("/site") }

@@ -5,8 +5,8 @@ import TestSupport
 import Testing
 
 @Suite(
-  "Work in a shared folder below closed directories", .timeLimit(.minutes(15)), .timed,
-  .enabled("\(MountedFolder.condition)") { try await MountedFolder.isPossible() })
+  "Work in a shared folder below closed directories", .needsMake, .timeLimit(.minutes(15)), .timed,
+  .needs("mounts"))
 struct SharedFolderWorkTests {
   private static let functions: String = """
     ann() { btrpc --profile ann "$@"; }
@@ -39,10 +39,10 @@ struct SharedFolderWorkTests {
     btrpc umount all; wait $mount; trap - EXIT
     grep -q "Use 'btrpc mv'" log
     btrpc mv /tree /site
-    test $(ann cat /site/tree/inner/file) = one; refused ann rm /site/tree/inner/file
-    btrpc mv $team/work/plain /site; refused ann cat /site/plain
+    test $(ann cat /site/tree/inner/file) = one; denied ann rm /site/tree/inner/file
+    btrpc mv $team/work/plain /site; denied ann cat /site/plain
     echo one | ann put - $team/a/file; btrpc mv $team/a / 2>&1 | grep 'automatic share'
-    btrpc mv /a /site; refused ann cat /site/a/file
+    btrpc mv /a /site; denied ann cat /site/a/file
     ann ln -s work $team/link; btrpc mv $team/link /site/tree/inner; btrpc ls -l /site/tree/inner | grep '/ann .* link'
     """
 
@@ -54,7 +54,7 @@ struct SharedFolderWorkTests {
     test -r $work/secret -a ! -w $work/secret; refused touch $work/secret
     ls -l $work; cat $work/secret; exec 3< $work/secret
     btrpc share remove $team /ann
-    refused cat $work/secret; refused ls $work; refused cat <&3
+    denied cat $work/secret; denied ls $work; refused cat <&3
     """
 
   @Test("A member copies and edits the files of others until it is removed, and a move to a site keeps a share")

@@ -15,7 +15,8 @@ import Trust
 @testable import Node
 
 /// `UpgradeTests` does the same with the programs of an earlier release.
-@Suite("The first shared folder of a domain, and the list of shared folders", .timeLimit(.minutes(15)), .timed)
+@Suite(
+  "The first shared folder of a domain, and the list of shared folders", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct SharingGateTests {
   /// Whether a member answers a process that announces no capabilities, as earlier releases do.
   private func serves(_ member: Int, earlierReleaseOf process: Int, in cluster: EmbeddedCluster) async throws -> Bool {

@@ -9,9 +9,7 @@ import Testing
 /// Simulates a laptop that sleeps through the night: nothing runs there, and in the morning all connections are dead,
 /// without any notice.
 @Suite(
-  "A mount that was asleep", .timeLimit(.minutes(15)), .timed,
-  .enabled("\(MountedFolder.condition)") { try await MountedFolder.isPossible() },
-  .enabled("Network namespaces cannot be made here.") { await NamespaceSupport.isPresent })
+  "A mount that was asleep", .needsMake, .timeLimit(.minutes(15)), .timed, .needs("network-namespaces", "mounts"))
 struct SleepingMountTests {
   /// The timeout of a request, in seconds.
   private static let timeout = 15

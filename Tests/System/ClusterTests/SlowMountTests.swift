@@ -7,8 +7,8 @@ import TestSupport
 import Testing
 
 @Suite(
-  "A mount over a slow connection", .timeLimit(.minutes(15)), .timed,
-  .enabled("\(MountedFolder.condition)") { try await MountedFolder.isPossible() })
+  "A mount over a slow connection", .needsMake, .timeLimit(.minutes(15)), .timed,
+  .needs("mounts"))
 struct SlowMountTests {
   /// The timeout of a request, in seconds.
   private static let timeout = 10

@@ -6,7 +6,7 @@ import Foundation
 import TestSupport
 import Testing
 
-@Suite("Limits on space in a cluster", .timeLimit(.minutes(15)), .timed)
+@Suite("Limits on space in a cluster", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct SpaceLimitTests {
   private static func bytes(_ count: Int) -> [UInt8] { [UInt8](repeating: 7, count: count) }
 

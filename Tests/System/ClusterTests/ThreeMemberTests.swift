@@ -5,7 +5,7 @@ import Foundation
 import TestSupport
 import Testing
 
-@Suite("A cluster of three members", .timeLimit(.minutes(15)), .timed)
+@Suite("A cluster of three members", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct ThreeMemberTests {
   @Test("a cluster loses nothing when its leader is killed under load")
   func killLeader() async throws {
@@ -173,8 +173,8 @@ struct ThreeMemberTests {
 }
 
 @Suite(
-  "A cluster of three members in a network that fails", .timeLimit(.minutes(15)), .timed,
-  .enabled("Network namespaces can be made here.") { await NamespaceSupport.isPresent })
+  "A cluster of three members in a network that fails", .needsMake, .timeLimit(.minutes(15)), .timed,
+  .needs("network-namespaces"))
 struct PartitionTests {
   /// How the leader is cut off.
   enum Partition: CaseIterable, Sendable {

@@ -7,7 +7,7 @@ import EmbeddedClusters
 import TestSupport
 import Testing
 
-@Suite("The traces of a cluster", .timeLimit(.minutes(15)), .timed)
+@Suite("The traces of a cluster", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct TraceTests {
   private static let trace = "0af7651916cd43dd8448eb211c80319c"
   private static let caller = "b7ad6b7169203331"

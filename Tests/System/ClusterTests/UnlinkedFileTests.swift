@@ -5,7 +5,7 @@ import DaemonClusters
 import TestSupport
 import Testing
 
-@Suite("An open file whose name was removed", .timeLimit(.minutes(15)), .timed)
+@Suite("An open file whose name was removed", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct UnlinkedFileTests {
   private static let path = "/temporary"
 

@@ -11,8 +11,8 @@ import Transport
 
 /// Runs processes of this release together with processes of an earlier one.
 @Suite(
-  "Upgrades and downgrades of a cluster", .timeLimit(.minutes(30)), .timed,
-  .enabled("It takes the programs of an earlier release: make test-upgrade FORMER=DIR") {
+  "Upgrades and downgrades of a cluster", .needsMake, .timeLimit(.minutes(30)), .timed,
+  .enabled("Only 'make test-upgrade' runs it.") {
     ReleasePrograms.former != nil
   })
 struct UpgradeTests {
@@ -77,7 +77,7 @@ struct UpgradeTests {
 
   /// Scripts for features that the former release lacks, or has in another form. Each fails unless its feature works.
   ///
-  /// `$d` is a directory of its own. `$mounts` is empty if this machine cannot mount.
+  /// `$d` is a directory of its own.
   private static let newCommands = [
     "trash": #"""
     btrpc mkdir $d/kept && btrpc trash keep $d/kept 1d && printf text | btrpc put - $d/kept/file &&
@@ -100,19 +100,15 @@ struct UpgradeTests {
     btrpc cat $d/large | cmp - large; result=$?; kill $host; test $result = 0
     """#,
     "mount": #"""
-    test -z "$mounts" || {
-      mkdir folder && btrpc mount $d folder && printf text >folder/file && touch -d 2020-01-01 folder/file &&
-      mv folder/file folder/moved && test "$(btrpc cat $d/moved)" = text &&
-      test "$(date -r folder/moved +%Y)" = 2020; result=$?; btrpc umount folder && test $result = 0
-    }
+    mkdir folder && btrpc mount $d folder && printf text >folder/file && touch -d 2020-01-01 folder/file &&
+    mv folder/file folder/moved && test "$(btrpc cat $d/moved)" = text &&
+    test "$(date -r folder/moved +%Y)" = 2020; result=$?; btrpc umount folder && test $result = 0
     """#,
     "extended attributes": #"""
-    test -z "$mounts" || {
-      mkdir folder && btrpc mount $d folder && printf text >folder/file && python3 -c "if True:
-        import os
-        os.setxattr('folder/file', 'user.k', b'v')
-        assert os.getxattr('folder/file', 'user.k') == b'v'"; result=$?; btrpc umount folder && test $result = 0
-    }
+    mkdir folder && btrpc mount $d folder && printf text >folder/file && python3 -c "if True:
+      import os
+      os.setxattr('folder/file', 'user.k', b'v')
+      assert os.getxattr('folder/file', 'user.k') == b'v'"; result=$?; btrpc umount folder && test $result = 0
     """#,
     "check": #"btrpc check $d"#,
   ]
@@ -122,10 +118,11 @@ struct UpgradeTests {
     "earlier release", "older than this program", "release that has no trash", "Operation not supported",
   ]
 
-  @Test("new features work, or the error says that a process is too old, with any leader; a downgrade keeps all files")
+  @Test(
+    "new features work, or the error says that a process is too old, with any leader; a downgrade keeps all files",
+    .needs("fuse", "curl"))
   func newCommands() async throws {
     let former = try #require(ReleasePrograms.former)
-    let mounts = try await MountedFolder.isPossible() ? "yes" : ""
     try await DaemonCluster.with(3, release: former) { cluster in
       for member in [1, 2] {
         try await Self.exchange(member, of: cluster, by: .present)
@@ -141,7 +138,7 @@ struct UpgradeTests {
             try await cluster.btrpc("mkdir", directory)
             try await cluster.transferLeadership(to: leader)
             let shell = Shell(directory: scratch.path, profile: cluster.profileDirectory)
-            let end = try await shell.run(script, environment: ["d": directory, "mounts": mounts])
+            let end = try await shell.run(script, environment: ["d": directory])
             let isExcused = Self.excuses.contains { end.errors.contains($0) }
             // On a busy machine, a request may time out.
             if end.status != 0, !isExcused, end.errors.contains("no answer in time") { return false }
@@ -305,7 +302,7 @@ struct UpgradeTests {
 
   @Test(
     "a mount shows each change during an upgrade, and gets leases only if all processes know them",
-    .enabled("\(MountedFolder.condition)") { try await MountedFolder.isPossible() })
+    .needs("mounts"))
   func leases() async throws {
     let former = try #require(ReleasePrograms.former)
     try await DaemonCluster.with(3, metrics: true, release: former) { cluster in

@@ -6,8 +6,8 @@ import TestSupport
 import Testing
 
 @Suite(
-  "A program that walks a tree in a distant mount", .timeLimit(.minutes(15)), .timed,
-  .enabled("\(MountedFolder.condition)") { try await MountedFolder.isPossible() })
+  "A program that walks a tree in a distant mount", .needsMake, .timeLimit(.minutes(15)), .timed,
+  .needs("mounts"))
 struct WalkingMountTests {
   private static let deepPath = (1...30).map { "\($0)" }.joined(separator: "/")
 
@@ -37,7 +37,7 @@ struct WalkingMountTests {
       rm $directory/f1; btrpc rm /$directory/f1
       diff -r data/tree $m/tree
     done
-    touch done; wait
+    touch done; wait $!
     """
 
   @Test("it waits for few calls, a writer elsewhere completes its changes meanwhile, and it sees them at once")

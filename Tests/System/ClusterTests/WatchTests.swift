@@ -13,7 +13,7 @@ import TestSupport
 import Testing
 import Transport
 
-@Suite("Watching a cluster", .timeLimit(.minutes(15)), .timed)
+@Suite("Watching a cluster", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct WatchTests {
   /// The files that a watch has reported or that were found in a new listing.
   private final class Seen: Sendable {

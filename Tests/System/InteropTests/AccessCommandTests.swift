@@ -3,7 +3,7 @@
 import TestSupport
 import Testing
 
-@Suite("btrpc access, share, and warnings", .timeLimit(.minutes(10)), .timed)
+@Suite("btrpc access, share, and warnings", .needsMake, .timeLimit(.minutes(10)), .timed)
 struct AccessCommandTests {
   @Test("the commands name all access that exists or remains, and hide closed directories")
   func reports() async throws {
@@ -13,7 +13,7 @@ struct AccessCommandTests {
       #"""
       run() { btrpc "$@" 2>&1 | tr -s ' ' | tee said; }
       has() { grep -qF -- "$1" said; }
-      lacks() { ! grep -qE -- "$1" said; }
+      lacks() (! grep -qE -- "$1" said)
       btrpc cluster raise-format
       for person in ann bob eve; do btrpc user add /$person --create-profile $person; done
       btrpc mkdir -m 0700 /team
@@ -27,7 +27,8 @@ struct AccessCommandTests {
       run revoke /team /ann; has '/ann can still read and write /team/file (ownership)'
       run access /team/file; has '/ann read and write ownership'; has '/owner read mode, key of /'
       lacks 'anonymous|all people of'
-      btrpc chmod 0664 /team/file && btrpc ln /team/file /outside
+      btrpc chmod 0664 /team/file
+      btrpc ln /team/file /outside
       run access /team/file; has 'anonymous callers read another name'
       btrpc rm /outside
 
@@ -40,7 +41,8 @@ struct AccessCommandTests {
       run share remove /team /ann; lacks still
       run access /team/file; lacks /ann
 
-      btrpc mkdir -m 0700 /closed && btrpc mv /team /closed/team
+      btrpc mkdir -m 0700 /closed
+      btrpc mv /team /closed/team
       run --profile eve access /closed/team/file; has '/eve read access list'; has 'More people may have access'
       run --profile eve rpc blocktree.v1.FilesystemService/Stat '{"path": "/closed/team/file", "withAccess": true}'
       has isPartial; has sharePermission; lacks '/bob|/owner'
@@ -69,7 +71,7 @@ struct AccessCommandTests {
       #"""
       run() { btrpc "$@" 2>&1 | tr -s ' ' | tee said; }
       has() { grep -qF -- "$1" said; }
-      lacks() { ! grep -qE -- "$1" said; }
+      lacks() (! grep -qE -- "$1" said)
       btrpc cluster raise-format
       for person in ann bob eve; do btrpc user add /$person --create-profile $person; done
       btrpc user add /ann --device laptop --create-profile laptop
@@ -92,10 +94,11 @@ struct AccessCommandTests {
 
       btrpc grant $s/file /ann@laptop --key
       btrpc share remove $s /ann
-      (! btrpc --profile laptop cat $s/file)
+      denied btrpc --profile laptop cat $s/file
       run access $s/file; lacks /ann
       run access $s; lacks /ann
-      btrpc mkdir /open && btrpc trash keep /open 1d
+      btrpc mkdir /open
+      btrpc trash keep /open 1d
       btrpc --profile bob put - $s/linked < local/file
       btrpc ln $s/linked /open/name
       run chmod 0666 $s/linked; has 'the mode counts'

@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// Gets files out of backups with the real programs, while no process runs.
-@Suite("Single files from backups", .timeLimit(.minutes(15)), .timed)
+@Suite("Single files from backups", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct BackupGetTests {
   private let node: NodeUnderTest
   private let shell: Shell
@@ -46,16 +46,28 @@ struct BackupGetTests {
     try await self.shell.succeed(
       """
       # Backups of the same second could not be told apart by their time.
-      wait_a_second() { second=$(date +%s) && until test "$(date +%s)" != "$second"; do sleep 0.05; done; }
-      btrpc backup create kept && wait_a_second
-      mkdir -p data/sub && for n in $(seq 30); do head -c $((n * 20000)) /dev/urandom > data/$n; done
-      echo text > data/sub/x && ln -s x data/sub/link && chmod 640 data/3 && touch -d 2020-01-02T03:04:05Z data/3
-      btrpc put -r data / && printf 'Dear Ann' | btrpc put - /letter.txt
-      btrpc user add /ann --create-profile ann && btrpc mkdir /projects && btrpc grant /projects /ann --key
-      printf 'Meet at noon.' | btrpc put - /projects/plan.txt
-      btrpc backup create kept && btrpc backup export kept exported && btrpc cluster backup saved
+      wait_a_second() { second=$(date +%s); until test "$(date +%s)" != "$second"; do sleep 0.05; done; }
+      btrpc backup create kept
       wait_a_second
-      printf 'Dear Bob, dear Ann' | btrpc put - /letter.txt && btrpc rm /data/7 && btrpc backup create kept
+      mkdir -p data/sub
+      for n in $(seq 30); do head -c $((n * 20000)) /dev/urandom > data/$n; done
+      echo text > data/sub/x
+      ln -s x data/sub/link
+      chmod 640 data/3
+      touch -d 2020-01-02T03:04:05Z data/3
+      btrpc put -r data /
+      printf 'Dear Ann' | btrpc put - /letter.txt
+      btrpc user add /ann --create-profile ann
+      btrpc mkdir /projects
+      btrpc grant /projects /ann --key
+      printf 'Meet at noon.' | btrpc put - /projects/plan.txt
+      btrpc backup create kept
+      btrpc backup export kept exported
+      btrpc cluster backup saved
+      wait_a_second
+      printf 'Dear Bob, dear Ann' | btrpc put - /letter.txt
+      btrpc rm /data/7
+      btrpc backup create kept
       """)
     try await process.stop()
   }
@@ -121,7 +133,7 @@ struct BackupGetTests {
     #expect(try await self.shell.succeed(state) == before)
   }
 
-  @Test("a backup can be read with the key of a directory, with the root key, and from a read-only disk")
+  @Test("a backup can be read with the key of a directory, and with the root key")
   func keys() async throws {
     try await self.makeBackups()
     let unnamed = try await self.shell.run("btrpc --profile ann backup get kept /projects/plan.txt -")
@@ -145,10 +157,12 @@ struct BackupGetTests {
     let other = try await NodeUnderTest.initialized()
     let foreign = try await self.shell.run("btrpc --profile \(other.directory)/profile backup get kept /letter.txt -")
     #expect(foreign.status == 1 && foreign.errors.contains("has backups of another domain"), "\(foreign)")
+  }
 
-    // Only root can mount a folder read-only, and not in every container.
+  @Test("a backup can be read from a read-only disk", .needs("mount-namespaces"))
+  func readOnlyDisk() async throws {
+    try await self.makeBackups()
     let mount = "mount --bind \"$PWD/kept\" \"$PWD/kept\" && mount -o remount,bind,ro \"$PWD/kept\""
-    guard try await self.shell.run("unshare --mount sh -c '\(mount)'").status == 0 else { return }
     let readOnly = try await self.shell.succeed(
       "unshare --mount sh -c '\(mount) && ! touch kept/x 2>/dev/null && btrpc backup get kept /letter.txt -'")
     #expect(readOnly == "Dear Bob, dear Ann")
@@ -162,8 +176,11 @@ struct BackupGetTests {
     let target = "--target-profile \(friend.directory)/profile bt:///kept"
     try await self.shell.succeed(
       """
-      head -c 3000000 /dev/urandom > large && btrpc put large / && btrpc backup create \(target)
-      btrpc cluster backup saved && btrpc --profile \(friend.directory)/profile put saved /saved
+      head -c 3000000 /dev/urandom > large
+      btrpc put large /
+      btrpc backup create \(target)
+      btrpc cluster backup saved
+      btrpc --profile \(friend.directory)/profile put saved /saved
       """)
     try await process.stop()
     try await self.shell.succeed("btrpc backup get \(target) /large copy && cmp large copy")

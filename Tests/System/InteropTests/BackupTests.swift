@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// Backs up and restores a cluster with the real programs, as operators do.
-@Suite("Backups of a cluster", .serialized, .timeLimit(.minutes(15)), .timed)
+@Suite("Backups of a cluster", .needsMake, .serialized, .timeLimit(.minutes(15)), .timed)
 struct BackupTests {
   private let node: NodeUnderTest
   private var directory: String { self.node.scratch.path }

@@ -7,7 +7,7 @@ import Testing
 
 extension OtherLanguageTests {
   /// Tests a program that has never seen the schema, and gets it from the node.
-  @Suite("buf curl")
+  @Suite("buf curl", .needs("python"))
   struct BufTests {
     let scene: Scene
 

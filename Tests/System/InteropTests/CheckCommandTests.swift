@@ -6,7 +6,7 @@ import Testing
 import Trust
 
 /// Finds and removes names that lead nowhere, as users do.
-@Suite("btrpc check", .serialized, .scene(), .timeLimit(.minutes(10)), .timed)
+@Suite("btrpc check", .needsMake, .serialized, .scene(), .timeLimit(.minutes(10)), .timed)
 struct CheckCommandTests {
   private let scene: Scene
   private let scratch: Scratch

@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// Runs the commands for operators against a real node, which is a cluster of its own.
-@Suite("btrpc cluster", .scene(), .timeLimit(.minutes(15)), .timed)
+@Suite("btrpc cluster", .needsMake, .scene(), .timeLimit(.minutes(15)), .timed)
 struct ClusterCommandTests {
   private let scene: Scene
 

@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// Runs the program against a real node, as people and scripts do.
-@Suite("btrpc", .serialized, .scene(withShare: true), .timeLimit(.minutes(15)), .timed)
+@Suite("btrpc", .needsMake, .serialized, .scene(withShare: true), .timeLimit(.minutes(15)), .timed)
 struct CommandTests {
   private let scene: Scene
   /// The directory of the program's local files.
@@ -127,7 +127,7 @@ struct CommandTests {
       """
       umask 022
       btrpc user add /g-bob --create-profile bob
-      bob() { btrpc --profile bob "$@" > /dev/null 2>&1; }
+      bob() { btrpc --profile bob "$@" > /dev/null; }
       mkdir -p g/d
       echo x > g/mine
       echo x > g/d/file
@@ -141,9 +141,9 @@ struct CommandTests {
       btrpc ln /g-all /g-all-too
       btrpc put -p g/mine /g-all   # It was open, and is not any more.
       for file in /g/mine /g/d/file /g-mine /g-all; do
-        (! bob cat $file) || { btrpc ls -l / /g /g/d >&2; exit 1; }
+        denied bob cat $file || { btrpc ls -l / /g /g/d >&2; exit 1; }
       done
-      (! bob ls /g/d)
+      denied bob ls /g/d
       bob cat /g/all
       bob cat /g-all-too   # Another name of the replaced file, which is as open as before.
       btrpc get -r /g back
@@ -156,7 +156,7 @@ struct CommandTests {
       btrpc chown :/g-team /g-shared
       btrpc put g/mine /g-shared
       btrpc --profile ann cat /g-shared/mine
-      (! bob cat /g-shared/mine)
+      denied bob cat /g-shared/mine
       # A file that is there keeps its mode unless -p says otherwise.
       btrpc chmod 0644 /g-mine
       btrpc put g/mine /g-mine
@@ -403,7 +403,7 @@ struct CommandTests {
       """)
   }
 
-  @Test("btrpc lists, describes and calls the methods of an exposed server, with JSON in and out")
+  @Test("btrpc lists, describes and calls the methods of an exposed server, with JSON in and out", .needs("python"))
   func exposedCalls() async throws {
     try await self.shell("'\(Installed.python)' '\(Installed.clients)/python/json_calls.py'")
   }

@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// Tests the candidates that bash offers when a user presses Tab.
-@Suite("Completion in bash", .timeLimit(.minutes(15)), .timed)
+@Suite("Completion in bash", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct CompletionTests {
   /// `offers WORD...` prints the candidates for the last word, one per line.
   private static let harness = """

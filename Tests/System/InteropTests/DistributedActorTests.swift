@@ -50,7 +50,7 @@ distributed actor Desk {
   distributed func wait() async throws { try await Task.sleep(for: .seconds(30)) }
 }
 
-@Suite("Distributed actors", .timeLimit(.minutes(15)), .timed)
+@Suite("Distributed actors", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct DistributedActorTests {
   /// Hosts a desk and a listener, and calls `body` with the host's actor system, another program's system, and the
   /// listener.

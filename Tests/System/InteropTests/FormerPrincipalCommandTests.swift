@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// Removes users and restores backups with the real programs, as owners and operators do.
-@Suite("Removed users", .serialized, .timeLimit(.minutes(10)), .timed)
+@Suite("Removed users", .needsMake, .serialized, .timeLimit(.minutes(10)), .timed)
 struct FormerPrincipalCommandTests {
   private let node: NodeUnderTest
   private var directory: String { self.node.scratch.path }

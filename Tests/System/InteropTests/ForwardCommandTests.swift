@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// Connects stock clients to a process that cannot be dialled: no server listens at its published address.
-@Suite("btrpc forward", .serialized, .scene(), .timeLimit(.minutes(15)), .timed)
+@Suite("btrpc forward", .needsMake, .needs("python"), .serialized, .scene(), .timeLimit(.minutes(15)), .timed)
 struct ForwardCommandTests {
   /// The output of `btrpc --json forward`.
   private struct Port: Decodable {

@@ -8,7 +8,9 @@ import Testing
 import Trust
 
 /// Tests gRPC clients as their makers ship them. They measure round trips with PINGs, and use none of our code.
-@Suite("Stock gRPC clients", .serialized, .scene(), .timeLimit(.minutes(15)), .timed)
+@Suite(
+  "Stock gRPC clients", .needsMake, .needs("grpc-go", "grpc-c++"), .serialized, .scene(), .timeLimit(.minutes(15)),
+  .timed)
 struct GRPCClientTests {
   enum Client: String, CaseIterable, CustomTestStringConvertible {
     case go

@@ -7,7 +7,7 @@ import TestSupport
 import Testing
 
 /// Runs the commands by which machines and people join with a code, as users type them.
-@Suite("Setting up a machine", .timeLimit(.minutes(15)), .timed)
+@Suite("Setting up a machine", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct JoinDomainCommandTests {
   private let scratch: Scratch
   private let host = NodeUnderTest.newHost()

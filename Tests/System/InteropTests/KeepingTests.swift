@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// Shows that commands that fail, or whose arguments conflict, destroy nothing.
-@Suite("Commands that destroy nothing", .serialized, .scene(), .timeLimit(.minutes(15)), .timed)
+@Suite("Commands that destroy nothing", .needsMake, .serialized, .scene(), .timeLimit(.minutes(15)), .timed)
 struct KeepingTests {
   private let scratch: Scratch
   private let bash: Shell
@@ -106,7 +106,7 @@ struct KeepingTests {
         test $(stat --format %Y back/link) = $(stat --format %Y tree/link)
         test $(stat --format %Y back/d) = $(stat --format %Y tree/d)
         test $(stat --format %b back/sparse) -lt 100
-        ls -A back | { ! grep part; }
+        ls -A back | (! grep part)
       done
       btrpc get -r /back new/
       cmp new/one tree/one

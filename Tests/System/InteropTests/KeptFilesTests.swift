@@ -5,8 +5,8 @@ import Testing
 
 /// Reads a mounted directory while its only process is stopped.
 @Suite(
-  "btrpc mount --keep", .timeLimit(.minutes(15)), .timed,
-  .enabled("\(MountedFolder.condition)") { try await MountedFolder.isPossible() })
+  "btrpc mount --keep", .needsMake, .timeLimit(.minutes(15)), .timed,
+  .needs("mounts"))
 struct KeptFilesTests {
   private static let status = "btrpc --json mount --status m | grep --quiet"
 
@@ -78,7 +78,7 @@ struct KeptFilesTests {
       grep --quiet -e second -e third rescued/note
       btrpc umount m
       btrpc mount --forget /photos
-      test -z "$(ls state/blocktree/kept)"
+      ls state/blocktree/kept | diff /dev/null -
       stop
       trap - EXIT
       """)

@@ -6,7 +6,7 @@ import Testing
 
 /// Uses keys, permissions and tasks as people and scripts do, against a real node that counts its calls.
 @Suite(
-  "btrpc for keys", .serialized, .scene(["BLOCKTREE_METRICS_LISTEN": "\(metricsHost):9464"]),
+  "btrpc for keys", .needsMake, .serialized, .scene(["BLOCKTREE_METRICS_LISTEN": "\(metricsHost):9464"]),
   .timeLimit(.minutes(15)), .timed)
 struct KeyCommandTests {
   private let scene: Scene
@@ -97,7 +97,8 @@ struct KeyCommandTests {
       btrpc ln -s ../file /keyed/sub/link
       btrpc ln -s /granted /keyed/out
       btrpc grant /keyed /alice --key
-      btrpc mkdir -p -m 0700 /closed/in && printf inside | btrpc put -m 0600 - /closed/in/file
+      btrpc mkdir -p -m 0700 /closed/in
+      printf inside | btrpc put -m 0600 - /closed/in/file
       btrpc grant /closed/in /alice --key
       btrpc grant /keyed/sub/large /alice --key
       """)
@@ -201,8 +202,10 @@ struct KeyCommandTests {
     // A process that has a readcap itself can put the key back.
     try await self.owner.succeed(
       """
-      btrpc mkdir -m 0700 /joined && printf text | btrpc put - /joined/file
-      btrpc grant /joined /node1 --key && btrpc revoke /joined --parent
+      btrpc mkdir -m 0700 /joined
+      printf text | btrpc put - /joined/file
+      btrpc grant /joined /node1 --key
+      btrpc revoke /joined --parent
       test "$(btrpc cat /joined/file)" = text
       """)
     let joined = try await self.owner.run("btrpc --json grant /joined --parent").json(File.self)

@@ -5,8 +5,8 @@ import Testing
 
 /// Checks the rules of POSIX for users, groups, modes and file types.
 @Suite(
-  "A mounted folder with the users of the machine", .serialized, .scene(), .timeLimit(.minutes(15)), .timed,
-  .enabled("\(MountedFolder.condition)") { try await MountedFolder.isPossible() })
+  "A mounted folder with the users of the machine", .needsMake, .serialized, .scene(), .timeLimit(.minutes(15)), .timed,
+  .needs("mounts"))
 struct LocalUsersJobTests {
   private static let jobs = MountJobs.localUsers.names
 

@@ -3,7 +3,7 @@
 import TestSupport
 import Testing
 
-@Suite("A long folder in a browser", .scene(), .timeLimit(.minutes(15)), .timed)
+@Suite("A long folder in a browser", .needsMake, .needs("browser"), .scene(), .timeLimit(.minutes(15)), .timed)
 struct LongFolderPageTests {
   @Test("selections, orders, searches and removals cover all pages")
   func pages() async throws {

@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// Kills the process through which a program sends and receives messages.
-@Suite("Messages through a process that is killed", .timeLimit(.minutes(15)), .timed)
+@Suite("Messages through a process that is killed", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct LostMessageProcessTests {
   private static func payload(_ number: Int) -> MessagePayload {
     MessagePayload(typeName: "number", bytes: Array("\(number)".utf8))

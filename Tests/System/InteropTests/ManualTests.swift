@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// Runs the commands of the manual, page by page. CONTRIBUTING.md says how pages are written for that.
-@Suite("The manual", .timeLimit(.minutes(15)), .timed)
+@Suite("The manual", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct ManualTests {
   /// The README, and the pages in `docs` that have commands. A page does not run by itself if another page starts from
   /// all of its commands.
@@ -19,7 +19,9 @@ struct ManualTests {
     return ["README.md"] + needed.map { $0.0 }
   }()
 
-  @Test("the commands of a page work as they stand, and print what the page shows", arguments: pages)
+  @Test(
+    "the commands of a page work as they stand, and print what the page shows",
+    .needs("python", "curl", "grpcurl", "recent-rclone"), arguments: pages)
   func page(name: String) async throws {
     let steps = try ManualStep.all(of: Installed.page(name))
     try #require(!steps.isEmpty)

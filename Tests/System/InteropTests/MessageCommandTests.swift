@@ -5,7 +5,7 @@ import Foundation
 import TestSupport
 import Testing
 
-@Suite("The outcomes that btrpc message reports", .timeLimit(.minutes(15)), .timed)
+@Suite("The outcomes that btrpc message reports", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct MessageCommandTests {
   @Test("each host has its result, and a call whose process dies may have been handled")
   func outcomes() async throws {

@@ -3,7 +3,9 @@
 import TestSupport
 import Testing
 
-@Suite("Answers on which programs that mirror a tree rely", .serialized, .timeLimit(.minutes(10)), .timed)
+@Suite(
+  "Answers on which programs that mirror a tree rely", .needsMake, .needs("curl"), .serialized,
+  .timeLimit(.minutes(10)), .timed)
 struct MirroringTests {
   private let node: NodeUnderTest
   private let shell: Shell

@@ -6,8 +6,8 @@ import Testing
 
 /// Mounts directories of a domain with the programs that people use.
 @Suite(
-  "btrpc mount", .serialized, .scene(), .timeLimit(.minutes(15)), .timed,
-  .enabled("\(MountedFolder.condition)") { try await MountedFolder.isPossible() })
+  "btrpc mount", .needsMake, .serialized, .scene(), .timeLimit(.minutes(15)), .timed,
+  .needs("mounts"))
 struct MountCommandTests {
   private let scratch: Scratch
   private let bash: Shell
@@ -84,7 +84,7 @@ struct MountCommandTests {
       "/r", "",
       """
       ann() { btrpc --profile ann cat "$1" 2> /dev/null; }
-      bob() { btrpc --profile bob cat "$1" 2> /dev/null; }
+      bob() { btrpc --profile bob cat "$1"; }
       for way in sed python backup removal link exchange; do
         echo 1 | btrpc put - /r/plan
         btrpc chown :/r-team /r/plan
@@ -114,8 +114,8 @@ struct MountCommandTests {
       chmod 640 m/later
       test "$(stat -c %a m/mine m/dir m/dir/file m/later | xargs)" = '640 750 640 640'
       test "$(stat -c %g m/mine)" = "$(id -g)"
-      for file in mine dir/file later; do (! bob /r/$file); done
-      (! btrpc --profile bob ls /r/dir)
+      for file in mine dir/file later; do denied bob /r/$file; done
+      denied btrpc --profile bob ls /r/dir
 
       # Groups of the domain can be told apart, and are copied.
       echo x | btrpc put - /r/team
@@ -124,7 +124,7 @@ struct MountCommandTests {
       test "$(stat -c %g m/team)" != "$(id -g)"
       cp -p m/team m/copy
       test "$(ann /r/copy)" = x
-      (! bob /r/copy)
+      denied bob /r/copy
       """)
   }
 
@@ -256,7 +256,7 @@ struct MountCommandTests {
       cat m/photos/a > two/a
       test ! -s two/a
       rm two/a two/b
-      for name in a b; do btrpc trash restore /two/photos/$name && cmp x two/$name; done
+      for name in a b; do btrpc trash restore /two/photos/$name; cmp x two/$name; done
       # All else works as between two disks.
       cp m/photos/d two/copy
       mv two/copy m/moved
@@ -299,7 +299,7 @@ struct MountCommandTests {
       other=$!
       until grep --quiet sleep /proc/$other/comm; do sleep 0.05; done
       ./mount.blocktree /helper "$PWD/m" -o rw -N /proc/$other/ns/mnt
-      test -z "$(ls m)"
+      ls m | diff /dev/null -
       test "$(nsenter --mount=/proc/$other/ns/mnt "$PWD/m/program")" = run
       """)
   }
@@ -315,7 +315,7 @@ struct MountCommandTests {
       echo x > m/f
       kill -INT $!
       wait $!
-      test -z "$(ls m)"
+      ls m | diff /dev/null -
       test "$(btrpc cat /fore/f)" = x
       """)
   }

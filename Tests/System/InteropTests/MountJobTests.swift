@@ -5,8 +5,9 @@ import Testing
 
 /// Runs programs by other makers in a directory of a domain.
 @Suite(
-  "A mounted folder", .serialized, .scene(), .timeLimit(.minutes(15)), .timed,
-  .enabled("\(MountedFolder.condition)") { try await MountedFolder.isPossible() })
+  "A mounted folder", .needsMake,
+  .needs("mounts", "fio", "gcc", "git", "rsync", "sqlite3", "python-testsuite", "user-namespaces"), .serialized,
+  .scene(), .timeLimit(.minutes(15)), .timed)
 struct MountJobTests {
   private static let jobs = MountJobs.oneFolder.names
 

@@ -5,7 +5,7 @@ import Glibc
 import TestSupport
 import Testing
 
-@Suite("btnode", .serialized, .timeLimit(.minutes(15)), .timed)
+@Suite("btnode", .needsMake, .serialized, .timeLimit(.minutes(15)), .timed)
 struct NodeCommandTests {
   private let scratch: Scratch
   private var directory: String { self.scratch.path }
@@ -78,11 +78,11 @@ struct NodeCommandTests {
         "1 Make a domai", "2 Start the pr", "3 Store a dire", "4 Read everyth", "5 Mount them, ", "6 Search the d",
         "7 Kill the lea", "8 Connect with", "9 Give a direc", "10 Block all co", "11 Change one b", "12 Stop the pro",
       ])
-    let canMount = try await MountedFolder.isPossible()
+    let canMount = try await Requirements.obstacle(to: "mounts") == nil
     let saysWhyNot = end.output.contains("\n   not on this machine: ")
-    #expect(end.output.contains("\n   Meet at three.\n") || (!canMount && saysWhyNot), "\(end.output)")
+    #expect(end.output.contains("\n   the domain has the edited text\n") || (!canMount && saysWhyNot), "\(end.output)")
     #expect(end.output.split(separator: "refused: ").count == 5, "\(end.output)")
-    #expect(end.output.contains("All of this took "))
+    #expect(end.output.contains("All of this took ") && !end.output.contains("$ "))
     try self.scratch.expectNothingLeft()
   }
 

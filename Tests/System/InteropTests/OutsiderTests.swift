@@ -5,7 +5,7 @@ import EmbeddedClusters
 import TestSupport
 import Testing
 
-@Suite("The sector service for outsiders", .timeLimit(.minutes(15)), .timed)
+@Suite("The sector service for outsiders", .needsMake, .needs("python"), .timeLimit(.minutes(15)), .timed)
 struct OutsiderTests {
   @Test("a Python client that knows only the sealed format and the schema verifies, decrypts and changes files")
   func python() async throws {

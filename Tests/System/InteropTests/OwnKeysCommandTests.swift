@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// Replaces the keys of a domain's owner, with the real programs.
-@Suite("New keys for the owner", .serialized, .timeLimit(.minutes(10)), .timed)
+@Suite("New keys for the owner", .needsMake, .serialized, .timeLimit(.minutes(10)), .timed)
 struct OwnKeysCommandTests {
   private let node: NodeUnderTest
   private var former: String { "\(self.node.directory)/profile" }

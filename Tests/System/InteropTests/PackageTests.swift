@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// Checks the package that `scripts/package` makes of the tested programs. `make test-package` installs a package.
-@Suite("A package", .timeLimit(.minutes(15)), .timed)
+@Suite("A package", .needsMake, .needs("dpkg-shlibdeps", "git", "groff", "zsh"), .timeLimit(.minutes(15)), .timed)
 struct PackageTests {
   @Test("a package has manual pages and completions for every command, and is the same each time")
   func contents() async throws {
@@ -14,10 +14,14 @@ struct PackageTests {
     let shell = Shell(directory: scratch.path, profile: "\(scratch.path)/none")
     try await shell.succeed(
       """
-      programs=$(dirname "$(command -v btrpc)")
+      mkdir built
+      for name in btnode btrpc; do
+        cp "$(command -v $name)" built
+        for _ in 1 2; do '\(Installed.page("scripts/split-symbols").path())' built/$name; done
+      done
       for place in \(usually("first", soak: "first second")); do
         '\(Installed.page("scripts/package").path())' --compression none \\
-          "$programs" '\(Installed.page(".build/checkouts").path())' $place
+          built '\(Installed.page(".build/checkouts").path())' $place
       done
       if \(Soak.isOn); then
         cmp first/*.deb second/*.deb
@@ -44,6 +48,13 @@ struct PackageTests {
       diff --recursive --no-dereference archive package/usr > differences || true
       # Debian has the license in another place, and wants to know the latest changes.
       [ $(wc --lines < differences) = 3 ]
+
+      # An address in a shipped program has a name only in the file with the symbols.
+      address=$(nm "$(command -v btnode)" | sed -n 's/ T main$//p')
+      [[ $(addr2line --functions --exe archive/bin/btnode $address) != *main* ]]
+      tar -xf first/symbols/*.tar --directory=archive/bin --strip-components=1
+      [[ $(addr2line --functions --exe archive/bin/btnode.debug $address) == *main* ]]
+      readelf --string-dump=.gnu_debuglink archive/bin/btnode | grep btnode.debug
       """)
     try await shell.succeed(Self.zshCompletion)
     for program in ["btnode", "btrpc"] {
@@ -52,7 +63,7 @@ struct PackageTests {
         let page = try await shell.succeed(
           """
           zcat package/usr/share/man/man1/\(name).1.gz > page
-          [ -z "$(groff -man -Tutf8 -ww -z page 2>&1)" ]
+          groff -man -Tutf8 -ww -z page 2>&1 | diff /dev/null -
           groff -man -Tutf8 -P-cbou page
           """)
         for option in options { #expect(page.contains(option), "\(name) \(option)") }

@@ -18,7 +18,7 @@ extension OtherLanguageTests {
       return ("\(profile)/credential.pem", "\(profile)/key.pem")
     }
 
-    @Test("grpcurl makes typed calls with the schema alone")
+    @Test("grpcurl makes typed calls with the schema alone", .needs("grpcurl"))
     func grpcurl() async throws {
       try await withClient(self.scene.owner) { client in
         try await client.makeDirectory("/grpcurl")
@@ -36,7 +36,7 @@ extension OtherLanguageTests {
       #expect(end.status == 0 && end.output.contains(#""data": "\#(data)""#), "\(end.errors)")
     }
 
-    @Test("h2load gets an answer to each of its requests, on several connections")
+    @Test("h2load gets an answer to each of its requests, on several connections", .needs("h2load"))
     func h2load() async throws {
       // An empty gRPC message: no flags, and a length of 0.
       let message = "\(self.scene.directory)/empty-message"

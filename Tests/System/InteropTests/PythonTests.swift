@@ -6,11 +6,11 @@ import TestSupport
 import Testing
 
 /// Runs all well-behaved clients with one node.
-@Suite("Clients in other languages", .serialized, .scene(withShare: true), .timeLimit(.minutes(15)), .timed)
+@Suite("Clients in other languages", .needsMake, .serialized, .scene(withShare: true), .timeLimit(.minutes(15)), .timed)
 struct OtherLanguageTests {}
 
 extension OtherLanguageTests {
-  @Suite("Python with grpcio")
+  @Suite("Python with grpcio", .needs("python"))
   struct PythonTests {
     static let permittedChecks = [
       "is_known_by_its_own_credential", "describes_what_is_there", "makes_and_lists_directories",
@@ -43,7 +43,7 @@ extension OtherLanguageTests {
     }
   }
 
-  @Suite("The Python package")
+  @Suite("The Python package", .needs("python"))
   struct PythonPackageTests {
     static let checks = [
       "writes_and_reads_what_streams_deliver", "reads_any_part_of_a_file", "stores_nothing_of_a_source_that_fails",

@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// Reaches a limit on space in every way in which files are stored.
-@Suite("btrpc quota", .serialized, .scene(), .timeLimit(.minutes(15)), .timed)
+@Suite("btrpc quota", .needsMake, .serialized, .scene(), .timeLimit(.minutes(15)), .timed)
 struct QuotaCommandTests {
   private let profile: String
   private let scratch: Scratch
@@ -75,7 +75,7 @@ struct QuotaCommandTests {
       btrpc rm -r /limited-removed
       btrpc quota list | grep --quiet '^/limited-removed '
       btrpc quota set /limited-removed off
-      (! btrpc quota list | grep '^/limited-removed ')
+      btrpc quota list | (! grep '^/limited-removed ')
       (! btrpc quota set /limited-removed off 2> error)
       grep --quiet 'does not exist' error
 
@@ -86,11 +86,11 @@ struct QuotaCommandTests {
       btrpc quota set /limited-removed 2M
       test "$(btrpc quota list | grep --count '^/limited-removed ')" = 2
       btrpc quota set /limited-removed off
-      (! btrpc quota list | grep '^/limited-removed ')
+      btrpc quota list | (! grep '^/limited-removed ')
       """)
   }
 
-  @Test("the page and WebDAV answer with status 507, and the page shows the limit")
+  @Test("the page and WebDAV answer with status 507, and the page shows the limit", .needs("curl"))
   func web() async throws {
     try await self.limit("/limited-web")
     let page = try await ServedPage.start(self.profile)
@@ -123,7 +123,7 @@ struct QuotaCommandTests {
 
   @Test(
     "programs in a mounted folder get EDQUOT, and df shows the limit",
-    .enabled("\(MountedFolder.condition)") { try await MountedFolder.isPossible() })
+    .needs("mounts"))
   func mounted() async throws {
     try await self.limit("/limited-mount")
     try await self.bash.succeed(

@@ -6,8 +6,7 @@ import Testing
 
 /// Follows docs/mount.md.
 @Suite(
-  "S3", .scene(), .timeLimit(.minutes(15)), .timed,
-  .enabled("\(MountedFolder.condition)") { try await MountedFolder.isPossible() })
+  "S3", .needsMake, .needs("mounts", "curl", "recent-rclone"), .scene(), .timeLimit(.minutes(15)), .timed)
 struct S3Tests {
   @Test("rclone serves a mounted folder to S3 clients")
   func mountedFolder() async throws {

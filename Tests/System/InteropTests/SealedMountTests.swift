@@ -5,9 +5,9 @@ import Testing
 
 /// Mounts a directory for a user who has its key, but no permission there.
 @Suite(
-  "btrpc mount --sealed", .serialized, .scene(["BLOCKTREE_METRICS_LISTEN": "\(metricsHost):9464"]),
+  "btrpc mount --sealed", .needsMake, .serialized, .scene(["BLOCKTREE_METRICS_LISTEN": "\(metricsHost):9464"]),
   .timeLimit(.minutes(15)), .timed,
-  .enabled("\(MountedFolder.condition)") { try await MountedFolder.isPossible() })
+  .needs("mounts"))
 struct SealedMountTests {
   private let scratch: Scratch
   private let owner: Shell

@@ -3,7 +3,8 @@
 import TestSupport
 import Testing
 
-@Suite("Sharing in a browser", .scene(), .timeLimit(.minutes(15)), .timed)
+@Suite(
+  "Sharing in a browser", .needsMake, .needs("browser", "landlock", "vips"), .scene(), .timeLimit(.minutes(15)), .timed)
 struct SharingPageTests {
   @Test("a phone shares a folder, links a photo, and uploads, views and downloads an album although its network fails")
   func phone() async throws {

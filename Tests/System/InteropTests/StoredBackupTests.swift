@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// Tests `btrpc backup` with a real process: stored backups, damage to them, and schedules.
-@Suite("Stored backups", .timeLimit(.minutes(15)), .timed)
+@Suite("Stored backups", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct StoredBackupTests {
   private let node: NodeUnderTest
   private let shell: Shell
@@ -47,7 +47,8 @@ struct StoredBackupTests {
     let process = try await self.node.start()
     try await self.shell.succeed(
       """
-      mkdir data && for n in $(seq 40); do head -c 300000 /dev/urandom > data/$n; done
+      mkdir data
+      for n in $(seq 40); do head -c 300000 /dev/urandom > data/$n; done
       btrpc put -r data /data
       """)
     let first = try await self.make()
@@ -63,9 +64,13 @@ struct StoredBackupTests {
     // Each of the two backups is complete without the other one. An exported backup needs no other file.
     try await self.shell.succeed(
       """
-      cp -r kept other && btrpc backup export kept exported && btrpc cluster verify-backup exported
-      btrpc backup remove kept \(first.id) && btrpc backup remove other \(second.id)
-      btrpc cluster verify-backup kept/\(second.id).backup && btrpc cluster verify-backup other/\(first.id).backup
+      cp -r kept other
+      btrpc backup export kept exported
+      btrpc cluster verify-backup exported
+      btrpc backup remove kept \(first.id)
+      btrpc backup remove other \(second.id)
+      btrpc cluster verify-backup kept/\(second.id).backup
+      btrpc cluster verify-backup other/\(first.id).backup
       btnode restore --dir again --backup kept/\(second.id).backup --root-key node/root-key.pem
       btnode restore --dir former --backup other/\(first.id).backup --root-key node/root-key.pem
       btnode restore --dir single --backup exported --root-key node/root-key.pem
@@ -145,8 +150,11 @@ struct StoredBackupTests {
     let process = try await self.node.start()
     try await self.shell.succeed(
       """
-      mkdir data && for n in $(seq 20); do head -c 300000 /dev/urandom > data/$n; done
-      btrpc put -r data /data && btrpc backup create kept && btrpc backup export kept saved
+      mkdir data
+      for n in $(seq 20); do head -c 300000 /dev/urandom > data/$n; done
+      btrpc put -r data /data
+      btrpc backup create kept
+      btrpc backup export kept saved
       dd if=/dev/zero of=saved bs=200000 seek=15 count=2 conv=notrunc status=none
       truncate -s -200000 $(ls -S $(find kept/pieces -type f) | sed -n 1p)
       """)
@@ -273,7 +281,9 @@ struct StoredBackupTests {
     let process = try await self.node.start()
     try await self.shell.succeed(
       """
-      btrpc backup schedule kept && mkdir room && btrpc backup schedule kept --path / --temporary room
+      btrpc backup schedule kept
+      mkdir room
+      btrpc backup schedule kept --path / --temporary room
       grep "temporary.*$PWD/room" "$BLOCKTREE_PROFILE/backups.json"
       btrpc backup schedule kept --path "$(btrpc status | sed -n 's/^domain: *//p')" --remove
       """)
@@ -296,7 +306,8 @@ struct StoredBackupTests {
     // The next backup replaces pieces that were overwritten.
     try await self.shell.succeed(
       """
-      there="btrpc --profile \(friend.directory)/profile"; $there get -r /kept copy && cd copy
+      there="btrpc --profile \(friend.directory)/profile"; $there get -r /kept copy
+      cd copy
       piece=$(ls -S $(find pieces -type f) | sed -n 1p); tr '\\0' x < $piece | $there put - /kept/$piece
       """)
     #expect(try await self.make(target).newBytes > 0)
@@ -304,8 +315,10 @@ struct StoredBackupTests {
     try await self.shell.succeed(
       """
       btrpc backup list \(target) | grep \(made.id)
-      btrpc backup export \(target) exported && btrpc cluster verify-backup exported
-      btrpc backup prune \(target) --keep-last 1 && btrpc backup verify \(target)
+      btrpc backup export \(target) exported
+      btrpc cluster verify-backup exported
+      btrpc backup prune \(target) --keep-last 1
+      btrpc backup verify \(target)
       """)
     let own = try await self.shell.run("btrpc backup create bt:///kept")
     #expect(own.status == 1 && own.errors.contains("would be lost with it"), "\(own)")

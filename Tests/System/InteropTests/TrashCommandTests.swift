@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// Removes and restores files as people and scripts do, against a real node.
-@Suite("btrpc for the trash", .serialized, .scene(withShare: true), .timeLimit(.minutes(15)), .timed)
+@Suite("btrpc for the trash", .needsMake, .serialized, .scene(withShare: true), .timeLimit(.minutes(15)), .timed)
 struct TrashCommandTests {
   private let scene: Scene
   private let scratch: Scratch
@@ -54,7 +54,7 @@ struct TrashCommandTests {
       btrpc rm \(top)/back/tree/sub/file
       echo new | btrpc put - \(top)/back/tree/sub/other
       btrpc rm -r \(top)/back/tree
-      test -z "$(btrpc ls \(top)/back)"
+      btrpc ls \(top)/back | diff /dev/null -
       """)
     let items = try await self.items(as: top, "\(top)/back")
     let tree = "\(top)/back/tree"
@@ -203,8 +203,8 @@ struct TrashCommandTests {
       btrpc trash list \(top)/gone | grep 'there are no removed files'
       btrpc rm \(top)/gone/kept/sub/file
       btrpc rm -r --permanent \(top)/gone
-      test -z "$(btrpc ls \(top)/ | grep gone)"
-      test -z "$(btrpc trash list \(top)/ | grep \(top)/gone)"
+      btrpc ls \(top)/ | (! grep gone)
+      btrpc trash list \(top)/ | (! grep \(top)/gone)
       """)
   }
 

@@ -6,7 +6,7 @@ import Trust
 
 extension OtherLanguageTests {
   /// Tests TLS stacks that do not know paths, and check only DNS names and their constraints.
-  @Suite("Stock verifiers")
+  @Suite("Stock verifiers", .needs("python", "openssl"))
   struct VerifierTests {
     enum Verifier: String, CaseIterable {
       case grpcio, openssl

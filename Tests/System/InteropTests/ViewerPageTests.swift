@@ -3,7 +3,9 @@
 import TestSupport
 import Testing
 
-@Suite("Viewing files in a browser", .scene(), .timeLimit(.minutes(15)), .timed)
+@Suite(
+  "Viewing files in a browser", .needsMake, .needs("browser", "landlock", "vips"), .scene(), .timeLimit(.minutes(15)),
+  .timed)
 struct ViewerPageTests {
   @Test("the viewer crosses pages, thumbnails follow rights, and stored HTML, SVG and PDF cannot act as the login")
   func viewer() async throws {

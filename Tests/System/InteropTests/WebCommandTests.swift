@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// Tests the page and WebDAV with a real node: over HTTP, in a browser, and with common file managers.
-@Suite("btrpc web", .serialized, .scene(withShare: true), .timeLimit(.minutes(15)), .timed)
+@Suite("btrpc web", .needsMake, .needs("curl"), .serialized, .scene(withShare: true), .timeLimit(.minutes(15)), .timed)
 struct WebCommandTests {
   private let scene: Scene
   private let scratch: Scratch
@@ -225,7 +225,8 @@ struct WebCommandTests {
   }
 
   @Test(
-    "files, uploads, previews, changes, the domain and its people work in a browser", arguments: Workplace.shareInSoak)
+    "files, uploads, previews, changes, the domain and its people work in a browser", .needs("browser"),
+    arguments: Workplace.shareInSoak)
   func browser(top: Workplace) async throws {
     try await top.shell(self.scratch).succeed(
       """
@@ -246,7 +247,7 @@ struct WebCommandTests {
 
   // MARK: WebDAV
 
-  @Test("the server passes the litmus tests for WebDAV", arguments: Workplace.shareInSoak)
+  @Test("the server passes the litmus tests for WebDAV", .needs("litmus"), arguments: Workplace.shareInSoak)
   func litmus(top: Workplace) async throws {
     let output = try await self.served(
       in: top, "HTDOCS=/usr/share/litmus/htdocs litmus --keep-going $dav $user $password 2>&1")
@@ -301,8 +302,9 @@ struct WebCommandTests {
       for i in 1 2 3 4 5 6; do
         { head -c 3000000 /dev/zero | tr '\\0' $i; } > by-$i
         dav --upload-file by-$i --header "If-Match: $former" ${dav}shared > status-$i &
+        uploads[i]=$!
       done
-      wait
+      for upload in ${uploads[@]}; do wait $upload; done
       test "$(cat status-* | sort | uniq -c | tr -s ' \\n' ' ')" = ' 1 204 5 412 '
       btrpc cat \(top)/shared | cmp - by-$(grep --files-with-matches 204 status-* | cut --delimiter=- --fields=2)
       test "$(btrpc --json stat \(top)/shared | grep --count '"mode" : "0640"')" = 1
@@ -513,7 +515,7 @@ struct WebCommandTests {
       """)
   }
 
-  @Test("rclone and cadaver copy trees there and back", arguments: Workplace.allCases)
+  @Test("rclone and cadaver copy trees there and back", .needs("cadaver", "rclone"), arguments: Workplace.allCases)
   func fileManagers(top: Workplace) async throws {
     try await self.served(
       in: top,

@@ -3,7 +3,7 @@
 import TestSupport
 import Testing
 
-@Suite("WebDAV clients", .timeLimit(.minutes(15)), .timed)
+@Suite("WebDAV clients", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct WebDAVClientTests {
   @Test("the requests of Finder, Explorer, Office and KeePass succeed, and the page honours their locks")
   func sequences() async throws {
@@ -11,7 +11,7 @@ struct WebDAVClientTests {
     try await Shell(directory: scratch.path, profile: "\(scratch.path)/node/profile").succeed(
       """
       export BLOCKTREE_LOGINS=$PWD/logins
-      eventually() { for _ in $(seq 1200); do "$@" && return; sleep 0.05; done; return 1; }
+      eventually() { for _ in $(seq 1200); do if "$@"; then return; fi; sleep 0.05; done; return 1; }
       btnode init --dir node --listen \(host):7001 --format-level 4 --trash-days 30
       btnode run --dir node > ready &
       eventually grep -q ^ready ready

@@ -4,7 +4,7 @@ import Foundation
 import TestSupport
 import Testing
 
-@Suite("Links over HTTPS", .timeLimit(.minutes(10)), .timed)
+@Suite("Links over HTTPS", .needsMake, .needs("curl"), .timeLimit(.minutes(10)), .timed)
 struct WebLinkCommandTests {
   @Test("a link serves its folder and nothing else, until it is withdrawn or its maker loses access")
   func links() async throws {

@@ -4,7 +4,8 @@ import Foundation
 import TestSupport
 import Testing
 
-@Suite("The connections of btrpc web", .timeLimit(.minutes(10)), .timed)
+@Suite(
+  "The connections of btrpc web", .needsMake, .needs("curl", "openssl", "python"), .timeLimit(.minutes(10)), .timed)
 struct WebListenerTests {
   @Test("both servers start with files from Windows, and a client that sends first gets each refusal")
   func refusals() async throws {

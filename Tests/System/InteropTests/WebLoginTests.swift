@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// Tests `btrpc web --listen` and `btrpc login` with a real node. The parts of the script share one domain.
-@Suite("btrpc web --listen", .timeLimit(.minutes(15)), .timed)
+@Suite("btrpc web --listen", .needsMake, .needs("curl", "litmus", "openssl"), .timeLimit(.minutes(15)), .timed)
 struct WebLoginTests {
   @Test("people log in over HTTPS, have their own rights, and can be locked out")
   func logins() async throws {
@@ -20,7 +20,7 @@ struct WebLoginTests {
 
   private static let start: String = #"""
     export BLOCKTREE_LOGINS=$PWD/logins
-    eventually() { for _ in $(seq 1200); do "$@" && return; sleep 0.05; done; return 1; }
+    eventually() { for _ in $(seq 1200); do if "$@"; then return; fi; sleep 0.05; done; return 1; }
     field() { sed -n "s/.*\"$1\" *: \"\(.*\)\".*/\1/p" | sed -n "${2:-1}p"; }
     serve() {
       rm -f served; btrpc --json --profile none web --listen $host:0 "$@" > served 2> log & server=$!
@@ -41,7 +41,7 @@ struct WebLoginTests {
     ann=$(field password 1 < added) bob=$(field password 2 < added)
     (! btrpc login add /ann)
     (! grep -rF $ann logins)
-    test -z "$(find logins -name 'authority*')"
+    find logins -name 'authority*' | diff /dev/null -
     """#
 
   private static let sessions: String = #"""
@@ -174,7 +174,7 @@ struct WebLoginTests {
     is 303 -b $cookie $url/
     btrpc login list | grep '^/bob .*removed'
     btrpc login remove /bob
-    test -z "$(ls logins/logins)"
+    ls logins/logins | diff /dev/null -
     stop
     """#
 }

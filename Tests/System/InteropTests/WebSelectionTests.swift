@@ -4,7 +4,7 @@ import Foundation
 import TestSupport
 import Testing
 
-@Suite("Selections on the page", .timeLimit(.minutes(10)), .timed)
+@Suite("Selections on the page", .needsMake, .needs("curl"), .timeLimit(.minutes(10)), .timed)
 struct WebSelectionTests {
   @Test("a selection is downloaded as ZIP, also through a link, and is copied and moved without silent losses")
   func selections() async throws {
@@ -86,9 +86,9 @@ struct WebSelectionTests {
       for name in gifts/secret one two; do echo new | btrpc put - /team/a/$name; done
       act copy-to 'place=/team/a/gifts&to=/team/b&conflict=replace'
       grep 'other people could read' answer
-      (! btrpc cp -r /team/a/gifts /team/b)
-      test -z "$(btrpc ls /team/b/gifts)"
-      (! btrpc --profile ann cp -r /team/a /team/c)
+      fails_with 'could read' btrpc cp -r /team/a/gifts /team/b
+      btrpc ls /team/b/gifts | diff /dev/null -
+      fails_with 'could read' btrpc --profile ann cp -r /team/a /team/c
       test "$(btrpc ls /team/c | xargs)" = 'one two'
       btrpc --profile ann cp -r /team/a /team/narrow
 

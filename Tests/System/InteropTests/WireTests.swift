@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import TestSupport
 import Testing
 
 /// Each case sends bad input, checks the answer, and then stores and reads a file over a new connection. The node's log
 /// must show no internal fault at the end.
 @Suite(
-  "Bad input", .serialized, .scene(["BLOCKTREE_LIMITS_HANDSHAKE_SECONDS": "10"]), .timeLimit(.minutes(15)))
+  "Bad input", .needsMake, .needs("python"), .serialized, .scene(["BLOCKTREE_LIMITS_HANDSHAKE_SECONDS": "10"]),
+  .timeLimit(.minutes(15)))
 struct WireTests {
   static let messageChecks = [
     "malformed_protobuf", "random_messages", "an_oversized_message", "no_message_or_two",

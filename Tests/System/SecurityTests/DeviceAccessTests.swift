@@ -7,7 +7,7 @@ import TestSupport
 import Testing
 import Trust
 
-@Suite("Devices in a domain", .serialized, .sharingDomain, .timeLimit(.minutes(10)))
+@Suite("Devices in a domain", .needsMake, .serialized, .sharingDomain, .timeLimit(.minutes(10)))
 struct DeviceAccessTests {
   @Test(
     "devices act as their person in every cluster, and are removed one by one or with the person",

@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// Makes the calls of ``Table`` while the second member leads; in `make soak`, while each member leads in turn.
-@Suite("Each call works, no matter which member leads", .timeLimit(.minutes(30)))
+@Suite("Each call works, no matter which member leads", .needsMake, .timeLimit(.minutes(30)))
 struct EveryLeaderCallTests {
   @Test("callers get what the table allows no matter which member leads")
   func calls() async throws {

@@ -8,7 +8,7 @@ import TestSupport
 import Testing
 
 /// Random commands of several users, checked by the module `FilePromises`.
-@Suite struct FilePromiseTests {
+@Suite(.needsMake) struct FilePromiseTests {
   private static let seedCount: Int = 16
   /// Seeds share a node, to save its start. A failure skips the remaining seeds of that node only.
   private static let seedsPerNodeMax: Int = 40

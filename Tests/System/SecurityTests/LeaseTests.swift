@@ -30,10 +30,14 @@ extension TableTests {
       for directory in [unreadable, impassable] {
         let itself = try await holder.stat(directory, ofDirectoryItself: true)
         #expect(itself.hasInfo && !itself.hasLease)
-        let page = try? await Self.calling(as: .person) {
-          try await $0.list(Leases.listRequest(directory, holder: holder.id))
+        do {
+          let page = try await Self.calling(as: .person) {
+            try await $0.list(Leases.listRequest(directory, holder: holder.id))
+          }
+          #expect(!page.hasLease)
+        } catch {
+          #expect(StatusDetails(describing: error).code == .permissionDenied)
         }
-        #expect(page?.hasLease != true)
       }
       try await eventually("the same request leases the open directory") {
         try await holder.stat(open, ofDirectoryItself: true).hasLease

@@ -6,7 +6,7 @@ import Node
 import TestSupport
 import Testing
 
-@Suite("The recovery of the owner", .timeLimit(.minutes(10)))
+@Suite("The recovery of the owner", .needsMake, .timeLimit(.minutes(10)))
 struct OwnerRecoveryTests {
   @Test("a site keeps the credential of a person who has just got the root directory")
   func ownerAtSite() async throws {
@@ -32,10 +32,14 @@ struct OwnerRecoveryTests {
       let recovery = try OwnerProfileRecovery(rootKey: cluster.directory(0).rootKey, addressesFrom: directory)
       let address = try #require(cluster.knownAddress(of: 0))
       try await withClient(recovery.profile.starting(from: [address])) { client in
-        await #expect(throws: BlocktreeError.self) { try await recovery.run(as: "/ann", into: directory, client) }
+        let taken = await #expect(throws: BlocktreeError.self) {
+          try await recovery.run(as: "/ann", into: directory, client)
+        }
+        #expect(taken?.code == .alreadyExists)
         _ = try await recovery.run(as: nil, into: directory, client)
       }
-      await #expect(throws: BlocktreeError.self) { try await withClient(lost) { try await $0.stat("/") } }
+      let refusal = await #expect(throws: BlocktreeError.self) { try await withClient(lost) { try await $0.stat("/") } }
+      #expect(refusal?.reason == .credentialRefused)
       #expect(try await withClient(ann) { try await $0.readAll("/note").bytes } == [1])
       _ = try await withClient(Profile(contentsOf: directory)) {
         try await $0.issueCredential(.user, at: "/bob", request: Profile.makeKeysAndRequest(at: directory + "-bob"))

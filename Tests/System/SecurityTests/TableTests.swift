@@ -3,6 +3,7 @@
 import BlocktreeClient
 import Foundation
 import GRPCCore
+import TestSupport
 import Testing
 import Transport
 
@@ -18,7 +19,7 @@ struct TableCase: Sendable, CustomTestStringConvertible {
   }
 }
 
-@Suite("The table of calls")
+@Suite("The table of calls", .needsMake)
 struct TableCompletenessTests {
   @Test("the table has each call of the schema and each operation of a session, and nothing else")
   func isComplete() {
@@ -35,7 +36,8 @@ struct TableCompletenessTests {
 }
 
 /// Tests ``Table`` in a domain of whole nodes.
-@Suite("No call gives more than the filesystem service", .serialized, .sharingDomain, .timeLimit(.minutes(30)))
+@Suite(
+  "No call gives more than the filesystem service", .needsMake, .serialized, .sharingDomain, .timeLimit(.minutes(30)))
 struct TableTests {
   @Test("each caller gets what the table allows, by each way to make the call", arguments: TableCase.all)
   func holds(_ entry: TableCase) async throws {

@@ -98,7 +98,9 @@ struct Visit: Sendable {
     } catch {
       let details = StatusDetails(describing: error)
       // A process gives a reason when it refuses. When the connection fails, this side reports the error.
-      if details.reason == nil || details.reason == "PEER_HANDSHAKE_FAILED" {
+      // A timeout proves nothing.
+      if case ConnectionError.handshakeTimedOut = error { return Outcome(answer: .refused(details)) }
+      if details.code == .unavailable, details.reason == nil || details.reason == "PEER_HANDSHAKE_FAILED" {
         return Outcome(answer: .shutOut("\(details)"))
       }
       return Outcome(answer: .refused(details))

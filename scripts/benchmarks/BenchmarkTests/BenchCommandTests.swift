@@ -62,10 +62,7 @@ struct BenchCommandTests {
 
   @Test(
     "the benchmarks of everyday work and upkeep print their tables, and leave nothing behind", .soak,
-    .enabled("It needs namespaces.") {
-      try await Program.run("unshare", ["--map-root-user", "--net", "--pid", "--fork", "--mount-proc", "true"]).status
-        == 0
-    },
+    .needs("user-namespaces"),
     arguments: [
       ("everyday --only local wait --jobs trees large --peers --files 20 --mib 16", "| get -r, files/s |"),
       ("upkeep --only start backup catch-up --sizes 4:100 --missed 1", "| catch-up: sent, MiB |"),

@@ -10,7 +10,7 @@ enum Workplace: CaseIterable, CustomStringConvertible, CustomTestStringConvertib
   /// A mere member of a share, two levels below a closed directory.
   case share
 
-  /// For tests that are too slow to run twice in `make test`.
+  /// For tests that are too slow to run twice in CI.
   static let shareInSoak: [Workplace] = usually([.root], soak: Workplace.allCases)
 
   /// The start of all paths.

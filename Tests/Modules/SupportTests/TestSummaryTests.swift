@@ -1,0 +1,45 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import Foundation
+import TestSupport
+import Testing
+
+@Suite("The summary of a test run", .needs("python3"), .timeLimit(.minutes(5)))
+struct TestSummaryTests {
+  @Test(
+    "Failures, crashes and skips are counted, and CI accepts only the skips of other targets",
+    arguments: [
+      ("ended; finished", "1 passed, 0 failed, 0 skipped"),
+      ("issue; ended; finished; status=1", "0 passed, 1 failed, 0 skipped"),
+      ("ended; finished; status=139", "1 passed, 1 failed, 0 skipped"),
+      ("printf '{\"pay' >> a.events", "0 passed, 1 failed, 0 skipped"),
+      ("true > a.events; finished", "0 passed, 1 failed, 0 skipped"),
+      ("rm a.events; status=1", "0 passed, 1 failed, 0 skipped"),
+      ("skipped 'Needs root.'; finished", "1  Needs root.\n\n0 passed, 0 failed, 1 skipped"),
+      ("strict; skipped 'Needs root.'; finished", "0 passed, 1 failed, 0 skipped"),
+      ("strict; reason='Needs root.'", "0 passed, 1 failed, 0 skipped"),
+      ("strict; skipped \"Only 'make soak' runs it.\"; finished", "0 passed, 0 failed, 1 skipped"),
+    ])
+  func totals(history: String, expected: String) async throws {
+    let scratch = try Scratch()
+    defer { withExtendedLifetime(scratch) {} }
+    let script = #"""
+      cd "$1" || exit
+      event() { printf '{"payload": {"id": "t", "testID": "t", "kind": "%s"%s}}\n' "$@" >> a.events; }
+      ended() { event testEnded; }
+      finished() { event runEnded; }
+      issue() { event issueRecorded ', "issue": {"isKnown": false}'; }
+      skipped() { event testSkipped ', "messages": [{"text": "Test t skipped: \"'"$1"'\""}]'; }
+      strict() { export BLOCKTREE_NO_SKIPS=1; }
+      status=0 reason=
+      event function
+      \#(history)
+      printf 'a\t1\t%s\t%s\n' $status "$reason" > parts
+      touch times
+      "$0" .
+      """#
+    let end = try await Program.run(
+      "bash", ["-c", script, Installed.page("scripts/test-summary").path(), scratch.path])
+    #expect(end.output.hasSuffix("\(expected)\n") && (end.status == 0) == expected.contains(" 0 failed"), "\(end)")
+  }
+}
