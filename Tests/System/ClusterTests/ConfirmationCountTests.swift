@@ -39,7 +39,10 @@ struct ConfirmationCountTests {
             return spans.contains { $0.name.contains("FilesystemService/") }
               && spans.count { $0.kind == 2 } > spans.count { $0.kind == 3 }
           }
-          #expect(spans.count { $0.name == "confirm" } == call.count, "\(call.name): \(spans.map(\.name))")
+          func count(_ name: String) -> Int { spans.count { $0.name == name } }
+          // A forwarded piece can overtake its predecessor. The leader then refuses it, and confirms that refusal.
+          let refused = call.name.hasPrefix("large") ? max(0, count("forward") - count("log")) : 0
+          #expect((0...refused).contains(count("confirm") - call.count), "\(call.name): \(spans.map(\.name))")
         }
       }
     }
