@@ -69,7 +69,7 @@ final class Lookup {
     }
     var failure: Int32?
     switch self.services {
-    case .waiting, .failed(status: ARES_ETIMEOUT): return try self.answerFromHostsFile(on: channel)
+    case .waiting, .failed(status: DNS_ETIMEOUT): return try self.answerFromHostsFile(on: channel)
     case .notOffered: throw .error(.notOffered(self.request.name))
     case .records(let records):
       var random = SplitMix(state: seed)
@@ -95,7 +95,7 @@ final class Lookup {
     let target = Target(name: self.request.name, port: self.request.defaultPort)
     self.targets = [target]
     self.askForAddresses(of: target, on: channel)
-    guard target.status == ARES_SUCCESS else { throw .error(.noAnswer(self.request.name)) }
+    guard target.status == DNS_SUCCESS else { throw .error(.noAnswer(self.request.name)) }
     return try self.collectAddresses(nil)
   }
 
@@ -121,17 +121,17 @@ final class Lookup {
     guard addresses.isEmpty else { return addresses }
     let name = self.request.name
     // A server that did not answer may know the name. So its error takes precedence over "not found".
-    let failures = ([failure] + self.targets.map { $0.status ?? ARES_ETIMEOUT }).compactMap { $0 }
+    let failures = ([failure] + self.targets.map { $0.status ?? DNS_ETIMEOUT }).compactMap { $0 }
     guard let worst = failures.first(where: { !Self.meansNotFound($0) }) else { throw .error(.notFound(name)) }
     throw .error(Self.error(worst, name))
   }
 
-  private static func meansNotFound(_ status: Int32) -> Bool { status == ARES_ENOTFOUND || status == ARES_ENODATA }
+  private static func meansNotFound(_ status: Int32) -> Bool { status == DNS_ENOTFOUND || status == DNS_ENODATA }
 
   private static func error(_ status: Int32, _ name: DNSName) -> ResolverError {
     switch status {
-    case ARES_ETIMEOUT: .noAnswer(name)
-    case ARES_ENOMEM: .unavailable(reason: self.text(status))
+    case DNS_ETIMEOUT: .noAnswer(name)
+    case DNS_ENOMEM: .unavailable(reason: self.text(status))
     default: .failed(name, reason: self.text(status))
     }
   }
@@ -149,8 +149,8 @@ final class Lookup {
       { argument, status, _, bytes, count in
         guard let argument else { return }
         let lookup = Unmanaged<Lookup>.fromOpaque(argument).takeUnretainedValue()
-        guard status == ARES_SUCCESS, let bytes, count > 0 else {
-          lookup.services = .failed(status: status == ARES_SUCCESS ? ARES_ENODATA : status)
+        guard status == DNS_SUCCESS, let bytes, count > 0 else {
+          lookup.services = .failed(status: status == DNS_SUCCESS ? DNS_ENODATA : status)
           return
         }
         lookup.services = Lookup.services(UnsafeBufferPointer(start: bytes, count: Int(count)))
@@ -161,7 +161,7 @@ final class Lookup {
   private static func services(_ answer: UnsafeBufferPointer<UInt8>) -> ServiceQueryResult {
     var first: UnsafeMutablePointer<ares_srv_reply>?
     let status = ares_parse_srv_reply(answer.baseAddress, Int32(answer.count), &first)
-    guard status == ARES_SUCCESS else { return .failed(status: status) }
+    guard status == DNS_SUCCESS else { return .failed(status: status) }
     // The list must be freed here, so everything taken from it is copied.
     defer { ares_free_data(first) }
     var records: [ServiceRecord] = []
@@ -182,7 +182,7 @@ final class Lookup {
       records.append(
         ServiceRecord(priority: record.priority, weight: record.weight, port: record.port, target: name))
     }
-    return records.isEmpty ? .failed(status: ARES_ENODATA) : .records(records)
+    return records.isEmpty ? .failed(status: DNS_ENODATA) : .records(records)
   }
 
   private func askForAddresses(of target: Target, on channel: ares_channel) {
@@ -198,7 +198,7 @@ final class Lookup {
         guard let argument else { return }
         let target = Unmanaged<Target>.fromOpaque(argument).takeUnretainedValue()
         target.status = status
-        guard status == ARES_SUCCESS else { return }
+        guard status == DNS_SUCCESS else { return }
         var next = result?.pointee.nodes
         while let node = next?.pointee, target.addresses.count < Resolver.addressCountMax {
           next = node.ai_next
@@ -206,7 +206,7 @@ final class Lookup {
             target.addresses.append(ResolvedAddress(host: host, port: target.port))
           }
         }
-        if target.addresses.isEmpty { target.status = ARES_ENODATA }
+        if target.addresses.isEmpty { target.status = DNS_ENODATA }
       }, Unmanaged.passUnretained(target).toOpaque())
   }
 
@@ -276,7 +276,7 @@ final class Lookup {
   // MARK: The channel
 
   private func makeChannel(_ configuration: ResolverConfiguration) throws(LookupFailure) -> ares_channel {
-    guard Self.libraryStatus == ARES_SUCCESS else {
+    guard Self.libraryStatus == DNS_SUCCESS else {
       throw .error(.unavailable(reason: Self.text(Self.libraryStatus)))
     }
     var options = ares_options()
@@ -310,11 +310,11 @@ final class Lookup {
       }
       return ares_init_options(&channel, &options, mask)
     }
-    guard status == ARES_SUCCESS, let channel else { throw .error(.unavailable(reason: Self.text(status))) }
+    guard status == DNS_SUCCESS, let channel else { throw .error(.unavailable(reason: Self.text(status))) }
     if !configuration.servers.isEmpty {
       let text = configuration.servers.map(\.description).joined(separator: ",")
       let status = ares_set_servers_ports_csv(channel, text)
-      guard status == ARES_SUCCESS else {
+      guard status == DNS_SUCCESS else {
         ares_destroy(channel)
         throw .error(.unavailable(reason: Self.text(status)))
       }

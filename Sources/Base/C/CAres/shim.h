@@ -9,4 +9,11 @@
 #include <netinet/in.h>
 #include <sys/eventfd.h>
 
+/* Later versions define statuses as an enum, which Swift cannot compare with the int that the functions return. */
+static const int DNS_SUCCESS = ARES_SUCCESS;
+static const int DNS_ENODATA = ARES_ENODATA;
+static const int DNS_ENOMEM = ARES_ENOMEM;
+static const int DNS_ENOTFOUND = ARES_ENOTFOUND;
+static const int DNS_ETIMEOUT = ARES_ETIMEOUT;
+
 #endif
