@@ -49,7 +49,7 @@ demo: build ## Builds the programs, and runs a cluster of three nodes in a tempo
 FILTER ?=
 
 # The test module that FILTER begins with, unless the pattern has alternatives.
-filtered-module = $(if $(findstring |,$(FILTER)),,$(filter $(notdir $(wildcard Tests/*/*Tests)),$(firstword $(subst ., ,$(FILTER)))))
+filtered-module = $(if $(findstring |,$(value FILTER)),,$(filter $(notdir $(wildcard Tests/*/*Tests)),$(firstword $(subst ., ,$(FILTER)))))
 
 .PHONY: build-tests
 build-tests:
@@ -58,7 +58,7 @@ build-tests:
 
 .PHONY: test
 test: build-tests ## Runs the module tests and the end-to-end tests, or any tests that FILTER names.
-	scripts/test '$(or $(FILTER),--basic)'
+	scripts/test '$(or $(value FILTER),--basic)'
 
 .PHONY: test-tools
 test-tools: ## Installs the tools of the system tests, and lists what this machine still lacks.
@@ -66,7 +66,7 @@ test-tools: ## Installs the tools of the system tests, and lists what this machi
 
 .PHONY: test-system
 test-system: test-tools build-tests ## Runs all other tests: clusters, mounts, browsers, other languages, simulations.
-	scripts/test '$(or $(FILTER),--system)'
+	scripts/test '$(or $(value FILTER),--system)'
 
 .PHONY: test-bench
 test-bench: test-tools ## Builds btbench, and tests that the benchmarks run.

@@ -140,7 +140,9 @@ struct DelegatedClusterTests {
     }
   }
 
-  @Test("a delegated directory that is cut off stays usable, except for new names directly in it")
+  @Test(
+    "a delegated directory that is cut off stays usable, except for new names directly in it",
+    .needs("network-namespaces"))
   func cutOff() async throws {
     try await DaemonCluster.with(1, on: .namespaces, spare: 1) { cluster in
       try await cluster.withClient { _ = try await $0.makeDirectory("/site") }

@@ -173,7 +173,7 @@ struct KeyCommandTests {
       btrpc rekey /rekeyed --wait | grep --quiet '^/rekeyed: rekey finished'
       btrpc rekey /rekeyed | grep --quiet "see 'btrpc tasks /rekeyed'"
       btrpc tasks /rekeyed --wait | grep --quiet '^rekey  /rekeyed  finished'
-      test "$(btrpc tasks /nowhere 2>&1 || true)" != ''
+      btrpc tasks /nowhere | grep 'no background tasks'
       """)
     let tasks = try await self.owner.run("btrpc --json tasks").json([Changed.Task].self)
     #expect(tasks.contains { $0.kind == "rekey" && $0.path == "/rekeyed" && $0.state == "finished" })

@@ -187,8 +187,8 @@ struct MountCommandTests {
       "/ro", "--read-only",
       """
       test "$(cat m/f)" = x
-      (! touch m/g)
-      (! rm m/f)
+      fails_with read-only touch m/g
+      fails_with read-only rm m/f
       test -f m/f
       """)
     for (arguments, reason) in [
@@ -291,8 +291,8 @@ struct MountCommandTests {
       btrpc umount m
       ./mount.blocktree /helper "$PWD/m" -o rw,noexec,nosymfollow
       test "$(sh m/program)" = run
-      (! m/program)
-      (! cat m/link)
+      denied m/program
+      fails_with 'symbolic links' cat m/link
       btrpc umount m
 
       unshare --mount sleep 600 &

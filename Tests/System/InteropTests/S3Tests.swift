@@ -37,7 +37,7 @@ struct S3Tests {
       btrpc cat /buckets/photos/2026/large | cmp - large
       echo elsewhere | btrpc put - /buckets/photos/2026/note
       test "$(signed --range 4- $url/photos/2026/note)" = where
-      (! curl --silent --fail $url/photos/2026/note)
+      fails_with 'error: 40[03]' curl --silent --show-error --fail $url/photos/2026/note
       signed --request DELETE $url/photos/2026/large
       test "$(btrpc ls /buckets/photos/2026)" = note
       kill $!

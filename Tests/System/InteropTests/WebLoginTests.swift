@@ -105,7 +105,7 @@ struct WebLoginTests {
     stop; serve
     is 201 -b jar -H "Origin: $url" -T page $url/files/carol-private/b
     is 403 -b left $url/raw/carol-private/b
-    is 200 -b visitor $url$link; (! is 200 $url$link)
+    is 200 -b visitor $url$link; is 401 $url$link
     btrpc login add /carol --replace
     is 403 -b jar $url/raw/carol-private/b
     btrpc login remove /carol

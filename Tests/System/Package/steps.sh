@@ -21,7 +21,8 @@ serves() { [ "$(btrpc --profile "$profile" cat /plan.txt 2> /dev/null)" = "Meet 
 step 'The package is installed, and starts nothing'
 install /packages/first.deb
 dpkg --verify blocktree
-[ -z "$(systemctl list-units --plain --no-legend 'btnode@*' 'btrpc-web*')" ]
+units=$(systemctl list-units --plain --no-legend 'btnode@*' 'btrpc-web*')
+[ -z "$units" ]
 getent passwd _blocktree
 btnode --version
 
@@ -156,7 +157,8 @@ uploads() {
 }
 systemctl enable --now btrpc-web
 eventually uploads
-[ -z "$(find $web -not -user _blocktree-web)" ]
+foreign=$(find $web -not -user _blocktree-web)
+[ -z "$foreign" ]
 systemd-analyze security --no-pager --threshold=20 btrpc-web | grep Overall
 runuser -u ann -- cat $web/url
 if runuser -u ann -- ls $web/logins; then exit 1; fi
