@@ -38,11 +38,13 @@ struct ThreeNodeTests {
         """
         head -c 1000000 /dev/urandom > data
         chmod 644 data
-        fails_with 'only to standard input' btrpc put -m 0600 data /top
-        chmod 600 data
         btrpc mkdir /site/lab
         btrpc put -m 0600 data /top
-        btrpc put data /site/lab/below
+        btrpc put -m go= data /site/lab/below
+        echo small > small
+        btrpc put -m 0700 small /small
+        btrpc stat /small | grep 0600
+        chmod 600 data
         btrpc stat /top | grep -x 'generation: *1'
         btrpc stat /site/lab/below | grep -x 'generation: *2'
         """)

@@ -41,15 +41,16 @@ extension Client {
   ///   - takesName: whether to replace an existing file even if it is a symbolic link or read-only; see
   ///     ``CopyWriteMode``.
   ///   - directory: the directory of the new file, if the same command has just created it.
+  ///   - modeMask: the permissions that the copy may get.
   package func uploadFile(
     fromFile source: String, to path: String, _ writeMode: WriteMode = .replace, options: CopyOptions, takesName: Bool,
-    in directory: FileInfo? = nil
+    in directory: FileInfo? = nil, modeMask: FileMode = 0o7777
   ) async throws -> (info: FileInfo, hasChanged: Bool) {
     let (descriptor, description) = try await LocalFile.onThread {
       let descriptor = LocalDescriptor(try LocalFile.open(source, O_RDONLY), isOwned: true)
       let description = try LocalFile.describe(descriptor.value, source)
       guard description.kind != .directory else { throw BlocktreeError.localFile(source, EISDIR) }
-      return (descriptor, description)
+      return (descriptor, description.restricted(to: modeMask))
     }
     let kept = options.keepsAttributes ? CopiedAttributes(description) : nil
     let uploaded = try await UploadedMode(

@@ -26,7 +26,7 @@ package enum LocalFile {
     }
 
     package let kind: Kind
-    package let mode: FileMode
+    package private(set) var mode: FileMode
     package let modified: Timestamp
     let statusChanged: Timestamp
     package let size: UInt64
@@ -40,6 +40,13 @@ package enum LocalFile {
     let group: UInt32
     /// Names a file of the kind `other` in messages, such as "socket". Not valid for other kinds.
     package let specialTypeName: String
+
+    /// The description without the permissions that are missing from `mask`. Only regular files lose any.
+    package func restricted(to mask: FileMode) -> Description {
+      var copy: Description = self
+      if self.kind == .file { copy.mode = FileMode(rawValue: self.mode.rawValue & mask.rawValue) }
+      return copy
+    }
 
     /// Whether the content has changed between the two descriptions.
     package func hasChanged(until later: Description) -> Bool {

@@ -17,6 +17,8 @@ package struct UploadCopy: Sendable {
   let skipsUnchanged: Bool
   /// Whether a local file is a file of the domain, in a mounted folder.
   package var isSameFile: @Sendable (LocalFile.Identity, FileID) -> Bool = { _, _ in false }
+  /// The permissions that the copies of regular files may get.
+  package var modeMask: FileMode = 0o7777
   /// Whether a process is too old to replace files by name. Then their contents are overwritten.
   private let isReplacementUnsupported = LatchingFlag()
   private let copiedNames = CopiedNames()
@@ -212,8 +214,7 @@ package struct UploadCopy: Sendable {
     try await LocalFile.onThread {
       try pairs.compactMap { pair -> Item? in
         do {
-          // Follow a link that the user named, except in recursive copies.
-          let description: LocalFile.Description = try LocalFile.describe(pair.local, followsLink: !self.isRecursive)
+          let description: LocalFile.Description = try self.describe(local: pair.local)
           return Item(
             pair: pair, description: description,
             hasExtendedAttributes: self.keepsAttributes && LocalFile.hasExtendedAttributes(pair.local),
@@ -226,9 +227,14 @@ package struct UploadCopy: Sendable {
     }
   }
 
+  /// Follows a link that the user named, except in recursive copies. Blocks.
+  private func describe(local: String) throws -> LocalFile.Description {
+    try LocalFile.describe(local, followsLink: !self.isRecursive).restricted(to: self.modeMask)
+  }
+
   /// Describes an item again, because it may have waited long for its turn. Blocks.
   private func refresh(_ item: Item) throws -> Item {
-    let description = try LocalFile.describe(item.local, followsLink: !self.isRecursive)
+    let description = try self.describe(local: item.local)
     guard description.kind == item.description.kind else { throw Self.changedWhileRead(item) }
     return Item(pair: item.pair, description: description)
   }
@@ -501,7 +507,7 @@ package struct UploadCopy: Sendable {
         let options = CopyOptions(keepsAttributes: self.keepsAttributes, progress: self.progress.makeFileCallback())
         var copied = try await self.client.uploadFile(
           fromFile: local, to: remote.text, options: options, takesName: self.replacesByName(item),
-          in: item.pair.directory)
+          in: item.pair.directory, modeMask: self.modeMask)
         if item.isLinkedReadOnly, self.isRecursive {
           copied.info = try await self.client.setAttributes(remote.text, AttributeChanges(mode: self.mode(of: item)))
         }

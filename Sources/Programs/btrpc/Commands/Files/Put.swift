@@ -3,7 +3,6 @@
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
-private import Glibc
 private import Mount
 
 /// `btrpc put`
@@ -62,8 +61,8 @@ struct Put: ClientCommand {
 
   @Option(
     name: [.customShort("m"), .customLong("mode")],
-    help: "The mode of a file that is created from standard input (default: 644).")
-  var standardInputFileMode: ModeExpression?
+    help: "The mode of a new file from standard input (default: 644). Copies of local files get at most this mode.")
+  var mode: ModeExpression?
 
   @Argument(
     help: ArgumentHelp(
@@ -81,23 +80,6 @@ struct Put: ClientCommand {
       throw ValidationError("Standard input cannot be copied together with files.")
     }
     if self.update, self.paths.first == "-" { throw ValidationError("--update takes files, not standard input.") }
-    if let mode = self.standardInputFileMode {
-      for source in self.paths.dropLast() where source != "-" { try Self.require(mode, of: source) }
-    }
-  }
-
-  /// A copy gets the mode of its source. Silently ignoring a stricter `--mode` could publish a private file.
-  private static func require(_ mode: ModeExpression, of source: String) throws {
-    var status: stat = stat()
-    // The copy itself reports a source that cannot be read.
-    guard stat(LocalNameEncoding.bytes(source).map { CChar(truncatingIfNeeded: $0) } + [0], &status) == 0 else {
-      return
-    }
-    let present: FileMode = FileMode(rawValue: UInt16(status.st_mode & 0o777))
-    let wanted: FileMode = mode.applied(to: present, isDirectory: status.st_mode & S_IFMT == S_IFDIR)
-    guard present.rawValue & ~wanted.rawValue != 0 else { return }
-    throw ValidationError(
-      "--mode applies only to standard input, and \(source) allows more. Change its mode with chmod first.")
   }
 
   func run(_ client: Client) async throws {
@@ -109,7 +91,7 @@ struct Put: ClientCommand {
     let sources = Array(self.paths.dropLast())
     let results = CopyResults(note: CommandOutput.printNote)
     if sources == ["-"] {
-      let mode = self.standardInputFileMode?.applied(to: 0o644, isDirectory: false) ?? 0o644
+      let mode = self.mode?.applied(to: 0o644, isDirectory: false) ?? 0o644
       let progress = Progress("standard input", total: nil, isQuiet: self.quiet)
       defer { progress.finish() }
       let info = try await withErrorPath(destination.text, isNew: true) {
@@ -125,6 +107,7 @@ struct Put: ClientCommand {
       var copy = UploadCopy(
         client: client, results: results, progress: progress, isRecursive: self.recursive,
         keepsAttributes: self.preserve || self.recursive || self.update, skipsUnchanged: self.update)
+      copy.modeMask = self.mode?.applied(to: 0o7777, isDirectory: false) ?? 0o7777
       if self.recursive { copy.isSameFile = MountedDevices(of: client.domain).isSameFile }
       try await copy.run(
         sources.map { source in
@@ -143,7 +126,7 @@ struct Put: ClientCommand {
   private func copyIfSmall(
     _ sources: [String], to destination: RemotePath, _ client: Client, _ results: CopyResults
   ) async throws -> Bool {
-    guard sources.count == 1, !self.recursive, !self.preserve, !self.update,
+    guard sources.count == 1, !self.recursive, !self.preserve, !self.update, self.mode == nil,
       let upload = await SmallUpload(reading: sources[0])
     else { return false }
     return try await upload.run(to: destination, client, results)
