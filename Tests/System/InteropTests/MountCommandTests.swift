@@ -214,6 +214,27 @@ struct MountCommandTests {
       """)
   }
 
+  @Test("programs cannot remove, move or overwrite a user or a node", arguments: ["", "--defer", "--cache 5"])
+  func credentials(options: String) async throws {
+    try await self.mounted(
+      "/", options,
+      """
+      user=user$$
+      btrpc user add /$user --create-profile $user
+      echo text > m/$user.txt
+      fails_with 'not permitted' rm -f m/$user*
+      test ! -e m/$user.txt
+      fails_with 'not permitted' mv m/$user m/$user.moved
+      fails_with 'not permitted' mv m/$user moved-out
+      fails_with 'not permitted' cp /etc/passwd m/$user
+      fails_with 'not permitted' rm -f m/node1
+      btrpc --profile $user ls /
+      grep -r "/$user is a user.*'btrpc user remove /$user'" state
+      grep -r "/node1 is a node.*'btrpc process remove /node1'" state
+      btrpc user remove /$user
+      """)
+  }
+
   @Test("storing a deferred file keeps its ctime, which git compares")
   func deferredChangeTime() async throws {
     try await self.bash.succeed("btrpc mkdir /ctime")

@@ -56,6 +56,29 @@ struct WebCommandTests {
       """)
   }
 
+  @Test("WebDAV does not remove, move or overwrite a user, alone or with its folder")
+  func credentials() async throws {
+    try await self.served(
+      """
+      btrpc mkdir /staff
+      btrpc user add /staff/bob --create-profile bob
+      echo text | btrpc put - /staff/note
+      refused() {
+        curl --silent --user "$user:$password" --write-out '%{http_code}' "$@" > response
+        grep '/staff/bob is a user' response
+        grep '40[39]$' response
+      }
+      refused --request DELETE ${dav}staff/bob
+      refused --upload-file /etc/passwd ${dav}staff/bob
+      refused --request MOVE --header "Destination: ${dav}staff/moved" ${dav}staff/bob
+      refused --request MOVE --header "Destination: ${dav}staff/bob" ${dav}staff/note
+      curl --silent --user "$user:$password" --request DELETE ${dav}staff/
+      test "$(btrpc ls /staff)" = bob
+      btrpc --profile bob ls /staff
+      btrpc rm -r /staff
+      """)
+  }
+
   @Test("uploads are stored, and can be downloaded whole or in part", arguments: Workplace.allCases)
   func contents(top: Workplace) async throws {
     try await self.served(

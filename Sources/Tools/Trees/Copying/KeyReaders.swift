@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import BlocktreeClient
-internal import BlocktreeSchema
 package import Trust
 
 extension Client {
@@ -50,8 +49,6 @@ extension Client {
   package func principalKind(of id: BlocktreeClient.FileID, at path: RemotePath) async throws -> VerifiedCredential
     .PrincipalKind?
   {
-    guard let record = try await self.sectors(storing: id, at: path.text).readRecords([id]).first else { return nil }
-    let file = try? CredentialFile(bytes: Array(record.credential))
-    return try? file?.verifyAsOfIssue(with: ChainVerifier(root: self.profile.root)).credential.kind
+    try await self.storedCredential(id, at: path.text)?.credential.kind
   }
 }

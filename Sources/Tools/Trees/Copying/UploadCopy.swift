@@ -372,6 +372,9 @@ package struct UploadCopy: Sendable {
       return (try await self.client.setAttributes(path, AttributeChanges(group: group)), true)
     } catch let error as BlocktreeError where error.reason == .alreadyExists {
       let present = try await self.client.stat(path, followsLink: item.pair.isDestinationExplicit)
+      if present.type == .credential {
+        throw CommandFailure(await self.client.credentialHolder(present.id, at: path).changeRefusal.message)
+      }
       guard present.type == .directory else {
         throw CommandFailure(
           "\(path): a file with this name exists, which is not a directory; remove it, or choose another name")
@@ -478,7 +481,7 @@ package struct UploadCopy: Sendable {
     let contents = try await LocalFile.onThread { items.map { item in Result { try self.readSmall(item) } } }
     let copies = await self.performTogether(contents, sharesStream: sharesStream) { copy, content -> Copied? in
       guard let (item, content) = try content.get() else { return nil }
-      return try await withErrorPath(item.remote.text, isNew: true) { try await copy.copySmall(content, of: item) }
+      return try await copy.writing(item) { try await copy.copySmall(content, of: item) }
     }
     for (item, copy) in zip(items, copies) {
       do {
@@ -486,6 +489,13 @@ package struct UploadCopy: Sendable {
       } catch {
         try self.results.reportError(error)
       }
+    }
+  }
+
+  /// Adds the destination to the errors of a write.
+  private func writing(_ item: Item, _ write: () async throws -> Copied) async throws -> Copied {
+    try await self.client.namingCredentials(at: [item.remote.text]) {
+      try await withErrorPath(item.remote.text, isNew: true, write)
     }
   }
 
@@ -499,7 +509,7 @@ package struct UploadCopy: Sendable {
   private func copyFile(_ item: Item) async throws {
     let (local, remote) = (item.local, item.remote)
     do {
-      let copied: Copied = try await withErrorPath(remote.text, isNew: true) {
+      let copied: Copied = try await self.writing(item) {
         if let (item, content) = try await LocalFile.onThread({ try self.readSmall(item) }) {
           return try await self.copySmall(content, of: item)
         }

@@ -11,6 +11,8 @@ struct FileRemoval: Sendable {
   /// Whether to bypass the trash, and to delete versions and the contents of trashes, too.
   let isPermanent: Bool
   let isVerbose: Bool
+  /// Whether the user must confirm the removal of each credential.
+  var asksForCredentials: Bool = false
 
   func remove(_ path: RemotePath, directories: TreeRemoval.RemovableDirectories) async throws -> TreeRemoval.Outcome {
     let removal = TreeRemoval(
@@ -26,9 +28,15 @@ struct FileRemoval: Sendable {
 
   private func removeOne(_ step: TreeRemoval.Step) async throws -> TrashItem? {
     var principal: VerifiedCredential.PrincipalKind?
-    // Assume a process if the caller may not know, or the query fails.
     if let id = step.credential {
-      principal = (try? await self.client.principalKind(of: id, at: step.path)) ?? .process
+      let holder: CredentialHolder = await self.client.credentialHolder(id, at: step.path.text)
+      if self.asksForCredentials,
+        try await !TerminalPrompt.confirm("\(holder.fact), and the trash cannot bring it back. Remove it for good?")
+      {
+        throw BlocktreeError(code: .failedPrecondition, message: "it was not removed")
+      }
+      // Assume a process if the caller may not know, or the query fails.
+      principal = holder.kind ?? .process
     }
     let item = try await self.trashOrDelete(step.path, step.kind, withContents: step.withContents)
     await self.warnOrUpdateProfile(principal, at: step.path)

@@ -16,8 +16,9 @@ struct Rm: ClientCommand {
       With -r, files that you may not remove are reported and stay; the rest is removed. A directory stays as it is if \
       one below it has a cluster of its own: run 'btrpc process drain' for that one first.
 
-      Removing a person's credential file locks that person out for good. The person's files and permissions stay with \
-      the path, and the next user with this path inherits them.
+      Removing the credential file of a user or node locks it out for good, so at a terminal the command asks first, \
+      unless you use -f or --json. A user's files and permissions stay with the path, and the next user with this path \
+      inherits them.
 
       A directory goes to the trash whole if you may remove all its contents, and otherwise file by file. It follows \
       its own trash setting. If its own trash has files, only --permanent deletes it at once.
@@ -33,7 +34,7 @@ struct Rm: ClientCommand {
   @Flag(name: [.short, .customShort("R"), .long], help: "Remove directories and everything in them.")
   var recursive = false
 
-  @Flag(name: [.customShort("f"), .customLong("force")], help: "Ignore files that do not exist.")
+  @Flag(name: [.customShort("f"), .customLong("force")], help: "Ignore files that do not exist, and never ask.")
   var ignoresMissingFiles = false
 
   @Flag(name: [.customShort("d"), .customLong("directory")], help: "Remove empty directories too.")
@@ -66,7 +67,8 @@ struct Rm: ClientCommand {
     var isAllRemoved = true
     var deleted: [RemotePath] = []
     let removal = FileRemoval(
-      client: client, options: self.options, isPermanent: self.permanent, isVerbose: self.verbose)
+      client: client, options: self.options, isPermanent: self.permanent, isVerbose: self.verbose,
+      asksForCredentials: !self.ignoresMissingFiles && !self.options.json && TerminalPrompt.isAvailable)
     try await self.forEach(self.paths) { path in
       let outcome: TreeRemoval.Outcome
       do {

@@ -2,7 +2,6 @@
 
 internal import ArgumentParser
 internal import BlocktreeClient
-private import Glibc
 internal import Support
 internal import Trees
 internal import Trust
@@ -117,10 +116,8 @@ struct LoginAdd: AsyncParsableCommand {
 
   /// False without a terminal.
   private func confirm(_ question: String) async throws -> Bool {
-    guard !self.options.json, isatty(STDIN_FILENO) == 1, isatty(STDERR_FILENO) == 1 else { return false }
-    CommandOutput.writeError(Terminal.escaped(question) + " [y/N] ")
-    let answer: String? = try await LocalFile.onThread { try BoundedInput.readLine(STDIN_FILENO) }
-    return ["y", "yes"].contains((answer ?? "").lowercased().filter { !$0.isWhitespace })
+    guard !self.options.json, TerminalPrompt.isAvailable else { return false }
+    return try await TerminalPrompt.confirm(question)
   }
 
   private func requireFreeName(of person: RemotePath, replaces: Bool, _ devices: Devices) async throws {

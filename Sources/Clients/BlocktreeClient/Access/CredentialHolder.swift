@@ -1,0 +1,57 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import BlocktreeSchema
+package import Trust
+
+/// The user, device or node that a credential file stands for. File tools show such a file like any other, so their
+/// refusals must say what it is.
+package struct CredentialHolder: Sendable {
+  /// A clause such as "/bob is a user".
+  package let fact: String
+  /// Nil if the credential could not be read.
+  package let kind: VerifiedCredential.PrincipalKind?
+  private let removalCommand: String
+
+  fileprivate init(_ file: VerifiedCredentialFile?, at path: String) {
+    let credential: VerifiedCredential? = file?.credential
+    self.kind = credential?.kind
+    let (noun, command): (String, String)
+    if let device = credential?.device {
+      noun = "a \(device.isLogin ? "login" : "device") of \(device.person)"
+      command =
+        "'btrpc \(device.isLogin ? "login" : "user") remove \(ShellWord.quoted(device.person.description)) "
+        + "--device \(ShellWord.quoted(device.name))'"
+    } else if let credential {
+      let isNode: Bool = (file?.services ?? []).contains { Service.all.contains($0) }
+      noun = isNode ? "a node" : "a \(credential.kind.rawValue)"
+      command = "'btrpc \(credential.kind.rawValue) remove \(ShellWord.quoted(path))'"
+    } else {
+      (noun, command) = ("a user or a node", "'btrpc user remove' or 'btrpc process remove'")
+    }
+    (self.fact, self.removalCommand) = ("\(path) is \(noun)", command)
+  }
+
+  package var removalRefusal: BlocktreeError {
+    BlocktreeError(
+      code: .permissionDenied, message: "\(self.fact), not an ordinary file; only \(self.removalCommand) removes it")
+  }
+
+  /// The error for a move or a write. It does not suggest a removal, which would lock the holder out for good.
+  package var changeRefusal: BlocktreeError {
+    BlocktreeError(
+      code: .permissionDenied, message: "\(self.fact), and cannot be moved or replaced like a file; use another path")
+  }
+}
+
+extension Client {
+  /// The content of a credential file; nil if it is not a valid credential.
+  package func storedCredential(_ id: FileID, at path: String) async throws -> VerifiedCredentialFile? {
+    guard let record = try await self.sectors(storing: id, at: path).readRecords([id]).first else { return nil }
+    let file: CredentialFile? = try? CredentialFile(bytes: Array(record.credential))
+    return try? file?.verifyAsOfIssue(with: ChainVerifier(root: self.profile.root))
+  }
+
+  package func credentialHolder(_ id: FileID, at path: String) async -> CredentialHolder {
+    CredentialHolder(try? await self.storedCredential(id, at: path), at: path)
+  }
+}

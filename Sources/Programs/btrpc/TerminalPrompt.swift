@@ -1,0 +1,34 @@
+// SPDX-License-Identifier: Apache-2.0
+
+private import BlocktreeClient
+private import Glibc
+private import Synchronization
+private import Trees
+
+/// Asks the user at the terminal, one question at a time.
+enum TerminalPrompt {
+  private static let isAsking: Atomic<Bool> = Atomic(false)
+  private static let pollInterval: Duration = .milliseconds(50)
+
+  /// False for pipes, cron jobs and background jobs, which a read would stop.
+  static var isAvailable: Bool {
+    isatty(STDIN_FILENO) == 1 && isatty(STDERR_FILENO) == 1 && tcgetpgrp(STDIN_FILENO) == getpgrp()
+  }
+
+  static func confirm(_ question: String) async throws -> Bool {
+    ["y", "yes"].contains(try await self.ask("\(question) [y/N]"))
+  }
+
+  /// The answer in lower case, without spaces; empty at the end of the input.
+  static func ask(_ question: String) async throws -> String {
+    while self.isAsking.exchange(true, ordering: .acquiring) { try await Task.sleep(for: self.pollInterval) }
+    defer { self.isAsking.store(false, ordering: .releasing) }
+    CommandOutput.flushQuietly()
+    CommandOutput.writeError(Terminal.escaped(question) + " ")
+    // Ctrl-C cancels the task, which would not end a blocking read.
+    var input: pollfd = pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)
+    while poll(&input, 1, 0) <= 0 { try await Task.sleep(for: self.pollInterval) }
+    let answer: String? = try await LocalFile.onThread { try BoundedInput.readLine(STDIN_FILENO) }
+    return (answer ?? "").lowercased().filter { !$0.isWhitespace }
+  }
+}
