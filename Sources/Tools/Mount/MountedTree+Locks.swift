@@ -4,6 +4,7 @@ internal import BlocktreeClient
 internal import FUSE
 private import Glibc
 internal import Synchronization
+internal import Trust
 
 extension MountedTree {
   typealias LockOwner = LockTable<Tree.File>.Owner
@@ -25,8 +26,17 @@ extension MountedTree {
     self.state.withLock { $0.locks.beginRequest(of: owner) }
     defer { self.state.withLock { $0.locks.endRequest(of: owner) } }
     let holder = try await self.findOrOpenHolder(of: owner, by: handle, for: kind, pid: lock.pid)
+    try await self.claimIfSharedMemory(holder, waits: waits)
     try await self.set(kind, lock.domainRange, of: holder, waits: waits)
     return .done
+  }
+
+  private func claimIfSharedMemory(_ holder: LockHolder, waits: Bool) async throws {
+    let node: FUSENode = holder.owner.node
+    guard !holder.owner.isFlock, let place = self.state.withLock({ $0.nodes.entryName(of: node) }),
+      SharedMemoryClaims.isSharedMemory(place.name)
+    else { return }
+    try await self.sharedMemoryClaims.claim(for: holder, at: self.pathForLog(of: node, nil), waits: waits)
   }
 
   /// Waits until the locks of closed files are released, because the kernel does not wait for that when a program ends.
@@ -69,6 +79,7 @@ extension MountedTree {
   /// - Parameter closes: whether to close an opening that was made only for the locks.
   private func releaseLocks(of holder: LockHolder, closes: Bool) async throws {
     await holder.waitForLockRollback()
+    await self.sharedMemoryClaims.release(of: holder) { await self.waitForAllWrites() }
     if !holder.ranges.withLock({ $0.isEmpty }) {
       // Unlock even if this task is cancelled: another program may share the opening, and would keep the lock.
       let unlocking = Task { try await self.unlock(holder, FUSELock.all(isFlock: holder.owner.isFlock)) }
@@ -101,6 +112,7 @@ extension MountedTree {
   private func replaceHolder(_ former: LockHolder, with holder: LockHolder) async throws {
     // All of these locks are shared, so both openings can hold them.
     do {
+      try await self.claimIfSharedMemory(holder, waits: false)
       for part in former.ranges.withLock({ $0.parts }) {
         try await self.set(part.kind, part.range, of: holder, waits: false)
       }

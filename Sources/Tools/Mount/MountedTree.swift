@@ -98,6 +98,7 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
   let notifyKernel: @Sendable (FUSENotification) async -> Void
   let pendingRenames = PendingRenames()
   let restoreExclusion: RestoreExclusion = RestoreExclusion()
+  let sharedMemoryClaims: SharedMemoryClaims
   let writePacer: Pacer
   let lostWrites: SharedLostWrites
   let outageRetry: OutageRetry
@@ -131,6 +132,7 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
     self.linkTranslator = LinkTargetTranslator(root: options.mountedDirectory, folder: options.mountPoint)
     self.state = Mutex(State(NodeTable(root: options.mountedDirectory)))
     self.notifyKernel = tellKernel
+    self.sharedMemoryClaims = SharedMemoryClaims(log: note)
     self.log = note
   }
 

@@ -51,6 +51,39 @@ struct LockTests {
     }
   }
 
+  @Test("Programs of only one mount at a time can lock SQLite's shared memory, and the next sees their writes")
+  func sharedMemory() async throws {
+    try await Mounted.run(keepsFiles: false) { mount in
+      let (file, log) = (try await mount.create("db-shm", O_RDWR), try await mount.create("db-wal", O_RDWR))
+      let work = BackgroundWork()
+      let other = MountedTree(mount.tree, mount.filesystem.options, work, tellKernel: { _ in }, note: { _ in })
+      let opened = await other.reply(
+        to: mount.request(.create(name: Array("db-shm".utf8), mode: 0o100644, flags: O_RDWR, clearsSetID: false)))
+      guard case .created(let entry, let there) = opened else { throw TestError("\(opened)") }
+      func lockThere() async -> FUSEReply {
+        await other.reply(
+          to: mount.request(.setlk(there.handle, self.lock(.shared, 128...128, owner: 9), waits: false), in: entry.node)
+        )
+      }
+      for owner: UInt64 in [1, 2] {
+        #expect(await self.set(mount, file, self.lock(.shared, 128...128, owner: owner)) == .done)
+      }
+      try await mount.write(log, "commit", at: 0)
+      for owner: UInt64 in [1, 2] {
+        #expect(await lockThere() == .failed(EAGAIN))
+        #expect(await mount.ask(.flush(file.handle, .init(rawValue: owner)), in: file.node) == .done)
+      }
+      #expect(await lockThere() == .done)
+      #expect(try mount.tree.content("/db-wal") == Array("commit".utf8))
+      for _ in 1...2 { #expect(await self.set(mount, file, self.lock(.shared, owner: 1)) == .failed(EAGAIN)) }
+      #expect(mount.notes.count { $0.contains("WAL mode") } == 1)
+      await other.close()
+      work.endRunWhenIdle()
+      await work.run()
+      #expect(await self.set(mount, file, self.lock(.shared, owner: 1)) == .done)
+    }
+  }
+
   @Test("A lock that would cause a deadlock is refused")
   func deadlock() async throws {
     try await Mounted.run { mount in

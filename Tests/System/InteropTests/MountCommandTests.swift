@@ -235,6 +235,17 @@ struct MountCommandTests {
       """)
   }
 
+  @Test("a mount refuses to cover a node's directory, but covers other files")
+  func coveredNode() async throws {
+    try await self.bash.succeed(
+      """
+      mkdir -p home/deep m/full
+      btnode init --dir home/deep/node --listen 127.0.0.1:0
+      for folder in home home/deep/node; do fails_with "hide the node's directory" btrpc mount / $folder; done
+      """)
+    try await self.mounted("/", "", "test ! -e m/full")
+  }
+
   @Test("storing a deferred file keeps its ctime, which git compares")
   func deferredChangeTime() async throws {
     try await self.bash.succeed("btrpc mkdir /ctime")

@@ -23,6 +23,8 @@ struct LockTable<File: DomainFile>: Sendable {
     let handle: FUSEHandle
     let pid: UInt32
     let ranges = Mutex(LockRanges())
+    /// Whether the opening has claimed the file for this mount; see ``SharedMemoryClaims``.
+    let hasClaim: Atomic<Bool> = Atomic(false)
     /// Restores the owner's previous locks after an abandoned request.
     let lockRollbackTask = Mutex<Task<Void, Never>?>(nil)
 

@@ -270,6 +270,7 @@ struct MountCommand: AsyncParsableCommand {
       throw CommandFailure("only root can mount with --local-users")
     }
     let place = try MountFolder(folder, ifMissing: "create the folder first, with mkdir")
+    try await CoveredNodeSearch.requireNoNode(below: place.path)
     // If memory is short, the kernel writes the pages of mapped files through this folder. The process that serves the
     // folder must then get memory without waiting for these writes. A background process inherits this setting. The
     // folder also works if the setting is not permitted.
