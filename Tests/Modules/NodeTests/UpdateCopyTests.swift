@@ -59,6 +59,31 @@ struct UpdateCopyTests {
     }
   }
 
+  @Test("an absolute symbolic link is marked only if it cannot mean the domain, and comes back unchanged")
+  func absoluteLinks() async throws {
+    try await EmbeddedCluster.with { cluster in
+      let scratch = try Scratch()
+      try await Shell(directory: scratch.path, profile: cluster.profileDirectory).succeed(
+        Self.functions + """
+          mkdir -p t out top/new; btrpc mkdir /here
+          ln -s /usr/bin/env t/machine; ln -s /here/f t/domain; ln -s /t/domain t/own; ln -s / t/root
+          ln -s usr/bin t/relative; ln -s bt:///x t/foreign; ln -s /new/f top/link
+          btrpc put -r t /; btrpc put -r top/. /
+          for link in 'machine -> file:///usr/bin/env' 'domain -> /here/f' 'own -> /t/domain' 'root -> /' \\
+            'relative -> usr/bin' 'foreign -> bt:///x'; do btrpc ls -l /t | grep " $link$"; done
+          btrpc ls -l / | grep 'link -> /new/f$'
+          btrpc get -r /t out; same
+          test -z "$(copied put -r t /; copied get -r /t out)"
+
+          # A link that an earlier release has stored stays as it is.
+          btrpc rm /t/machine; btrpc ln -s /usr/bin/env /t/machine; btrpc put -r t /
+          btrpc ls -l /t | grep 'machine -> /usr/bin/env$'
+          test -z "$(copied put -r t /; copied get -r /t out)"
+          """)
+      withExtendedLifetime(scratch) {}
+    }
+  }
+
   @Test("--update spreads neither modes nor old content through hard links")
   func hardLinks() async throws {
     try await EmbeddedCluster.with { cluster in

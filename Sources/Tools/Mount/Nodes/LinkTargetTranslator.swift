@@ -21,7 +21,6 @@ package struct LinkTargetTranslator: Sendable {
   let mountPoint: [UInt8]
 
   private static let domainScheme = Array("bt://".utf8)
-  private static let fileScheme = Array("file://".utf8)
   private static let slash = UInt8(ascii: "/")
 
   package init(root: TreePath, folder: [UInt8]) {
@@ -36,7 +35,7 @@ package struct LinkTargetTranslator: Sendable {
     }
     guard target.first == Self.slash else { return LocalNameEncoding.stored(target) }
     guard let rest = Self.rest(of: target[...], below: self.mountPoint) else {
-      return LocalNameEncoding.stored(Self.fileScheme + target)
+      return MachineLinkTarget.stored(LocalNameEncoding.stored(target))
     }
     let root = self.mountedDirectory.isRoot && !rest.isEmpty ? [] : self.mountedDirectory.bytes
     return String(decoding: root, as: UTF8.self) + LocalNameEncoding.stored(rest)
@@ -44,8 +43,8 @@ package struct LinkTargetTranslator: Sendable {
 
   /// Converts a target of the domain to the form of this machine.
   package func localTarget(_ target: String) -> [UInt8] {
+    if let path = MachineLinkTarget.path(in: target) { return LocalNameEncoding.bytes(path) }
     let bytes = LocalNameEncoding.bytes(target)
-    if bytes.starts(with: Self.fileScheme + [Self.slash]) { return Array(bytes.dropFirst(Self.fileScheme.count)) }
     guard bytes.first == Self.slash else { return bytes }
     let root = self.mountedDirectory.isRoot ? [] : LocalNameEncoding.bytes(self.mountedDirectory.description)
     guard let rest = Self.rest(of: bytes[...], below: root) else { return Self.domainScheme + bytes }

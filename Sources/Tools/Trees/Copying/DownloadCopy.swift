@@ -341,7 +341,9 @@ package struct DownloadCopy: Sendable {
 
   private func copySymbolicLink(_ link: File) async throws {
     let path: String = link.remote.text
-    let target: String = try await withErrorPath(path) { try await self.source.readSymbolicLink(path) }
+    let target: String = try await withErrorPath(path) {
+      MachineLinkTarget.downloaded(try await self.source.readSymbolicLink(path))
+    }
     try await LocalFile.onThread {
       if self.unchanged?.keepSymbolicLink(link.local, to: target, as: link.info) == true { return }
       try LocalFile.makeSymbolicLink(link.local, to: target, CopiedAttributes(link.info), written: self.written)

@@ -123,8 +123,8 @@ package struct PresentFile: Sendable {
       return self.info.type == .file && self.info.size == local.size
         && (self.info.mode == local.mode || self.info.linkCount == 1)
     case .symbolicLink:
-      guard let target = self.target else { return false }
-      return (try? LocalFile.readSymbolicLink(path))?.utf8.elementsEqual(target.utf8) == true
+      guard let target = self.target, let original = try? LocalFile.readSymbolicLink(path) else { return false }
+      return MachineLinkTarget.areEquivalent(original, target)
     case .directory, .other: return false
     }
   }

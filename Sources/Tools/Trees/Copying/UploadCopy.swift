@@ -22,6 +22,7 @@ package struct UploadCopy: Sendable {
   /// Whether a process is too old to replace files by name. Then their contents are overwritten.
   private let isReplacementUnsupported = LatchingFlag()
   private let copiedNames = CopiedNames()
+  private var linkTargets: UploadedLinkTargets
 
   package init(
     client: Client, results: CopyResults, progress: any CopyProgress, isRecursive: Bool, keepsAttributes: Bool,
@@ -33,6 +34,7 @@ package struct UploadCopy: Sendable {
     self.isRecursive = isRecursive
     self.keepsAttributes = keepsAttributes
     self.skipsUnchanged = skipsUnchanged
+    self.linkTargets = UploadedLinkTargets(client, copying: [])
   }
 
   /// A file or directory to copy, and its destination.
@@ -137,7 +139,9 @@ package struct UploadCopy: Sendable {
 
   /// Copies the local path of each pair to its path in the domain.
   package func run(_ pairs: [Pair]) async throws {
-    try await self.results.runUntilOutage(of: pairs.map(\.remote), self.client) { try await self.copy(pairs) }
+    var copy: UploadCopy = self
+    copy.linkTargets = UploadedLinkTargets(self.client, copying: pairs.map { ($0.local, $0.remote) })
+    try await self.results.runUntilOutage(of: pairs.map(\.remote), self.client) { [copy] in try await copy.copy(pairs) }
   }
 
   private func copy(_ pairs: [Pair]) async throws {
@@ -418,13 +422,14 @@ package struct UploadCopy: Sendable {
     return copies
   }
 
-  private func makeSymbolicLink(_ item: Item, to target: String) async throws -> FileInfo {
+  private func makeSymbolicLink(_ item: Item, to localTarget: String) async throws -> FileInfo {
+    let target: String = try await self.linkTargets.stored(localTarget)
     let (path, changes) = (item.remote.text, CopiedAttributes(item.description).symbolicLinkChanges)
     do {
       try await self.client.makeSymbolicLink(path, to: target)
     } catch let error as BlocktreeError where error.reason == .alreadyExists {
       // Replacing an equal link would only fill the trash.
-      if (try? await self.client.readSymbolicLink(path))?.utf8.elementsEqual(target.utf8) == true,
+      if let present = try? await self.client.readSymbolicLink(path), MachineLinkTarget.areEquivalent(present, target),
         let info = try? await self.client.setAttributes(path, changes, followsLink: false)
       {
         return info

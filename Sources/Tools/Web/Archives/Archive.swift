@@ -118,7 +118,8 @@ struct Archive<Encoder: ArchiveEncoder> {
       if info.isStale { throw BlocktreeError.staleListing }
     case .symbolicLink where !Encoder.storesSymbolicLinks: self.omit(member, "it is a symbolic link")
     case .symbolicLink:
-      let target: [UInt8] = LocalNameEncoding.bytes(try await self.source.client.readSymbolicLink(member.path.text))
+      let stored: String = try await self.source.client.readSymbolicLink(member.path.text)
+      let target: [UInt8] = LocalNameEncoding.bytes(MachineLinkTarget.downloaded(stored))
       try await self.writer.write(self.encoder.whole(Self.entry(member, info, .symbolicLink(target: target)), []))
     case .file where info.unix?.kind ?? .ordinary != .ordinary: self.omit(member, "it is a device, a pipe or a socket")
     case .file, .credential:
