@@ -15,7 +15,7 @@ package struct RemotePath: Hashable, Sendable, CustomStringConvertible {
   /// The path `/a/b`, or the URI `bt://…`, without repeated slashes and without a final slash.
   package let text: String
   /// Whether the path ended with a slash, which means a directory.
-  package let endsWithSlash: Bool
+  package private(set) var endsWithSlash: Bool
 
   package init?(argument: String) {
     var rest = Array(LocalNameEncoding.decodeArgument(argument).utf8)[...]
@@ -43,6 +43,13 @@ package struct RemotePath: Hashable, Sendable, CustomStringConvertible {
   package init(text: String) {
     self.text = text
     self.endsWithSlash = false
+  }
+
+  /// `DIR/` for `DIR/.`, by which the source of a copy names the contents of a directory; nil for other paths.
+  package var directoryOfContents: RemotePath? {
+    guard self.name == ".", var directory = self.parent else { return nil }
+    directory.endsWithSlash = true
+    return directory
   }
 
   package static func == (left: Self, right: Self) -> Bool {

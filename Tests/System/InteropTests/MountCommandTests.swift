@@ -246,6 +246,20 @@ struct MountCommandTests {
     try await self.mounted("/", "", "test ! -e m/full")
   }
 
+  @Test("put -r skips a mount of its own domain below the source, and says so")
+  func mountInSource() async throws {
+    try await self.bash.succeed("btrpc mkdir /films; echo x | btrpc put - /films/f; echo y > letter")
+    try await self.mounted(
+      "/films", "",
+      """
+      btrpc put -r --exclude state --exclude said . /saved 2> said
+      grep './m: skipped' said
+      test "$(btrpc ls /saved)" = letter
+      btrpc put -r m /named
+      test "$(btrpc ls /named)" = f
+      """)
+  }
+
   @Test("storing a deferred file keeps its ctime, which git compares")
   func deferredChangeTime() async throws {
     try await self.bash.succeed("btrpc mkdir /ctime")

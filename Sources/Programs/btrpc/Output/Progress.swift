@@ -11,6 +11,7 @@ final class Progress: CopyProgress {
     var fileCount = 0
     var lastDrawn: ContinuousClock.Instant
     var isVisible = false
+    var isSuspended: Bool = false
   }
 
   private let label: String
@@ -54,12 +55,22 @@ final class Progress: CopyProgress {
   private func update(_ change: (inout State) -> Void) {
     let line = self.state.withLock { state -> String? in
       change(&state)
-      guard self.isEnabled, state.lastDrawn.duration(to: .now) >= Self.redrawInterval else { return nil }
+      guard self.isEnabled, !state.isSuspended, state.lastDrawn.duration(to: .now) >= Self.redrawInterval else {
+        return nil
+      }
       state.lastDrawn = .now
       state.isVisible = true
       return self.line(state)
     }
     if let line { CommandOutput.writeError("\r\u{1b}[K\(line)") }
+  }
+
+  /// Runs `body` without the progress line, which would overwrite a question.
+  func whileHidden<Result>(_ body: () async throws -> Result) async rethrows -> Result {
+    self.state.withLock { $0.isSuspended = true }
+    defer { self.state.withLock { $0.isSuspended = false } }
+    self.finish()
+    return try await body()
   }
 
   /// Removes the progress line.

@@ -19,7 +19,9 @@ package struct MountedDevices: Sendable {
     self.devices = devices
   }
 
+  package func contains(_ local: LocalFile.Identity) -> Bool { self.devices.contains(local.device) }
+
   package func isSameFile(_ local: LocalFile.Identity, _ file: FileID) -> Bool {
-    local.number == file.inodeNumber && self.devices.contains(local.device)
+    local.number == file.inodeNumber && self.contains(local)
   }
 }

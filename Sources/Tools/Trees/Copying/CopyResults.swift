@@ -15,8 +15,15 @@ package final class CopyResults: Sendable {
     var backup: String?
   }
 
+  /// A file that a dry run would copy.
+  package struct PlannedFile: Encodable, Sendable {
+    package let local: String
+    package let path: String
+  }
+
   private struct State {
     var files: [File] = []
+    var plannedFiles: [PlannedFile] = []
     var hasFailed = false
     var uncopiedProperties: [UncopiedProperty: (count: Int, first: String)] = [:]
   }
@@ -53,7 +60,7 @@ package final class CopyResults: Sendable {
   let outages: OutageWatch = OutageWatch()
   private let state = Mutex(State())
   private let backupID: @Sendable (FileID) -> String?
-  private let note: @Sendable (String) -> Void
+  package let note: @Sendable (String) -> Void
 
   /// - Parameters:
   ///   - note: shows a sentence to the user.
@@ -66,6 +73,12 @@ package final class CopyResults: Sendable {
 
   /// The files that were copied.
   package var files: [File] { self.state.withLock { $0.files } }
+
+  package var plannedFiles: [PlannedFile] { self.state.withLock { $0.plannedFiles }.sorted { $0.path < $1.path } }
+
+  package func addPlanned(local: String, remote: String) {
+    self.state.withLock { $0.plannedFiles.append(PlannedFile(local: local, path: remote)) }
+  }
 
   package var hasFailed: Bool { self.state.withLock { $0.hasFailed } }
 

@@ -15,6 +15,7 @@ package struct DownloadCopy: Sendable {
   let keepsAttributes: Bool
   /// Whether to replace existing files of this machine. Otherwise, each is reported as an error.
   let replacesFiles: Bool
+  let selection: CopySelection
   /// Whether a local file is a file of the domain, in a mounted folder.
   package var isSameFile: @Sendable (LocalFile.Identity, FileID) -> Bool = { _, _ in false }
   /// The files written by this copy. Another file with the same local name must not overwrite them.
@@ -24,12 +25,13 @@ package struct DownloadCopy: Sendable {
 
   package init(
     source: any DownloadSource, results: CopyResults, progress: any CopyProgress, isRecursive: Bool,
-    followsNamedLinks: Bool, keepsAttributes: Bool, replacesFiles: Bool = true, skipsUnchanged: Bool = false
+    followsNamedLinks: Bool, keepsAttributes: Bool, replacesFiles: Bool = true,
+    selection: CopySelection = CopySelection()
   ) {
     (self.source, self.results, self.progress, self.isRecursive) = (source, results, progress, isRecursive)
     (self.followsNamedLinks, self.keepsAttributes) = (followsNamedLinks, keepsAttributes)
-    self.replacesFiles = replacesFiles
-    self.unchanged = skipsUnchanged ? UnchangedLocalFiles(written: self.written) : nil
+    (self.replacesFiles, self.selection) = (replacesFiles, selection)
+    self.unchanged = selection.skipsUnchanged ? UnchangedLocalFiles(written: self.written) : nil
   }
 
   /// A file or symbolic link.
@@ -56,6 +58,12 @@ package struct DownloadCopy: Sendable {
     var listing: Result<[DirectoryEntry], any Error>?
     /// The destinations of the directories above.
     var enclosingCopies: [LocalFile.Identity] = []
+    /// Whether the user named a directory's contents, as in `DIR/.`.
+    var isContents: Bool = false
+    /// The number of names below the path that the user named.
+    var depth: Int = 0
+    /// The file at the destination, if the copy compares times.
+    var present: LocalFile.Description?
   }
 
   private struct Directory {
@@ -93,7 +101,7 @@ package struct DownloadCopy: Sendable {
   }
 
   /// Chooses a local path for each source, like `cp`: in the destination if that is a directory, and otherwise the
-  /// destination itself.
+  /// destination itself. The contents of `DIR/.` go to the destination itself.
   ///
   /// - Parameter isDirectory: whether the source is a directory that will be copied.
   package static func pairs(
@@ -104,7 +112,9 @@ package struct DownloadCopy: Sendable {
     if !intoDirectory {
       // A slash at the end of the name says that a directory is wanted.
       var mayBeMade = sources.count == 1 && destination.utf8.last != UInt8(ascii: "/")
-      if !mayBeMade, sources.count == 1, kind == nil { mayBeMade = try await isDirectory(sources[0]) }
+      if !mayBeMade, sources.count == 1, kind == nil {
+        mayBeMade = try await isDirectory(sources[0].directoryOfContents ?? sources[0])
+      }
       guard mayBeMade else {
         throw CommandFailure(
           kind == nil
@@ -112,15 +122,19 @@ package struct DownloadCopy: Sendable {
             : "\(destination): this is not a directory")
       }
     }
+    let isLink: Bool = (try? await LocalFile.onThread { try LocalFile.describe(destination).kind }) == .symbolicLink
     return sources.map { source in
-      (source, intoDirectory ? source.name.map { LocalPath.join(destination, $0) } ?? destination : destination)
+      // A final dot leads through a symbolic link, which the copy would otherwise replace.
+      guard intoDirectory, let name = source.name, name != "." || isLink else { return (source, destination) }
+      return (source, LocalPath.join(destination, name))
     }
   }
 
   /// Copies the path in the domain of each pair to the local path of the pair.
   package func run(_ pairs: [(remote: RemotePath, local: String)]) async throws {
     let directories: Directories = Directories()
-    try await self.results.runUntilOutage(of: pairs.map(\.remote), self.source.batchClient) {
+    let tops: [RemotePath] = pairs.map { $0.remote.directoryOfContents ?? $0.remote }
+    try await self.results.runUntilOutage(of: tops, self.source.batchClient) {
       var deferredSteps = DeferredSteps(directories: directories)
       var items = try await self.namedItems(pairs)
       while !items.isEmpty {
@@ -148,7 +162,10 @@ package struct DownloadCopy: Sendable {
   /// A named file is overwritten in place, which can happen only once for all its names. So destinations that are hard
   /// links to each other share one copy, or are replaced as in a tree if their originals differ.
   private func namedItems(_ pairs: [(remote: RemotePath, local: String)]) async throws -> [Item] {
-    var items: [Item] = pairs.map { Item(remote: $0.remote, local: $0.local, isNamed: true) }
+    var items: [Item] = pairs.map { remote, local in
+      let directory: RemotePath? = remote.directoryOfContents
+      return Item(remote: directory ?? remote, local: local, isNamed: true, isContents: directory != nil)
+    }
     let linked: [[Int]] = try await LocalFile.onThread {
       var indices: [LocalFile.Identity: [Int]] = [:]
       var paths: Set<String> = []
@@ -184,7 +201,9 @@ package struct DownloadCopy: Sendable {
     try await withThrowingTaskGroup(of: EndedBatch?.self) { group in
       var jobs = CopyJobs<File> { try await self.copyBatch($0, sharesStream: $1) }
       for page in items.pages {
-        for item in await self.describe(page) { try await self.copyTree(item, &deferredSteps, &jobs, &group) }
+        for item in try await self.describeDestinations(self.describe(page)) {
+          try await self.copyTree(item, &deferredSteps, &jobs, &group)
+        }
       }
       for (id, names) in deferredSteps.linkedNames.sorted(by: { $0.key < $1.key }) {
         if let first = deferredSteps.hardLinkTargets[id] {
@@ -232,10 +251,42 @@ package struct DownloadCopy: Sendable {
     return items
   }
 
+  /// Examines the destinations together, because each switch to a thread that may block is slow.
+  private func describeDestinations(_ items: [Item]) async throws -> [Item] {
+    guard self.selection.skipsUnchanged else { return items }
+    return try await LocalFile.onThread {
+      items.map { item in
+        var described: Item = item
+        let follows: Bool = item.isNamed && (try? item.info?.get())?.type != .symbolicLink
+        described.present = try? LocalFile.describe(item.local, followsLink: follows)
+        return described
+      }
+    }
+  }
+
+  /// Whether the user's options leave an item in the copy.
+  private func isSelected(_ item: Item, _ info: FileInfo) async throws -> Bool {
+    let isDirectory: Bool = info.type == .directory
+    if item.isContents, !isDirectory { throw CommandFailure("\(item.remote): this is not a directory") }
+    if !item.isContents, self.isExcluded(item.remote, depth: item.depth, isDirectory: isDirectory) {
+      if item.depth == 0 { self.results.note("\(item.remote): skipped, because --exclude matches it") }
+      return false
+    }
+    let replaces: Bool = !isDirectory && [.file, .symbolicLink].contains(item.present?.kind)
+    return try await self.selection.permitsCopy(
+      modified: info.modified, to: item.local, over: replaces ? item.present?.modified : nil, self.results)
+  }
+
+  private func isExcluded(_ path: RemotePath, depth: Int, isDirectory: Bool) -> Bool {
+    !self.selection.exclusions.isEmpty
+      && self.selection.exclusions.contains(path.pathInDomain, depth: depth, isDirectory: isDirectory)
+  }
+
   private func info(of item: Item) async throws -> FileInfo {
     if let known = item.info { return try known.get() }
     return try await withErrorPath(item.remote.text) {
-      try await self.source.stat(item.remote.text, followsLink: item.isNamed && self.followsNamedLinks)
+      try await self.source.stat(
+        item.remote.text, followsLink: item.isContents || item.isNamed && self.followsNamedLinks)
     }
   }
 
@@ -264,6 +315,7 @@ package struct DownloadCopy: Sendable {
     _ group: inout CopyJobs<File>.Group
   ) async throws {
     let (remote, local) = (item.remote, item.local)
+    guard try await self.isSelected(item, info) else { return }
     if !self.replacesFiles, info.type != .directory { try await Self.requireNoFile(at: item) }
     let arrival = LocalWriteOptions(isNamed: item.isNamed, keepsAttributes: self.keepsAttributes, written: self.written)
     let file: File = File(remote: remote, local: local, info: info, arrival: arrival)
@@ -274,30 +326,28 @@ package struct DownloadCopy: Sendable {
       if item.enclosingCopies.contains(where: { self.isSameFile($0, info.id) }) {
         throw CommandFailure("\(remote): this is the destination in a mounted folder; it was not copied into itself")
       }
-      // The user may have closed an existing directory, so it keeps its permissions.
-      let (isNew, identity): (Bool, LocalFile.Identity) = try await LocalFile.onThread {
-        (try self.written.makeDirectory(local, mode: info.mode), try LocalFile.describe(local).identity)
+      var enclosingCopies: [LocalFile.Identity] = item.enclosingCopies
+      if !self.selection.isDryRun {
+        enclosingCopies.append(try await self.openDirectory(local, like: info, deferredSteps.directories))
       }
-      let enclosingCopies: [LocalFile.Identity] = item.enclosingCopies + [identity]
-      let isOpened: Bool =
-        if isNew || info.mode.rawValue & 0o200 != 0 { false } else {
-          try await LocalFile.onThread { LocalFile.setWritable(true, directory: local) }
-        }
-      let directory: Directory = Directory(path: local, info: info, isNew: isNew, isOpened: isOpened)
-      deferredSteps.directories.all.withLock { $0.append(directory) }
       let entries: [DirectoryEntry] = try await withErrorPath(remote.text) {
         if let listing { try listing.get() } else { try await self.source.entries(of: remote.text) }
       }
-      for page in entries.pages {
+      let wanted: [DirectoryEntry] = entries.filter {
+        !self.isExcluded(remote.appending($0.name), depth: item.depth + 1, isDirectory: $0.type == .directory)
+      }
+      for page in wanted.pages {
         let items: [Item] = page.map {
           Item(
             remote: remote.appending($0.name), local: LocalPath.join(local, $0.name),
-            info: $0.info.map { .success($0) }, isNamed: false, enclosingCopies: enclosingCopies)
+            info: $0.info.map { .success($0) }, isNamed: false, enclosingCopies: enclosingCopies, depth: item.depth + 1)
         }
         if let client = self.source.batchClient {
           await deferredSteps.listings.list(below: page, of: remote, client, self.results.outages)
         }
-        for inside in items { try await self.copyTree(inside, &deferredSteps, &jobs, &group) }
+        for inside in try await self.describeDestinations(items) {
+          try await self.copyTree(inside, &deferredSteps, &jobs, &group)
+        }
       }
       if info.isStale { throw PathFailure(path: remote.text, error: BlocktreeError.staleListing) }
     case .symbolicLink:
@@ -305,11 +355,36 @@ package struct DownloadCopy: Sendable {
         do { try await self.copySymbolicLink(file) } catch { try self.results.reportError(error) }
       }
     default:
+      if self.selection.isDryRun { return try await self.plan(file) }
       guard item.isLinked || self.isRecursive && info.linkCount > 1 else {
         return try await self.start(file, &jobs, &group)
       }
       deferredSteps.linkedNames[info.id, default: []].append(file)
     }
+  }
+
+  /// Makes a local directory, or makes an existing one writable.
+  private func openDirectory(
+    _ local: String, like info: FileInfo, _ directories: Directories
+  ) async throws -> LocalFile.Identity {
+    // The user may have closed an existing directory, so it keeps its permissions.
+    let (isNew, identity): (Bool, LocalFile.Identity) = try await LocalFile.onThread {
+      (try self.written.makeDirectory(local, mode: info.mode), try LocalFile.describe(local).identity)
+    }
+    let isOpened: Bool =
+      if isNew || info.mode.rawValue & 0o200 != 0 { false } else {
+        try await LocalFile.onThread { LocalFile.setWritable(true, directory: local) }
+      }
+    directories.all.withLock { $0.append(Directory(path: local, info: info, isNew: isNew, isOpened: isOpened)) }
+    return identity
+  }
+
+  /// Records a file if a copy would write it.
+  private func plan(_ file: File) async throws {
+    let isUnchanged: Bool = try await LocalFile.onThread {
+      self.unchanged?.match(file.local, with: file.info, isNamed: file.arrival.isDestinationExplicit) != nil
+    }
+    if !isUnchanged { self.results.addPlanned(local: file.local, remote: file.remote.text) }
   }
 
   private func start(_ file: File, _ jobs: inout CopyJobs<File>, _ group: inout CopyJobs<File>.Group) async throws {
@@ -346,6 +421,7 @@ package struct DownloadCopy: Sendable {
     }
     try await LocalFile.onThread {
       if self.unchanged?.keepSymbolicLink(link.local, to: target, as: link.info) == true { return }
+      if self.selection.isDryRun { return self.results.addPlanned(local: link.local, remote: path) }
       try LocalFile.makeSymbolicLink(link.local, to: target, CopiedAttributes(link.info), written: self.written)
       self.results.add(local: link.local, remote: path, link.info)
     }

@@ -5,24 +5,26 @@ package import BlocktreeClient
 /// Finds the files that are already at the destination of an upload, with one listing for each directory.
 ///
 /// The local tree tells which directories come next, so they are listed together, however deep they are. A file that
-/// cannot be described is left out, and is copied. Other errors, such as a timeout, fail the file's directory.
+/// cannot be described is left out, unless all are required. Errors such as a timeout fail the file's directory.
 package struct PresentFiles: Sendable {
   private typealias Directory = (local: String, remote: RemotePath)
 
   private let operations: any FileOperations
   private let outages: OutageWatch
+  private let requiresAll: Bool
   /// The directories to list; the last one comes next.
   private var pending: [Directory] = []
   private var firstPages: [RemotePath: Result<DirectoryPage?, any Error>] = [:]
   private var linkTargets: [RemotePath: Result<String?, any Error>] = [:]
 
-  package init(_ operations: any FileOperations, outages: OutageWatch = OutageWatch()) {
-    (self.operations, self.outages) = (operations, outages)
+  package init(_ operations: any FileOperations, outages: OutageWatch = OutageWatch(), requiresAll: Bool = false) {
+    (self.operations, self.outages, self.requiresAll) = (operations, outages, requiresAll)
   }
 
   /// Describes a single file.
   func file(at path: RemotePath, followsLink: Bool) async throws -> PresentFile? {
     let info: FileInfo? = try await self.read(path) { try await $0.stat($1, followsLink: followsLink) }
+    if self.requiresAll, info?.isStale == true { throw Self.unknownTime(path) }
     return PresentFile(info, target: info?.type == .symbolicLink ? try await self.target(of: path) : nil)
   }
 
@@ -46,12 +48,18 @@ package struct PresentFiles: Sendable {
       for entry in page.entries {
         let path: RemotePath = remote.appending(entry.name)
         files[path] = PresentFile(entry.info, target: try self.linkTargets.removeValue(forKey: path)?.get())
+        if self.requiresAll, files[path] == nil, entry.type != .directory { throw Self.unknownTime(remote) }
       }
       guard let cursor = page.nextCursor else { break }
       next = try await self.read(remote) { try await $0.listPage($1, from: cursor, includesInfo: true) }
       if let next { await self.readLinks(in: [remote: next]) }
     }
+    if self.requiresAll, next?.isStale == true { throw Self.unknownTime(remote) }
     return files
+  }
+
+  private static func unknownTime(_ path: RemotePath) -> CommandFailure {
+    CommandFailure("\(path): nothing was copied here, because --keep-newer cannot find out which files are newer")
   }
 
   /// Nil after an error that concerns only this file.
@@ -59,7 +67,11 @@ package struct PresentFiles: Sendable {
     -> Value?
   {
     do { return try await body(self.operations, path.text) } catch let error as BlocktreeError {
-      if error.affectsOneFile { return nil }
+      if [.notFound, .notDirectory].contains(error.reason) { return nil }
+      if error.affectsOneFile {
+        if self.requiresAll { throw Self.unknownTime(path) }
+        return nil
+      }
       self.outages.notice(error)
       throw PathFailure(path: path.text, error: error)
     }

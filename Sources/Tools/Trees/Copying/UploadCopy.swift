@@ -13,8 +13,9 @@ package struct UploadCopy: Sendable {
   let progress: any CopyProgress
   let isRecursive: Bool
   let keepsAttributes: Bool
-  /// Whether to skip files that have the same size and time at the destination.
-  let skipsUnchanged: Bool
+  let selection: CopySelection
+  /// Whether a local file is in a mount of this domain.
+  package var isMounted: @Sendable (LocalFile.Identity) -> Bool = { _ in false }
   /// Whether a local file is a file of the domain, in a mounted folder.
   package var isSameFile: @Sendable (LocalFile.Identity, FileID) -> Bool = { _, _ in false }
   /// The permissions that the copies of regular files may get.
@@ -26,14 +27,14 @@ package struct UploadCopy: Sendable {
 
   package init(
     client: Client, results: CopyResults, progress: any CopyProgress, isRecursive: Bool, keepsAttributes: Bool,
-    skipsUnchanged: Bool
+    selection: CopySelection
   ) {
     self.client = client
     self.results = results
     self.progress = progress
     self.isRecursive = isRecursive
     self.keepsAttributes = keepsAttributes
-    self.skipsUnchanged = skipsUnchanged
+    self.selection = selection
     self.linkTargets = UploadedLinkTargets(client, copying: [])
   }
 
@@ -49,6 +50,8 @@ package struct UploadCopy: Sendable {
     var present: PresentFile?
     /// The destination's directory, if it is part of the copy.
     var parent: RemotePath?
+    /// The number of names below the path that the user named.
+    var depth: Int = 0
 
     package init(local: String, remote: RemotePath, isDestinationExplicit: Bool, directory: FileInfo? = nil) {
       (self.local, self.remote, self.directory) = (local, remote, directory)
@@ -145,7 +148,16 @@ package struct UploadCopy: Sendable {
   }
 
   private func copy(_ pairs: [Pair]) async throws {
-    var deferredSteps = DeferredSteps(presentFiles: PresentFiles(self.client, outages: self.results.outages))
+    var deferredSteps = DeferredSteps(
+      presentFiles: PresentFiles(self.client, outages: self.results.outages, requiresAll: self.selection.keepsNewer))
+    if self.selection.isDryRun {
+      for page in pairs.pages {
+        for item in try await self.describeTops(page, &deferredSteps.presentFiles) {
+          try await self.plan(item, &deferredSteps.presentFiles)
+        }
+      }
+      return
+    }
     if pairs.count > 1 { deferredSteps.written = [] }
     try await withThrowingTaskGroup(of: EndedBatch?.self) { group in
       var jobs = CopyJobs<Item>(isUpload: true) { try await self.copyBatch($0, sharesStream: $1) }
@@ -198,8 +210,12 @@ package struct UploadCopy: Sendable {
 
   /// Describes the pairs that the user has named, and their destinations if the copy compares them.
   private func describeTops(_ pairs: [Pair], _ presentFiles: inout PresentFiles) async throws -> [Item] {
-    let items: [Item] = try await self.describe(pairs)
-    guard self.skipsUnchanged else { return items }
+    let items: [Item] = try await self.describe(pairs).filter { item in
+      guard LocalPath.name(of: item.local) != nil, self.isExcluded(item) else { return true }
+      self.results.note("\(item.local): skipped, because --exclude matches it")
+      return false
+    }
+    guard self.selection.skipsUnchanged else { return items }
     let lookup: PresentFiles = presentFiles
     async let found: [Result<Pair, any Error>] = items.concurrentResults { item in
       var pair: Pair = item.pair
@@ -210,7 +226,96 @@ package struct UploadCopy: Sendable {
     try await presentFiles.begin(
       with: items.filter { self.isRecursive && $0.description.kind == .directory }.map { ($0.local, $0.remote) })
     for case .failure(let error) in await found { try self.results.reportError(error) }
-    return try await self.describe(found.compactMap { try? $0.get() })
+    let tops: [Item] = try await self.describe(found.compactMap { try? $0.get() })
+    if tops.count == 1, pairs.count == 1 { await self.warnOfNesting(tops[0]) }
+    return try await self.permitted(among: tops)
+  }
+
+  private func warnOfNesting(_ top: Item) async {
+    guard self.isRecursive, top.description.kind == .directory, top.present == nil, !top.pair.isDestinationExplicit,
+      let parent = top.remote.parent, parent.name != nil, let page = try? await self.client.listPage(parent.text),
+      let names = try? await LocalFile.onThread({ try LocalFile.list(top.local) })
+    else { return }
+    let warning: NestingWarning = NestingWarning(source: top.local, destination: parent.text)
+    if let text = warning.text(sourceNames: names, destinationNames: page.entries.map(\.name)) {
+      self.results.note(text)
+    }
+  }
+
+  /// Describes entries of a local directory, and leaves out those that must not be copied.
+  ///
+  /// - Parameter newDirectory: the directory's copy, if this command has created it.
+  private func entries(
+    _ names: [String], of directory: Item, present: [RemotePath: PresentFile], newDirectory: FileInfo?
+  ) async throws -> [Item] {
+    let pairs: [Pair] = names.map { name in
+      var pair: Pair = Pair(
+        local: LocalPath.join(directory.local, name), remote: directory.remote.appending(name),
+        isDestinationExplicit: false, directory: newDirectory)
+      (pair.present, pair.parent, pair.depth) = (present[pair.remote], directory.remote, directory.pair.depth + 1)
+      return pair
+    }
+    // An excluded name must not be examined: it may be a mount that hangs, or a file that the user cannot access.
+    let wanted: [Pair] = pairs.filter {
+      !self.selection.exclusions.contains($0.local, depth: $0.depth, isDirectory: false)
+    }
+    let items: [Item] = try await self.describe(wanted).filter { item in
+      if item.description.kind == .directory, self.isExcluded(item) { return false }
+      let identity: LocalFile.Identity = item.description.identity
+      guard identity.device != directory.description.identity.device, self.isMounted(identity) else { return true }
+      self.results.note("\(item.local): skipped, because it is a mount of this domain")
+      return false
+    }
+    return try await self.permitted(among: items)
+  }
+
+  private func isExcluded(_ item: Item) -> Bool {
+    self.selection.exclusions.contains(
+      item.local, depth: item.pair.depth, isDirectory: item.description.kind == .directory)
+  }
+
+  /// Leaves out the items whose destination is newer, and must stay.
+  private func permitted(among items: [Item]) async throws -> [Item] {
+    guard self.selection.skipsUnchanged else { return items }
+    var permitted: [Item] = []
+    for item in items {
+      let replaces: Bool =
+        [.file, .symbolicLink].contains(item.description.kind) && [.file, .symbolicLink].contains(item.present?.type)
+      if try await self.selection.permitsCopy(
+        modified: item.description.modified, to: item.remote.text, over: replaces ? item.present?.modified : nil,
+        self.results)
+      {
+        permitted.append(item)
+      }
+    }
+    return permitted
+  }
+
+  /// Records the files that a copy of the item would write.
+  private func plan(_ item: Item, _ presentFiles: inout PresentFiles) async throws {
+    do {
+      switch item.description.kind {
+      case .other where item.pair.depth > 0:
+        self.results.recordUncopied(.special(item.description.specialTypeName), of: item.local)
+      case .file, .symbolicLink, .other:
+        if !item.isUnchanged { self.results.addPlanned(local: item.local, remote: item.remote.text) }
+      case .directory:
+        guard self.isRecursive else { throw Self.isDirectory(item) }
+        let present: [RemotePath: PresentFile] =
+          item.isPresentDirectory ? try await presentFiles.files(in: item.remote, local: item.local) : [:]
+        for names in try await LocalFile.onThread({ try LocalFile.list(item.local) }).pages {
+          for inside in try await self.entries(names, of: item, present: present, newDirectory: nil) {
+            try await self.plan(inside, &presentFiles)
+          }
+        }
+      }
+    } catch {
+      try self.results.reportError(error)
+    }
+  }
+
+  private static func isDirectory(_ item: Item) -> CommandFailure {
+    CommandFailure("\(item.local): this is a directory; use -r to copy it")
   }
 
   /// Reports the pairs that cannot be described, and leaves them out.
@@ -289,7 +394,7 @@ package struct UploadCopy: Sendable {
       case .file, .symbolicLink, .other:
         if !item.isUnchanged { try await self.start(item, &jobs, &group) }
       case .directory:
-        guard self.isRecursive else { throw CommandFailure("\(local): this is a directory; use -r to copy it") }
+        guard self.isRecursive else { throw Self.isDirectory(item) }
         try await self.copyDirectory(item, &deferredSteps, &jobs, &group)
         self.recordLosses(of: item)
       }
@@ -332,18 +437,11 @@ package struct UploadCopy: Sendable {
     var isOpen: Bool = !(item.isPresentDirectory && item.hasPresentMode)
     defer { if isOpen { deferredSteps.openedDirectories.insert(item.remote) } }
     var present: [RemotePath: PresentFile] = [:]
-    if self.skipsUnchanged, !isNew {
+    if self.selection.skipsUnchanged, !isNew {
       present = try await deferredSteps.presentFiles.files(in: item.remote, local: item.local)
     }
     for names in try await LocalFile.onThread({ try LocalFile.list(self.refresh(item).local) }).pages {
-      var items: [Item] = try await self.describe(
-        names.map { name in
-          var pair: Pair = Pair(
-            local: LocalPath.join(item.local, name), remote: item.remote.appending(name), isDestinationExplicit: false,
-            directory: isNew ? info : nil)
-          (pair.present, pair.parent) = (present[pair.remote], item.remote)
-          return pair
-        })
+      var items: [Item] = try await self.entries(names, of: item, present: present, newDirectory: isNew ? info : nil)
       deferredSteps.markSplitLinks(in: &items)
       if !isOpen, items.contains(where: \.needsEntry) {
         _ = await self.open(info, for: item)

@@ -18,8 +18,8 @@ struct Cp: ClientCommand {
       to some people: then it gets those of the original.
 
       With -r, directories are copied with modification times and symbolic links, and are merged into existing ones. \
-      Hard links become separate files. If some files cannot be copied, the command reports them, copies the rest, and \
-      ends with status 1.
+      The source DIR/. stands for the contents of DIR. Hard links become separate files. If some files cannot be \
+      copied, the command reports them, copies the rest, and ends with status 1.
 
       Symbolic links at the source and in the copy's place are followed only without -r. With -r, read-only files are \
       replaced, too, and existing directories keep their permissions. After an interruption, new directories stay at \
@@ -62,7 +62,17 @@ struct Cp: ClientCommand {
   private func copy(_ client: Client) async throws {
     guard let destination = self.paths.last else { return }
     let sources: [RemotePath] = self.paths.dropLast()
-    let intoDirectory: Bool = try await self.isDirectory(destination, sources, client)
+    let intoDirectory: Bool = try await self.isDirectory(
+      destination, sources.map { $0.directoryOfContents ?? $0 }, client)
+    var pairs: [(source: RemotePath, destination: RemotePath)] = []
+    for source in sources {
+      if let directory = source.directoryOfContents {
+        _ = try await client.isDirectory(directory, required: true)
+        pairs.append((directory, destination))
+      } else {
+        pairs.append((source, intoDirectory ? source.name.map(destination.appending) ?? destination : destination))
+      }
+    }
     let progress: Progress = Progress(destination.text, total: nil, isQuiet: self.quiet)
     let copies: Mutex<[(path: String, info: FileInfo)]> = Mutex([])
     var copy: TreeCopy = TreeCopy(client) { event in
@@ -81,8 +91,7 @@ struct Cp: ClientCommand {
     (copy.replacesFiles, copy.mergesDirectories) = (!self.noClobber, true)
     do {
       defer { progress.finish() }
-      try await copy.run(
-        sources.map { ($0, intoDirectory ? $0.name.map(destination.appending) ?? destination : destination) })
+      try await copy.run(pairs)
     }
     guard self.options.json else { return }
     try JSONOutput.print(

@@ -10,7 +10,10 @@ struct Get: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "get",
     abstract: "Copy files from the domain to this machine.",
-    usage: "btrpc get [-r] [-p] [-q] [--update] [--sealed] <path> ... [<local>]",
+    usage: """
+      btrpc get [-r] [-p] [-q] [--update | --keep-newer] [--exclude <pattern>] [--dry-run] [--sealed]
+                <path> ... [<local>]
+      """,
     discussion: """
       A file gets its name when it has arrived completely. If it replaces a file, it keeps that file's owner, other \
       names and permissions. Links are followed, and devices and pipes are written to. With -r, permissions, \
@@ -23,9 +26,9 @@ struct Get: ClientCommand {
       With --sealed, sealed sectors are fetched from the processes that store them, and verified and decrypted here, \
       with the key that 'btrpc grant --key' gave you for the file or a directory above it.
 
-      --update and outages are handled as by 'btrpc put'. Times are compared as the local disk stores them, as on FAT. \
-      --sealed copies no trees. With -r, devices and pipes at the destination, and names that the disk cannot store, \
-      are reported and skipped, with status 1.
+      --update, DIR/. and outages are handled as by 'btrpc put'. Times are compared as the local disk stores them, as \
+      on FAT. --sealed copies no trees. With -r, devices and pipes at the destination, and names that the disk cannot \
+      store, are reported and skipped, with status 1.
 
       A file with other names or an access list is rewritten in place once all data has arrived; programs that open it \
       wait meanwhile. Ctrl-C leaves no partial file. If the command is killed, its new directories stay at mode 700 or \
@@ -34,7 +37,7 @@ struct Get: ClientCommand {
       EXAMPLES:
         btrpc get /home/ann/report.pdf
         btrpc get -r /home/ann/photos /tmp
-        btrpc get -r --update /home/ann/photos /tmp
+        btrpc get -r --keep-newer /home/ann/photos/. photos
         btrpc get /backup/shop.sql - | mysql shop
         btrpc get --sealed /projects/x/plan.pdf
       """)
@@ -47,8 +50,7 @@ struct Get: ClientCommand {
   @Flag(name: .shortAndLong, help: "Keep permissions and modification time.")
   var preserve = false
 
-  @Flag(name: .long, help: "Skip files of the same size and modification time. Implies -p.")
-  var update: Bool = false
+  @OptionGroup var selecting: CopySelectionOptions
 
   @Flag(name: .shortAndLong, help: "Show no progress.")
   var quiet = false
@@ -71,7 +73,9 @@ struct Get: ClientCommand {
     guard !(self.decryptsLocally && self.recursive) else {
       throw ValidationError("--sealed takes files, not directories.")
     }
-    if self.update, self.paths.last == "-" { throw ValidationError("--update takes files, not standard output.") }
+    if let option = self.selecting.givenOption, self.paths.last == "-" {
+      throw ValidationError("\(option) takes files, not standard output.")
+    }
     guard let first = self.paths.first else { throw ValidationError("Name what to copy.") }
     let sources = self.paths.count == 1 ? [first] : self.paths.dropLast()
     guard let wrong = sources.first(where: { RemotePath(argument: $0) == nil }) else { return }
@@ -97,6 +101,9 @@ struct Get: ClientCommand {
       return try await withErrorPath(source.text) { try await client.stat(source.text).type == .directory }
     }
     let results = CopyResults(note: CommandOutput.printNote)
+    if self.recursive, self.selecting.skipsUnchanged, pairs.count == 1, pairs[0].local != destination {
+      await Self.warnOfNesting(pairs[0], in: destination, client)
+    }
     try await Interruption.removingIncompleteFiles {
       if self.decryptsLocally {
         try await self.copyDecryptingLocally(pairs, results, client)
@@ -104,8 +111,21 @@ struct Get: ClientCommand {
         try await self.copyAll(pairs, results, client)
       }
     }
-    if self.options.json { try JSONOutput.print(results.files) }
+    try self.selecting.print(results, asJSON: self.options.json) { "\($0.path) -> \($0.local)" }
     if results.hasFailed { throw ExitCode.failure }
+  }
+
+  private static func warnOfNesting(
+    _ pair: (remote: RemotePath, local: String), in destination: String, _ client: Client
+  ) async {
+    let present: [String]? = try? await LocalFile.onThread {
+      (try? LocalFile.describe(pair.local)) == nil ? try LocalFile.list(destination) : nil
+    }
+    guard let present, let page = try? await client.listPage(pair.remote.text) else { return }
+    let warning: NestingWarning = NestingWarning(source: pair.remote.text, destination: destination)
+    if let text = warning.text(sourceNames: page.entries.map(\.name), destinationNames: present) {
+      CommandOutput.printNote(text)
+    }
   }
 
   private func copyAll(
@@ -118,10 +138,13 @@ struct Get: ClientCommand {
     defer { progress.finish() }
     var copy = DownloadCopy(
       source: client, results: results, progress: progress, isRecursive: self.recursive,
-      followsNamedLinks: !self.recursive, keepsAttributes: self.preserve || self.recursive || self.update,
-      skipsUnchanged: self.update)
+      followsNamedLinks: !self.recursive,
+      keepsAttributes: self.preserve || self.recursive || self.selecting.skipsUnchanged,
+      selection: try self.selecting.selection(self.options, progress))
     if self.recursive { copy.isSameFile = MountedDevices(of: client.domain).isSameFile }
-    if isOneFile, !self.update { return try await copy.run(file: pairs[0].remote, to: pairs[0].local) }
+    if isOneFile, self.selecting.givenOption == nil, sources[0].directoryOfContents == nil {
+      return try await copy.run(file: pairs[0].remote, to: pairs[0].local)
+    }
     try await copy.run(pairs)
   }
 
@@ -142,12 +165,29 @@ struct Get: ClientCommand {
     defer { progress.finish() }
     let written: OverwriteProtectedFiles = OverwriteProtectedFiles()
     let unchanged: UnchangedLocalFiles = UnchangedLocalFiles(written: written)
-    let arrival = LocalWriteOptions(keepsAttributes: self.preserve || self.update, written: written)
+    let selection: CopySelection = try self.selecting.selection(self.options, progress)
+    let arrival = LocalWriteOptions(keepsAttributes: self.preserve || selection.skipsUnchanged, written: written)
     for (remote, local) in pairs {
       do {
-        if self.update {
+        if selection.exclusions.contains(remote.pathInDomain, depth: 0, isDirectory: false) { continue }
+        if selection.skipsUnchanged {
           let signed: FileInfo = try await withErrorPath(remote.text) { try await client.openSealed(remote.text).info }
-          if try await LocalFile.onThread({ unchanged.keepFile(local, as: signed, isNamed: true) }) { continue }
+          let (isUnchanged, present): (Bool, LocalFile.Description?) = try await LocalFile.onThread {
+            (
+              selection.isDryRun
+                ? unchanged.match(local, with: signed, isNamed: true) != nil
+                : unchanged.keepFile(local, as: signed, isNamed: true),
+              try? LocalFile.describe(local, followsLink: true)
+            )
+          }
+          guard !isUnchanged,
+            try await selection.permitsCopy(
+              modified: signed.modified, to: local, over: present?.kind == .file ? present?.modified : nil, results)
+          else { continue }
+        }
+        if selection.isDryRun {
+          results.addPlanned(local: local, remote: remote.text)
+          continue
         }
         let info = try await withErrorPath(remote.text) {
           try await client.downloadSealed(remote.text, toFile: local, arrival, progress: progress.makeFileCallback())

@@ -10,7 +10,7 @@ struct Put: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "put",
     abstract: "Copy files from this machine into the domain.",
-    usage: "btrpc put [-r] [-p] [-q] [--update] <local> ... <path>",
+    usage: "btrpc put [-r] [-p] [-q] [--update | --keep-newer] [--exclude <pattern>] [--dry-run] <local> ... <path>",
     discussion: """
       An existing file is replaced when the new one has arrived completely. After an outage, a new address or a new \
       leader, the transfer continues where it was. Holes of sparse files take no space in the domain.
@@ -20,12 +20,17 @@ struct Put: ClientCommand {
       files cannot be copied, the command reports them, copies the rest, and ends with status 1. At the end it lists \
       attributes that were not copied, such as owners.
 
+      A directory is copied into an existing destination, and otherwise becomes the destination. Name it as DIR/. to \
+      copy its contents to the destination either way. Mounts of this domain below the source are skipped.
+
       Names can be any bytes. 'btrpc get' restores names that are not UTF-8 unchanged.
 
       Without -r or -p, a file gets the current time and only the nine permission bits. Hard links are kept where one \
       cluster stores all names. Sockets, pipes and devices count as failures. A replaced file keeps its owner, group, \
       access list and extended attributes. Only symbolic links in the path that you typed are followed. A file never \
       replaces a directory, or the reverse, or a file that the same command has written.
+
+      At a terminal, --update asks before it replaces a newer file, unless you use --json.
 
       --update compares symbolic links by target and time, and replaces files that you may not list. If only the mode \
       differs, it sets the mode, or replaces a file with several names. Such a file is skipped only if its existing \
@@ -41,7 +46,7 @@ struct Put: ClientCommand {
       EXAMPLES:
         btrpc put report.pdf /home/ann
         btrpc put -r photos /home/ann
-        btrpc put -r --update photos /home/ann
+        btrpc put -r --keep-newer --exclude .cache photos/. /home/ann/photos
         mysqldump shop | btrpc put - /backup/shop.sql
       """)
 
@@ -53,8 +58,7 @@ struct Put: ClientCommand {
   @Flag(name: .shortAndLong, help: "Keep mode and modification time.")
   var preserve = false
 
-  @Flag(name: .long, help: "Skip files of the same size and modification time. Implies -p.")
-  var update: Bool = false
+  @OptionGroup var selecting: CopySelectionOptions
 
   @Flag(name: .shortAndLong, help: "Show no progress.")
   var quiet = false
@@ -79,7 +83,9 @@ struct Put: ClientCommand {
     if self.paths.dropLast().contains("-"), self.paths.count > 2 {
       throw ValidationError("Standard input cannot be copied together with files.")
     }
-    if self.update, self.paths.first == "-" { throw ValidationError("--update takes files, not standard input.") }
+    if let option = self.selecting.givenOption, self.paths.first == "-" {
+      throw ValidationError("\(option) takes files, not standard input.")
+    }
   }
 
   func run(_ client: Client) async throws {
@@ -106,9 +112,13 @@ struct Put: ClientCommand {
       defer { progress.finish() }
       var copy = UploadCopy(
         client: client, results: results, progress: progress, isRecursive: self.recursive,
-        keepsAttributes: self.preserve || self.recursive || self.update, skipsUnchanged: self.update)
+        keepsAttributes: self.preserve || self.recursive || self.selecting.skipsUnchanged,
+        selection: try self.selecting.selection(self.options, progress))
       copy.modeMask = self.mode?.applied(to: 0o7777, isDirectory: false) ?? 0o7777
-      if self.recursive { copy.isSameFile = MountedDevices(of: client.domain).isSameFile }
+      if self.recursive {
+        let mounts: MountedDevices = MountedDevices(of: client.domain)
+        (copy.isSameFile, copy.isMounted) = (mounts.isSameFile, mounts.contains)
+      }
       try await copy.run(
         sources.map { source in
           if intoDirectory, let name = LocalPath.name(of: source) {
@@ -118,7 +128,7 @@ struct Put: ClientCommand {
         })
       results.reportUncopiedProperties()
     }
-    if self.options.json { try JSONOutput.print(results.files) }
+    try self.selecting.print(results, asJSON: self.options.json) { "\($0.local) -> \($0.path)" }
     if results.hasFailed { throw ExitCode.failure }
   }
 
@@ -126,7 +136,7 @@ struct Put: ClientCommand {
   private func copyIfSmall(
     _ sources: [String], to destination: RemotePath, _ client: Client, _ results: CopyResults
   ) async throws -> Bool {
-    guard sources.count == 1, !self.recursive, !self.preserve, !self.update, self.mode == nil,
+    guard sources.count == 1, !self.recursive, !self.preserve, self.selecting.givenOption == nil, self.mode == nil,
       let upload = await SmallUpload(reading: sources[0])
     else { return false }
     return try await upload.run(to: destination, client, results)
@@ -134,7 +144,8 @@ struct Put: ClientCommand {
 
   /// Opens the session for the first write, while the destination is examined. An update may need none.
   private func prepareWrite(of source: String, to destination: RemotePath, _ client: Client) async {
-    guard !self.update, let file = try? await LocalFile.onThread({ try LocalFile.describe(source, followsLink: true) })
+    guard !self.selecting.skipsUnchanged, !self.selecting.dryRun,
+      let file = try? await LocalFile.onThread({ try LocalFile.describe(source, followsLink: true) })
     else { return }
     let isStreamed: Bool = file.kind == .file && file.size > CopyLimits.smallFileByteCountMax
     await client.prepareWrite(to: destination.text, isStreamed: isStreamed)

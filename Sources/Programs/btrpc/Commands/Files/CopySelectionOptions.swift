@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import ArgumentParser
+private import FoundationEssentials
+private import Synchronization
+internal import Trees
+
+/// The options by which `put` and `get` choose files.
+struct CopySelectionOptions: ParsableArguments {
+  @Flag(
+    name: .long,
+    help: "Skip files of the same size and modification time. Replaces newer files, but names them. Implies -p.")
+  var update: Bool = false
+
+  @Flag(help: "Like --update, but also skip files that are newer at the destination.")
+  var keepNewer: Bool = false
+
+  @Option(
+    name: .customLong("exclude"),
+    help: ArgumentHelp(
+      "Skip matching files and directories. Can be repeated.",
+      discussion: """
+        A name such as '*.tmp' or a path such as .git/objects matches at any depth. With a leading /, the pattern is \
+        the whole path, or the whole path below the source. With a final /, it matches only directories.
+        """, valueName: "pattern"))
+  var patterns: [String] = []
+
+  @Flag(help: "Print the files that would be copied, and change nothing.")
+  var dryRun: Bool = false
+
+  var skipsUnchanged: Bool { self.update || self.keepNewer }
+
+  /// The name of an option that was given; nil if all files are simply copied.
+  var givenOption: String? {
+    [
+      (self.update, "--update"), (self.keepNewer, "--keep-newer"), (!self.patterns.isEmpty, "--exclude"),
+      (self.dryRun, "--dry-run"),
+    ].first(where: \.0)?.1
+  }
+
+  func validate() throws {
+    do { _ = try Exclusions(self.patterns) } catch { throw ValidationError("--exclude: \(error.message).") }
+  }
+
+  func selection(_ options: GlobalOptions, _ progress: Progress) throws -> CopySelection {
+    var selection: CopySelection = CopySelection()
+    (selection.skipsUnchanged, selection.keepsNewer) = (self.skipsUnchanged, self.keepNewer)
+    selection.isDryRun = self.dryRun
+    if !self.patterns.isEmpty {
+      selection.exclusions = try Exclusions(self.patterns, from: FileManager.default.currentDirectoryPath)
+    }
+    if self.update, !options.json, TerminalPrompt.isAvailable {
+      let question: NewerFileQuestion = NewerFileQuestion(progress)
+      selection.confirmReplacement = { try await question.mayReplace($0) }
+    }
+    return selection
+  }
+
+  /// Prints the files that were copied as JSON, or those of a dry run in any form.
+  func print(_ results: CopyResults, asJSON: Bool, line: (CopyResults.PlannedFile) -> String) throws {
+    guard self.dryRun else { return asJSON ? try JSONOutput.print(results.files) : () }
+    if asJSON { return try JSONOutput.print(results.plannedFiles) }
+    for file in results.plannedFiles { try CommandOutput.printLine(Terminal.escaped(line(file))) }
+  }
+}
+
+/// Asks whether to replace a newer file, until the user answers for all of them.
+private final class NewerFileQuestion: Sendable {
+  private let progress: Progress
+  private let answerForAll: Mutex<Bool?> = Mutex(nil)
+
+  init(_ progress: Progress) { self.progress = progress }
+
+  func mayReplace(_ path: String) async throws -> Bool {
+    if let replaces = self.answerForAll.withLock({ $0 }) {
+      self.progress.finish()
+      CommandOutput.printNote(replaces ? "replacing this newer file" : "kept this newer file", about: path)
+      return replaces
+    }
+    let answer: String = try await self.progress.whileHidden {
+      try await TerminalPrompt.ask("\(path) is newer than the source. Replace it? [y/N/all/none]")
+    }
+    if ["a", "all", "none"].contains(answer) { self.answerForAll.withLock { $0 = answer != "none" } }
+    return ["y", "yes", "a", "all"].contains(answer)
+  }
+}

@@ -1,0 +1,124 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import DaemonClusters
+import EmbeddedClusters
+import TestSupport
+import Testing
+
+@Suite("Choosing the files of put and get", .timeLimit(.minutes(15)), .timed)
+struct CopySelectionTests {
+  /// Runs a script after `t` was copied to `/t` and to `out/t`.
+  private func succeed(_ script: String) async throws {
+    try await EmbeddedCluster.with { cluster in
+      let scratch = try Scratch()
+      try await Shell(directory: scratch.path, profile: cluster.profileDirectory).succeed(
+        """
+        umask 022
+        mkdir -p t/sub out
+        for name in a b c sub/d; do echo old > t/$name; done
+        ln -s a t/link; touch -h -d 2020-01-01 t/* t/sub/d
+        btrpc put -r t /; btrpc get -r /t out
+        files() { (cd $1; find . ! -type d | sort | xargs); }
+        \(script)
+        """)
+      withExtendedLifetime(scratch) {}
+    }
+  }
+
+  @Test("--update names each newer file that it replaces, and --keep-newer leaves it")
+  func newerFiles() async throws {
+    try await self.succeed(
+      """
+      echo mine > out/t/sub/d; echo theirs | btrpc put - /t/a
+      btrpc get -r --keep-newer /t out 2> said
+      btrpc get --keep-newer /t/sub/d out/t/sub/d
+      test "$(cat out/t/sub/d out/t/a | xargs)" = 'mine theirs'
+      test "$(cut -d: -f2 said)" = ' out/t/sub/d'
+      btrpc get -r --update /t out 2> said
+      test "$(cut -d: -f2 said) $(cat out/t/sub/d)" = ' out/t/sub/d old'
+
+      echo new > t/b
+      btrpc put -r --keep-newer t / 2> said
+      btrpc put --keep-newer t/a /t
+      test "$(btrpc cat /t/a /t/b | xargs)" = 'theirs new'
+      test "$(cut -d: -f2 said)" = ' /t/a'
+      btrpc put -r --update t / 2> said
+      test "$(cut -d: -f2 said) $(btrpc cat /t/a)" = ' /t/a old'
+      """)
+  }
+
+  @Test("--keep-newer replaces nothing in a directory that it cannot list")
+  func unknownTimes() async throws {
+    try await self.succeed(
+      """
+      btrpc user add /bob --create-profile bob
+      btrpc mkdir -m 0777 /drop; echo newer | btrpc --profile bob put - /drop/a; btrpc chmod 0733 /drop
+      fails_with 'cannot find out' btrpc --profile bob put -r --keep-newer t/. /drop
+      test "$(btrpc cat /drop/a)" = newer
+      """)
+  }
+
+  @Test("at a terminal, --update asks about each newer file", .needs("script"))
+  func questions() async throws {
+    try await self.succeed(
+      """
+      answer() {
+        for name in a b c; do echo mine > out/t/$name; done
+        printf "$1" | script -qec 'btrpc get -r --update /t out' /dev/null > said
+        cat out/t/{a,b,c} | sort | xargs
+      }
+      test "$(answer 'y\\n\\nn\\n')" = 'mine mine old'
+      test "$(answer 'none\\n')" = 'mine mine mine'
+      test "$(answer 'n\\nall\\n')" = 'mine old old'
+      """)
+  }
+
+  @Test("--dry-run prints what would be copied, and changes nothing")
+  func dryRun() async throws {
+    try await self.succeed(
+      """
+      state() { find out -printf '%p %m %T@ %C@\\n'; btrpc ls -l / /t /t/sub; }
+      mkdir t/new; echo 1 > t/new/f; echo changed > t/a; chmod 600 t/b out/t/c; rm out/t/link out/t/sub/d
+      state > before
+      test "$(btrpc put -r --update --dry-run t / | xargs)" = 't/a -> /t/a t/new/f -> /t/new/f'
+      test "$(btrpc put -r --dry-run t /other | wc -l)" = 6
+      test "$(btrpc put --dry-run t/a /single)" = 't/a -> /single'
+      test "$(btrpc get -r --update --dry-run /t out | xargs)" = '/t/link -> out/t/link /t/sub/d -> out/t/sub/d'
+      test "$(btrpc get -r --dry-run /t out/other | wc -l)" = 5
+      btrpc get --json --dry-run /t/a out/single | grep '"local" : "out/single"'
+      state | diff before -
+      fails_with 'not standard input' btrpc put --dry-run - /single < /dev/null
+      """)
+  }
+
+  @Test("--exclude leaves out files and whole directories")
+  func exclusions() async throws {
+    try await self.succeed(
+      """
+      echo 1 > t/sub/a; mkfifo t/pipe
+      btrpc put -r --exclude /a --exclude 'l*' --exclude b/ --exclude "$PWD/t/pipe" t /u
+      btrpc get -r /u all; test "$(files all)" = './b ./c ./sub/a ./sub/d'
+      btrpc get -r --exclude sub/ --exclude /u/b /u some; test "$(ls some)" = c
+      btrpc put --exclude c t/b t/c /; test "$(btrpc ls / | grep -x '[bc]')" = b
+      """)
+  }
+
+  @Test("DIR/. means the same in each run, and an update warns before it nests a copy")
+  func contents() async throws {
+    try await self.succeed(
+      """
+      ln -s out linked
+      for _ in 1 2; do btrpc put -r t/. /p; btrpc cp -r /p/. /q; btrpc get -r /q/. r; done
+      btrpc get -r /q/. linked; test -L linked; cmp out/a t/a
+      diff -r t r
+      fails_with 'not a directory' btrpc get -r /t/a/. x
+      fails_with 'not a directory' btrpc cp -r /t/a/. /x
+
+      btrpc put -r --update t /copy 2>&1 | diff /dev/null -
+      btrpc put -r --update t /copy 2>&1 | grep -F 'goes to /copy/t; to update /copy itself, name the source as t/.'
+      btrpc get -r --update /t copy 2>&1 | diff /dev/null -
+      btrpc get -r --update /t copy 2>&1 | grep -F 'goes to copy/t'
+      btrpc mkdir /backup; btrpc put -r --update t /backup 2>&1 | diff /dev/null -
+      """)
+  }
+}

@@ -1,0 +1,39 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import TestSupport
+import Testing
+import Trees
+
+@Suite("Patterns of --exclude")
+struct ExclusionsTests {
+  @Test(
+    "A pattern matches the end of a path, or all of it if it is anchored",
+    arguments: [
+      ("*.tmp", "src/a/.x.tmp", true), ("*.tmp", "src/a.tmp/x", false), ("a/b", "src/x/a/b", true),
+      ("a/b", "src/xa/b", false), ("s*b", "src/a/b", false), ("/build", "src/build", true),
+      ("/build", "src/a/build", false), ("./build", "src/a/build", false), ("/home/ann/src/a", "./src/a", true),
+      ("/home/bob/a", "../bob/a", true), ("cache/", "src/cache", false), ("caf?", "src/café", true),
+      ("x [1]", "src/x [1]", true), ("[", "src/a", false),
+    ])
+  func files(pattern: String, path: String, matches: Bool) throws {
+    let depth = path.split(separator: "/").count { $0 != "." && $0 != ".." } - 1
+    #expect(try Exclusions([pattern], from: "/home/ann").contains(path, depth: depth, isDirectory: false) == matches)
+  }
+
+  @Test("A pattern that would not do what it seems to is refused", arguments: ["", "/", ".", "../a", "**/secret"])
+  func refused(pattern: String) {
+    #expect(throws: CommandFailure.self) { try Exclusions([pattern]) }
+  }
+
+  @Test("Any path matches itself, and nothing that is shorter", arguments: Seeds.first(3))
+  func random(seed: UInt64) throws {
+    var random = SeededRandom(seed: seed)
+    let parts = ["a", "é", "\u{301}", "[", "]", "?", "*a", "\\", "!", "-", " ", "/a", "\u{EFE9}"]
+    for _ in 0..<300 {
+      let path = "/a" + (0..<8).map { _ in parts[random.number(0...parts.count - 1)] }.joined()
+      let exclusions = try Exclusions([path + "/x"])
+      #expect(exclusions.contains(path + "/x", depth: 1, isDirectory: false), "\(path)")
+      #expect(!exclusions.contains(path, depth: 0, isDirectory: true), "\(path)")
+    }
+  }
+}
