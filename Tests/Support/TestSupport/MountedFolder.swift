@@ -37,9 +37,11 @@ package enum MountedFolder {
       let result = try await body(folder, program)
       program.signal(SIGINT)
       let end = try await program.end()
-      // On purpose, tests mount the same directory twice, and stress-ng sets attributes until it gets ENOSPC.
+      // On purpose, tests mount the same directory twice and open a database in both, and stress-ng sets attributes
+      // until it gets ENOSPC.
       let errors = end.errors.split(separator: "\n").filter {
-        !$0.contains("show the same files") && !$0.contains(/stress-ng-xattr.* limit=extended attributes/)
+        !$0.contains("show the same files") && !$0.contains(/sqlite_wal.* another mount uses/)
+          && !$0.contains(/stress-ng-xattr.* limit=extended attributes/)
       }
       guard end.status == 0, errors.isEmpty else { throw TestError("the mount of \(path): \(end)") }
       return result
