@@ -34,9 +34,20 @@ extension MountedTree {
   private func claimIfSharedMemory(_ holder: LockHolder, waits: Bool) async throws {
     let node: FUSENode = holder.owner.node
     guard !holder.owner.isFlock, let place = self.state.withLock({ $0.nodes.entryName(of: node) }),
-      SharedMemoryClaims.isSharedMemory(place.name)
+      let names = SharedMemoryClaims.filesProtected(by: place.name)
     else { return }
-    try await self.sharedMemoryClaims.claim(for: holder, at: self.pathForLog(of: node, nil), waits: waits)
+    try await self.sharedMemoryClaims.claim(for: holder, at: self.pathForLog(of: node, nil), waits: waits) {
+      // Without a cache time, each access sees the changes of other mounts anyway.
+      guard self.timedLeases != nil else { return }
+      for name in names.compactMap({
+        try? EntryName(place.directory, PathComponent(String(decoding: $0, as: UTF8.self)))
+      }) {
+        let opening: Opening? = self.state.withLock { state in
+          state.nodes.node(at: name).flatMap { state.files.all(of: $0).first }
+        }
+        if let file = opening?.file { try await self.refreshAfterLocking(file.node, by: file) }
+      }
+    }
   }
 
   /// Waits until the locks of closed files are released, because the kernel does not wait for that when a program ends.

@@ -260,6 +260,28 @@ struct MountCommandTests {
       """)
   }
 
+  @Test("a mount with a cache time sees the commits of the mount that had a WAL database before", .needs("sqlite3"))
+  func cachedDatabase() async throws {
+    try await self.bash.succeed("btrpc mkdir /wal")
+    try await MountedFolder.with("/wal", profile: "\(Scene.current.directory)/node/profile", ["--cache", "600"]) {
+      other in
+      try await self.mounted(
+        "/wal", "--cache 600",
+        """
+        sqlite3 m/sqlite_wal 'pragma journal_mode = wal; create table t(a)'
+        # The second program opens the log, and waits. Then the first commits once more, and ends.
+        sqlite3 m/sqlite_wal 'insert into t values(1)' '.shell touch ready; until test -e go; do sleep 0.1; done' \\
+          'insert into t values(2)' & first=$!
+        until test -e ready; do sleep 0.1; done
+        sqlite3 \(other)/sqlite_wal 'insert into t values(4)' & second=$!
+        until ls -l /proc/$second/fd | grep wal-wal; do kill -0 $second; done
+        touch go; wait $first; wait $second
+        btrpc get -r /wal copy
+        test "$(sqlite3 copy/sqlite_wal 'select sum(a) from t')" = 7
+        """)
+    }
+  }
+
   @Test("storing a deferred file keeps its ctime, which git compares")
   func deferredChangeTime() async throws {
     try await self.bash.succeed("btrpc mkdir /ctime")

@@ -30,12 +30,20 @@ final class SharedMemoryClaims: Sendable {
     (self.ownByte, self.log) = (offset..<offset + 1, log)
   }
 
-  static func isSharedMemory(_ name: PathComponent) -> Bool {
-    name.bytes.suffix(self.fileNameSuffix.utf8.count).elementsEqual(self.fileNameSuffix.utf8)
+  /// The names of the database and its log; nil unless the name is that of shared memory.
+  static func filesProtected(by name: PathComponent) -> [[UInt8]]? {
+    let suffix: [UInt8] = Array(self.fileNameSuffix.utf8)
+    guard name.bytes.suffix(suffix.count).elementsEqual(suffix) else { return nil }
+    let database: [UInt8] = Array(name.bytes.dropLast(suffix.count))
+    return [database, database + Array("-wal".utf8)]
   }
 
   /// Throws EAGAIN while another mount has the file, or waits for that mount.
-  func claim<File>(for holder: LockTable<File>.Holder, at path: String, waits: Bool) async throws {
+  ///
+  /// - Parameter refresh: drops cached data that the previous mount may have changed.
+  func claim<File>(
+    for holder: LockTable<File>.Holder, at path: String, waits: Bool, refresh: () async throws -> Void
+  ) async throws {
     if holder.hasClaim.load(ordering: .relaxed) { return }
     while try await !self.tryToClaim(holder.file) {
       let node: FUSENode = holder.owner.node
@@ -47,6 +55,10 @@ final class SharedMemoryClaims: Sendable {
       }
       guard waits else { throw MountErrno(EAGAIN) }
       try await Task.sleep(for: Self.retryInterval * Double.random(in: 0.5...1.5))
+    }
+    do { try await refresh() } catch {
+      await self.unlock(holder.file)
+      throw error
     }
     holder.hasClaim.store(true, ordering: .relaxed)
   }
