@@ -103,6 +103,22 @@ struct CopySelectionTests {
       """)
   }
 
+  @Test("put -r restricts an existing directory like its source, but never lets more users in")
+  func existingDirectories() async throws {
+    try await self.succeed(
+      """
+      btrpc mkdir -p -m 0700 /closed/sub; btrpc chmod 0700 /closed /t; echo diary | btrpc put - /closed/diary
+      for option in -r '-r --update'; do
+        btrpc put $option t/. /closed 2>&1 | grep 'stricter modes'
+        btrpc put $option t /
+        for path in /closed /closed/sub /t; do btrpc stat $path | grep 0700; done
+      done
+      btrpc mkdir /open; chmod 700 t
+      btrpc put -r t/. /open 2>&1 | grep '/open: its mode was 0755'
+      btrpc stat /open | grep 0700
+      """)
+  }
+
   @Test("DIR/. means the same in each run, and an update warns before it nests a copy")
   func contents() async throws {
     try await self.succeed(

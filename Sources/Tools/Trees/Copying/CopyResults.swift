@@ -36,6 +36,8 @@ package final class CopyResults: Sendable {
     case extendedAttributes
     /// Hard links, which become separate files.
     case hardLink
+    /// The mode of a directory that permits more than its existing copy.
+    case widerMode
 
     fileprivate var order: String {
       switch self {
@@ -43,6 +45,7 @@ package final class CopyResults: Sendable {
       case .hardLink: "2"
       case .owner: "3"
       case .extendedAttributes: "4"
+      case .widerMode: "5"
       }
     }
 
@@ -53,6 +56,7 @@ package final class CopyResults: Sendable {
       case .hardLink: "hard links became separate files: \(one)"
       case .owner: "files of other users now belong to you: \(one)"
       case .extendedAttributes: "extended attributes and access lists were not copied: \(one)"
+      case .widerMode: "existing directories keep their stricter modes, which 'btrpc chmod' changes: \(one)"
       }
     }
   }

@@ -71,6 +71,8 @@ package struct UploadCopy: Sendable {
     var hasExtendedAttributes: Bool = false
     /// Whether the destination has this file or link already.
     var isUnchanged: Bool = false
+    /// The permissions of a local directory that its existing copy must not get.
+    var withheldPermissions: UInt16 = 0
     /// The result of creating the directory together with its siblings; nil if that was not tried.
     var creation: Result<(info: FileInfo, isNew: Bool), any Error>?
 
@@ -354,11 +356,14 @@ package struct UploadCopy: Sendable {
 
   /// - Parameter info: the current details of the file or directory, if known.
   private func setAttributes(_ item: Item, of info: FileInfo? = nil) async throws {
-    let (path, mode) = (item.remote.text, item.description.mode)
+    let (path, mode) = (
+      item.remote.text, FileMode(rawValue: item.description.mode.rawValue & ~item.withheldPermissions)
+    )
     let follows: Bool = item.pair.isDestinationExplicit || !self.isRecursive
     do {
       _ = try await withErrorPath(path) {
         var changes = CopiedAttributes(item.description).changes
+        changes.mode = mode
         if mode != mode.withoutGroupOnlyPermissions {
           let present = if let info { info } else { try await self.client.stat(path, followsLink: follows) }
           changes.group = present.changes(toMode: mode).group
@@ -433,7 +438,7 @@ package struct UploadCopy: Sendable {
     }
     deferredSteps.enclosingCopies.append(info.id)
     defer { deferredSteps.enclosingCopies.removeLast() }
-    deferredSteps.directories.append((item, info))
+    deferredSteps.directories.append((isNew ? item : self.withholdingPermissions(of: item, from: info), info))
     var isOpen: Bool = !(item.isPresentDirectory && item.hasPresentMode)
     defer { if isOpen { deferredSteps.openedDirectories.insert(item.remote) } }
     var present: [RemotePath: PresentFile] = [:]
@@ -457,6 +462,16 @@ package struct UploadCopy: Sendable {
         try await self.copyTree(inside, isTop: false, &deferredSteps, &jobs, &group)
       }
     }
+  }
+
+  /// A user may have closed an existing directory, and it may hold other files. So a copy never lets more users in.
+  private func withholdingPermissions(of item: Item, from present: FileInfo) -> Item {
+    var restricted: Item = item
+    // Modes do not count in a shared folder.
+    guard present.sharePermission == nil else { return item }
+    restricted.withheldPermissions = item.description.mode.rawValue & ~present.mode.rawValue & 0o077
+    if restricted.withheldPermissions != 0 { self.results.recordUncopied(.widerMode, of: item.remote.text) }
+    return restricted
   }
 
   /// Makes a directory into which files can be copied, and which is no more accessible than the local one.
@@ -492,6 +507,10 @@ package struct UploadCopy: Sendable {
     guard open != present.mode else { return present }
     let changed = try? await self.client.setAttributes(
       item.remote.text, AttributeChanges(mode: open), followsLink: item.pair.isDestinationExplicit)
+    if changed != nil, item.pair.isDestinationExplicit, present.mode.rawValue & ~open.rawValue & 0o077 != 0 {
+      self.results.note(
+        "\(item.remote): its mode was \(present.mode), and is now restricted like that of \(item.local)")
+    }
     return changed ?? present
   }
 
