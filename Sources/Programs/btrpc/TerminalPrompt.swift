@@ -16,11 +16,11 @@ enum TerminalPrompt {
   }
 
   static func confirm(_ question: String) async throws -> Bool {
-    ["y", "yes"].contains(try await self.ask("\(question) [y/N]"))
+    ["y", "yes"].contains(try await self.ask("\(question) [y/N]") ?? "")
   }
 
-  /// The answer in lower case, without spaces; empty at the end of the input.
-  static func ask(_ question: String) async throws -> String {
+  /// The answer in lower case, without spaces; nil at the end of the input.
+  static func ask(_ question: String) async throws -> String? {
     while self.isAsking.exchange(true, ordering: .acquiring) { try await Task.sleep(for: self.pollInterval) }
     defer { self.isAsking.store(false, ordering: .releasing) }
     CommandOutput.flushQuietly()
@@ -29,6 +29,7 @@ enum TerminalPrompt {
     var input: pollfd = pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)
     while poll(&input, 1, 0) <= 0 { try await Task.sleep(for: self.pollInterval) }
     let answer: String? = try await LocalFile.onThread { try BoundedInput.readLine(STDIN_FILENO) }
-    return (answer ?? "").lowercased().filter { !$0.isWhitespace }
+    if answer == nil { CommandOutput.writeError("\n") }
+    return answer?.lowercased().filter { !$0.isWhitespace }
   }
 }

@@ -14,6 +14,10 @@ extension Client {
         let refusal: BlocktreeError = await self.credentialHolder(info.id, at: path).changeRefusal
         throw CommandFailure(refusal.message)
       }
+      if let source = paths.first, (try? await self.stat(source))?.type == .directory {
+        throw CommandFailure(
+          "\(source) contains a user or a node, whose path cannot change; move the other files singly")
+      }
       throw error
     }
   }

@@ -26,6 +26,8 @@ struct CredentialFileCommandTests {
         fails_with '/bob is a user.*another path' btrpc $arguments
       done
       btrpc --profile profile ls /
+      btrpc mkdir /staff; btrpc user add /staff/ann --create-profile ann
+      fails_with '/staff contains a user' btrpc mv /staff /team
       """)
   }
 

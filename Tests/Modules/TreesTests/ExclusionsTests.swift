@@ -13,7 +13,7 @@ struct ExclusionsTests {
       ("a/b", "src/xa/b", false), ("s*b", "src/a/b", false), ("/build", "src/build", true),
       ("/build", "src/a/build", false), ("./build", "src/a/build", false), ("/home/ann/src/a", "./src/a", true),
       ("/home/bob/a", "../bob/a", true), ("cache/", "src/cache", false), ("caf?", "src/café", true),
-      ("x [1]", "src/x [1]", true), ("[", "src/a", false),
+      ("x [1]", "src/x [1]", true), ("[", "src/a", false), ("./src/a", "./src/a", true),
     ])
   func files(pattern: String, path: String, matches: Bool) throws {
     let depth = path.split(separator: "/").count { $0 != "." && $0 != ".." } - 1

@@ -31,10 +31,13 @@ package struct Exclusions: Sendable {
         throw CommandFailure("the pattern '\(text)' has **, which is not supported; a name alone matches at any depth")
       }
       let slash: UInt8 = UInt8(ascii: "/")
-      self.patterns.append(
-        Pattern(
-          names: names, isAnchored: text.utf8.first == slash || parts.first == ".",
-          needsDirectory: text.utf8.last == slash))
+      // `./a` can be a path below the source, or below the current directory.
+      let isRelative: Bool = parts.first == "."
+      for form in isRelative ? [names, self.base + names] : [names] {
+        self.patterns.append(
+          Pattern(
+            names: form, isAnchored: text.utf8.first == slash || isRelative, needsDirectory: text.utf8.last == slash))
+      }
     }
   }
 

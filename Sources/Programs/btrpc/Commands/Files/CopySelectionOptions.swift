@@ -78,7 +78,7 @@ private final class NewerFileQuestion: Sendable {
       return replaces
     }
     let answer: String = try await self.progress.whileHidden {
-      try await TerminalPrompt.ask("\(path) is newer than the source. Replace it? [y/N/all/none]")
+      try await TerminalPrompt.ask("\(path) is newer than the source. Replace it? [y/N/all/none]") ?? "none"
     }
     if ["a", "all", "none"].contains(answer) { self.answerForAll.withLock { $0 = answer != "none" } }
     return ["y", "yes", "a", "all"].contains(answer)

@@ -65,7 +65,9 @@ struct Put: ClientCommand {
 
   @Option(
     name: [.customShort("m"), .customLong("mode")],
-    help: "The mode of a new file from standard input (default: 644). Copies of local files get at most this mode.")
+    help: ArgumentHelp(
+      "The mode of a new file from standard input (default: 644). New copies of local files get at most this mode. "
+        + "Without -p or -r, a replaced file keeps its mode."))
   var mode: ModeExpression?
 
   @Argument(
