@@ -72,17 +72,17 @@ struct BackupTargetTests {
   }
 
   @Test("a schedule keeps everything that its command does not name")
-  func schedule() throws {
+  func schedule() async throws {
     var plan = BackupPlan(target: "/kept", since: 1)
     (plan.every, plan.trialEvery, plan.temporary, plan.targetProfile) = (.week, .year, "/room", "/friend")
     plan.keep = BackupRetention(last: 10, periods: [.month: 36])
-    func changed(_ options: String...) throws -> BackupPlan {
-      try BackupSchedule.parse(options).changed(
+    func changed(_ options: String...) async throws -> BackupPlan {
+      try await BackupSchedule.asyncParse(options).changed(
         BackupPlan(target: "/./kept", since: 2), at: .folder("/./kept"), among: [plan])
     }
-    #expect(try changed() == plan)
-    #expect(try changed("--every", "hour").every == .hour)
-    #expect(try changed("--keep-daily", "3").keep == BackupRetention(last: 10, periods: [.month: 36, .day: 3]))
-    #expect(throws: ValidationError.self) { try changed("--keep-last", "0", "--keep-monthly", "0") }
+    #expect(try await changed() == plan)
+    #expect(try await changed("--every", "hour").every == .hour)
+    #expect(try await changed("--keep-daily", "3").keep == BackupRetention(last: 10, periods: [.month: 36, .day: 3]))
+    await #expect(throws: ValidationError.self) { try await changed("--keep-last", "0", "--keep-monthly", "0") }
   }
 }

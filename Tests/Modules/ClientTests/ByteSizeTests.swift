@@ -35,13 +35,15 @@ struct ByteSizeTests {
   }
 
   @Test("A number without a unit has the unit of its option")
-  func options() throws {
+  func options() async throws {
     for (cache, keep) in [("1536", "2"), ("1.5G", "2048M")] {
-      let mount = try MountCommand.parse(["--cache-size", cache, "--keep", "--keep-size", keep, "/", "m"])
+      let mount = try await MountCommand.asyncParse(["--cache-size", cache, "--keep", "--keep-size", keep, "/", "m"])
       #expect(mount.cacheSize == 1_536 && mount.keepSize == 2 << 30)
     }
-    for rate in ["2", "2.0M/s"] { #expect(try ClusterScrub.parse(["--rate", rate]).bytesPerSecond == 2 << 20) }
-    #expect(try Cat.parse(["--count", "4K", "/f"]).count == 4_096)
+    for rate in ["2", "2.0M/s"] {
+      #expect(try await ClusterScrub.asyncParse(["--rate", rate]).bytesPerSecond == 2 << 20)
+    }
+    #expect(try await Cat.asyncParse(["--count", "4K", "/f"]).count == 4_096)
     #expect(try SpaceSize.parse("1.0K").byteCount == 1_024)
   }
 }

@@ -9,7 +9,7 @@ import Testing
 @Suite("Lines of /etc/fstab")
 struct FstabMountTests {
   @Test("A line becomes the arguments of btrpc mount")
-  func arguments() throws {
+  func arguments() async throws {
     for (words, arguments) in [
       (["/projects", "/srv/p"], ["--", "/projects", "/srv/p"]),
       (["/", "/mnt", "-o", "rw"], ["--", "/", "/mnt"]),
@@ -41,10 +41,10 @@ struct FstabMountTests {
     ] as [([String], [String])] {
       let mount = try FstabMount(words)
       #expect(mount.arguments == arguments && mount.remarks.isEmpty, "\(words)")
-      #expect(throws: Never.self, "\(words)") { try MountCommand.parse(mount.arguments) }
+      await #expect(throws: Never.self, "\(words)") { try await MountCommand.asyncParse(mount.arguments) }
     }
     let mount = try FstabMount(["/a", "/b", "-o", "timeout=7,profile=/p"])
-    let options = try MountCommand.parse(mount.arguments).options
+    let options = try await MountCommand.asyncParse(mount.arguments).options
     #expect(options.timeout == 7 && options.profile == "/p")
   }
 
@@ -62,7 +62,7 @@ struct FstabMountTests {
   }
 
   @Test("Missing and additional arguments are refused")
-  func usage() {
+  func usage() async {
     for words in [
       [], ["/a"], ["/a", "/b", "/c"], ["/a", "/b", "-o"], ["/a", "/b", "-N"], ["/a", "/b", "-x"],
       ["/a", "/b", "--help"],
@@ -72,7 +72,9 @@ struct FstabMountTests {
     for words in [["a", "/b"], ["/a", "/b", "-o", "cache=x"], ["/a", "/b", "-o", "timeout=0"]]
       + ["0", "15", "-1", "1.5", "64K", "99999999999999999999"].map({ ["/a", "/b", "-o", "cache_size=\($0)"] })
     {
-      #expect(throws: (any Error).self, "\(words)") { try MountCommand.parse(FstabMount(words).arguments) }
+      await #expect(throws: (any Error).self, "\(words)") {
+        try await MountCommand.asyncParse(FstabMount(words).arguments)
+      }
     }
   }
 

@@ -102,7 +102,7 @@ struct KeysTests {
     try await MockCluster.run(1) { cluster in
       cluster.state.withLock { $0.hidesTasks = true }
       try await cluster.withClient(knowing: [0]) { client in
-        let command = try Rekey.parse(["/x", "--wait", "--quiet"])
+        let command = try await Rekey.asyncParse(["/x", "--wait", "--quiet"])
         let failure = await #expect(throws: CommandFailure.self) { try await command.run(client) }
         #expect(failure.map { "\($0)" }?.contains("the change is made") == true)
       }

@@ -263,7 +263,7 @@ struct MountCommandTests {
   @Test("a mount with a cache time sees the commits of the mount that had a WAL database before", .needs("sqlite3"))
   func cachedDatabase() async throws {
     try await self.bash.succeed("btrpc mkdir /wal")
-    try await MountedFolder.with("/wal", profile: "\(Scene.current.directory)/node/profile", ["--cache", "600"]) {
+    _ = try await MountedFolder.with("/wal", profile: "\(Scene.current.directory)/node/profile", ["--cache", "600"]) {
       other in
       try await self.mounted(
         "/wal", "--cache 600",

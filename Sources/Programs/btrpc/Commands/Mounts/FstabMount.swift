@@ -155,7 +155,7 @@ package struct FstabMount: Sendable {
     do {
       let mount = try FstabMount(words, withheld: WithheldMountOptions.find)
       if let namespace = mount.mountNamespace { try TargetMountNamespace.restartInNamespace(namespace) }
-      var command = try MountCommand.parse(mount.arguments)
+      var command = try await MountCommand.asyncParse(mount.arguments)
       if !BackgroundMount.isBackgroundProcess {
         for remark in mount.remarks { CommandOutput.printError("btrpc: \(remark)") }
       }
