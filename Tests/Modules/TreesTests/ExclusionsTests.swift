@@ -11,13 +11,13 @@ struct ExclusionsTests {
     arguments: [
       ("*.tmp", "src/a/.x.tmp", true), ("*.tmp", "src/a.tmp/x", false), ("a/b", "src/x/a/b", true),
       ("a/b", "src/xa/b", false), ("s*b", "src/a/b", false), ("/build", "src/build", true),
-      ("/build", "src/a/build", false), ("./build", "src/a/build", false), ("/home/ann/src/a", "./src/a", true),
-      ("/home/bob/a", "../bob/a", true), ("cache/", "src/cache", false), ("caf?", "src/café", true),
+      ("/build", "src/a/build", false), ("./build", "src/a/build", false), ("/people/ann/src/a", "./src/a", true),
+      ("/people/bob/a", "../bob/a", true), ("cache/", "src/cache", false), ("caf?", "src/café", true),
       ("x [1]", "src/x [1]", true), ("[", "src/a", false), ("./src/a", "./src/a", true),
     ])
   func files(pattern: String, path: String, matches: Bool) throws {
     let depth = path.split(separator: "/").count { $0 != "." && $0 != ".." } - 1
-    #expect(try Exclusions([pattern], from: "/home/ann").contains(path, depth: depth, isDirectory: false) == matches)
+    #expect(try Exclusions([pattern], from: "/people/ann").contains(path, depth: depth, isDirectory: false) == matches)
   }
 
   @Test("A pattern that would not do what it seems to is refused", arguments: ["", "/", ".", "../a", "**/secret"])
