@@ -11,6 +11,7 @@ struct CheckedDirectory: Sendable {
   private(set) var quota: Quota?
   private(set) var successes: [Action] = []
   private var ledger: AccessLedger
+  private var directoriesWhenKept: [FileID: Rights] = [:]
   private var log: [String] = []
   /// A command that was not judged, because an error has hidden its outcome or its effect.
   private var pending: (user: String, action: Action)?
@@ -73,12 +74,19 @@ struct CheckedDirectory: Sendable {
   private mutating func judge(_ step: Step) async throws {
     (self.snapshot, self.pending) = (step.after, nil)
     self.ledger.record(step)
+    let earlierItems: Set<FileID> = Set(step.before.entries.filter { $0.standing != .named }.map(\.id))
+    for item in step.after.entries where item.standing != .named && !earlierItems.contains(item.id) {
+      self.directoriesWhenKept[item.id] = step.before[item.directory]?.rights
+    }
     var violations: [String] = []
     switch step.outcome {
     case .refused: violations = RefusalCheck(step: step, hadFullDisk: self.hadFullDisk()).violations
     case .done:
       violations = EffectCheck(step).violations
-      if !self.hadFullDisk() { violations += HistoryCheck(step: step).violations + LossCheck(step: step).violations }
+      if !self.hadFullDisk() {
+        violations += HistoryCheck(step: step, directoriesWhenKept: self.directoriesWhenKept).violations
+        violations += LossCheck(step: step).violations
+      }
     case .unknown:
       if step.action.isAtomic, step.before.liveStates != step.after.liveStates {
         violations = EffectCheck(step).violations

@@ -5,6 +5,8 @@ import BlocktreeClient
 /// The third promise, for versions: they follow their file, and share its revocations and its deletion.
 struct HistoryCheck {
   let step: Step
+  /// The rights of each item's directory at the time when the item went to the trash.
+  let directoriesWhenKept: [FileID: Rights]
 
   private var before: Snapshot { self.step.before }
   private var after: Snapshot { self.step.after }
@@ -18,7 +20,7 @@ struct HistoryCheck {
     switch self.step.action {
     case .delete(let path, let withVersions):
       let versions: [Snapshot.Entry] = withVersions ? self.before.versions(of: path) : []
-      let paths: [String] = [path] + versions.filter { !self.isProtectedByStickyBit($0) }.map(\.path)
+      let paths: [String] = [path] + versions.filter { !self.isClosed($0) }.map(\.path)
       return paths.compactMap { self.after[$0] }.filter(\.isFile).map { "a permanent removal has left: \($0)" }
     case .changeRights(let path, .revoke(let user)):
       guard let id = self.after[self.after.resolved(path)]?.id else { return [] }
@@ -28,12 +30,15 @@ struct HistoryCheck {
     }
   }
 
-  /// Such a version is closed to the user, so it stays behind.
-  private func isProtectedByStickyBit(_ version: Snapshot.Entry) -> Bool {
-    guard let directory = self.before[version.directory]?.rights, directory.mode.rawValue & 0o1000 != 0 else {
-      return false
+  /// Whether the user may not remove a version now, or could not when it was kept. It then stays behind.
+  private func isClosed(_ version: Snapshot.Entry) -> Bool {
+    let user: String = self.step.user
+    return [self.before[version.directory]?.rights, self.directoriesWhenKept[version.id]].contains { directory in
+      guard let directory else { return false }
+      let isSticky: Bool = directory.mode.rawValue & 0o1000 != 0
+      return !directory.permits(Rights.write, to: user)
+        || isSticky && ![directory.owner, version.rights.owner].contains(user)
     }
-    return ![directory.owner, version.rights.owner].contains(self.step.user)
   }
 
   private func violation(of version: Snapshot.Entry) -> String? {
