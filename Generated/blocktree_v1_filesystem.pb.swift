@@ -1953,11 +1953,42 @@ public nonisolated struct Blocktree_V1_WriteHeader: @unchecked Sendable {
   /// Clears the value of `prepared`. Subsequent reads from it will return its default value.
   public mutating func clearPrepared() {_uniqueStorage()._prepared = nil}
 
+  /// The program that a mount or a WebDAV server acts for.
+  public var origin: Blocktree_V1_RequestOrigin {
+    get {_storage._origin ?? Blocktree_V1_RequestOrigin()}
+    set {_uniqueStorage()._origin = newValue}
+  }
+  /// Returns true if `origin` has been explicitly set.
+  public var hasOrigin: Bool {_storage._origin != nil}
+  /// Clears the value of `origin`. Subsequent reads from it will return its default value.
+  public mutating func clearOrigin() {_uniqueStorage()._origin = nil}
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 
   fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+/// Marks a request that a mount or a WebDAV server makes for a program that knows nothing of versions, links or the
+/// trash. Such programs often save a file in several requests, and the node uses this message to recognize the save.
+/// Other clients leave it out. Earlier releases ignore it.
+public nonisolated struct Blocktree_V1_RequestOrigin: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Identifies the program's process among those of the caller; 0 if it is unknown. A file that one process removes and
+  /// creates again within a minute keeps its versions and links.
+  public var process: UInt64 = 0
+
+  /// The `FileInfo.content_token` of the removed, replaced or truncated file, if the caller has written all of that
+  /// content itself; otherwise empty. `minimum_age_seconds` then applies only to this content and to empty directories.
+  public var ownContentToken: String = String()
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
 }
 
 /// A new file that a client has shown to its programs before storing it. Earlier releases ignore this message: the
@@ -2237,12 +2268,23 @@ public nonisolated struct Blocktree_V1_TruncateRequest: Sendable {
   /// With `to_trash`: copies no file that was created less than this many seconds ago, or has at most 12 bytes.
   public var minimumAgeSeconds: UInt32 = 0
 
+  /// The program that a mount acts for.
+  public var origin: Blocktree_V1_RequestOrigin {
+    get {_origin ?? Blocktree_V1_RequestOrigin()}
+    set {_origin = newValue}
+  }
+  /// Returns true if `origin` has been explicitly set.
+  public var hasOrigin: Bool {self._origin != nil}
+  /// Clears the value of `origin`. Subsequent reads from it will return its default value.
+  public mutating func clearOrigin() {self._origin = nil}
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 
   fileprivate var _operation: Blocktree_V1_OperationId? = nil
   fileprivate var _known: Blocktree_V1_KnownFile? = nil
+  fileprivate var _origin: Blocktree_V1_RequestOrigin? = nil
 }
 
 /// Answers Truncate.
@@ -2366,6 +2408,16 @@ public nonisolated struct Blocktree_V1_OpenFileRequest: @unchecked Sendable {
     get {_storage._reservesIds}
     set {_uniqueStorage()._reservesIds = newValue}
   }
+
+  /// With `creates`: the program that a mount acts for.
+  public var origin: Blocktree_V1_RequestOrigin {
+    get {_storage._origin ?? Blocktree_V1_RequestOrigin()}
+    set {_uniqueStorage()._origin = newValue}
+  }
+  /// Returns true if `origin` has been explicitly set.
+  public var hasOrigin: Bool {_storage._origin != nil}
+  /// Clears the value of `origin`. Subsequent reads from it will return its default value.
+  public mutating func clearOrigin() {_uniqueStorage()._origin = nil}
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -2735,6 +2787,16 @@ public nonisolated struct Blocktree_V1_RenameRequest: @unchecked Sendable {
     set {_uniqueStorage()._minimumAgeSeconds = newValue}
   }
 
+  /// The program that a mount or a WebDAV server acts for.
+  public var origin: Blocktree_V1_RequestOrigin {
+    get {_storage._origin ?? Blocktree_V1_RequestOrigin()}
+    set {_uniqueStorage()._origin = newValue}
+  }
+  /// Returns true if `origin` has been explicitly set.
+  public var hasOrigin: Bool {_storage._origin != nil}
+  /// Clears the value of `origin`. Subsequent reads from it will return its default value.
+  public mutating func clearOrigin() {_uniqueStorage()._origin = nil}
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -2895,6 +2957,16 @@ public nonisolated struct Blocktree_V1_RemoveRequest: @unchecked Sendable {
     get {_storage._keysOnly}
     set {_uniqueStorage()._keysOnly = newValue}
   }
+
+  /// The program that a mount or a WebDAV server acts for.
+  public var origin: Blocktree_V1_RequestOrigin {
+    get {_storage._origin ?? Blocktree_V1_RequestOrigin()}
+    set {_uniqueStorage()._origin = newValue}
+  }
+  /// Returns true if `origin` has been explicitly set.
+  public var hasOrigin: Bool {_storage._origin != nil}
+  /// Clears the value of `origin`. Subsequent reads from it will return its default value.
+  public mutating func clearOrigin() {_uniqueStorage()._origin = nil}
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -6322,7 +6394,7 @@ nonisolated extension Blocktree_V1_WriteRequest: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".WriteHeader"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{3}write_mode\0\u{1}offset\0\u{1}mode\0\u{1}operation\0\u{3}modified_ns\0\u{3}open_file\0\u{1}modified\0\u{3}takes_name\0\u{3}exact_mode\0\u{1}unix\0\u{2}\u{1d}attributes\0\u{1}follows\0\u{3}step_byte_count\0\u{1}known\0\u{1}replaced\0\u{3}replaced_to_trash\0\u{3}kept_seconds\0\u{3}is_first_attempt\0\u{3}announced_byte_count\0\u{3}ends_explicitly\0\u{3}replaced_token\0\u{2}\u{a}prepared\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{3}write_mode\0\u{1}offset\0\u{1}mode\0\u{1}operation\0\u{3}modified_ns\0\u{3}open_file\0\u{1}modified\0\u{3}takes_name\0\u{3}exact_mode\0\u{1}unix\0\u{2}\u{1d}attributes\0\u{1}follows\0\u{3}step_byte_count\0\u{1}known\0\u{1}replaced\0\u{3}replaced_to_trash\0\u{3}kept_seconds\0\u{3}is_first_attempt\0\u{3}announced_byte_count\0\u{3}ends_explicitly\0\u{3}replaced_token\0\u{2}\u{a}prepared\0\u{1}origin\0")
 
   fileprivate class _StorageClass {
     var _path: String = String()
@@ -6348,6 +6420,7 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
     var _endsExplicitly: Bool = false
     var _replacedToken: String = String()
     var _prepared: Blocktree_V1_PreparedFile? = nil
+    var _origin: Blocktree_V1_RequestOrigin? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -6381,6 +6454,7 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
       _endsExplicitly = source._endsExplicitly
       _replacedToken = source._replacedToken
       _prepared = source._prepared
+      _origin = source._origin
     }
   }
 
@@ -6422,6 +6496,7 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
         case 49: try { try decoder.decodeSingularBoolField(value: &_storage._endsExplicitly) }()
         case 50: try { try decoder.decodeSingularStringField(value: &_storage._replacedToken) }()
         case 60: try { try decoder.decodeSingularMessageField(value: &_storage._prepared) }()
+        case 61: try { try decoder.decodeSingularMessageField(value: &_storage._origin) }()
         default: break
         }
       }
@@ -6503,6 +6578,9 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
       try { if let v = _storage._prepared {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 60)
       } }()
+      try { if let v = _storage._origin {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 61)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -6535,10 +6613,46 @@ nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProt
         if _storage._endsExplicitly != rhs_storage._endsExplicitly {return false}
         if _storage._replacedToken != rhs_storage._replacedToken {return false}
         if _storage._prepared != rhs_storage._prepared {return false}
+        if _storage._origin != rhs_storage._origin {return false}
         return true
       }
       if !storagesAreEqual {return false}
     }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_RequestOrigin: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".RequestOrigin"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}process\0\u{3}own_content_token\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularFixed64Field(value: &self.process) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.ownContentToken) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.process != 0 {
+      try visitor.visitSingularFixed64Field(value: self.process, fieldNumber: 1)
+    }
+    if !self.ownContentToken.isEmpty {
+      try visitor.visitSingularStringField(value: self.ownContentToken, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_RequestOrigin, rhs: Blocktree_V1_RequestOrigin) -> Bool {
+    if lhs.process != rhs.process {return false}
+    if lhs.ownContentToken != rhs.ownContentToken {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -6835,7 +6949,7 @@ nonisolated extension Blocktree_V1_CancelUploadResponse: SwiftProtobuf.Message, 
 
 nonisolated extension Blocktree_V1_TruncateRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".TruncateRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}size\0\u{1}operation\0\u{3}open_file\0\u{1}known\0\u{3}to_trash\0\u{3}minimum_age_seconds\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}size\0\u{1}operation\0\u{3}open_file\0\u{1}known\0\u{3}to_trash\0\u{3}minimum_age_seconds\0\u{1}origin\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -6850,6 +6964,7 @@ nonisolated extension Blocktree_V1_TruncateRequest: SwiftProtobuf.Message, Swift
       case 5: try { try decoder.decodeSingularMessageField(value: &self._known) }()
       case 6: try { try decoder.decodeSingularBoolField(value: &self.toTrash) }()
       case 7: try { try decoder.decodeSingularUInt32Field(value: &self.minimumAgeSeconds) }()
+      case 8: try { try decoder.decodeSingularMessageField(value: &self._origin) }()
       default: break
       }
     }
@@ -6881,6 +6996,9 @@ nonisolated extension Blocktree_V1_TruncateRequest: SwiftProtobuf.Message, Swift
     if self.minimumAgeSeconds != 0 {
       try visitor.visitSingularUInt32Field(value: self.minimumAgeSeconds, fieldNumber: 7)
     }
+    try { if let v = self._origin {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -6892,6 +7010,7 @@ nonisolated extension Blocktree_V1_TruncateRequest: SwiftProtobuf.Message, Swift
     if lhs._known != rhs._known {return false}
     if lhs.toTrash != rhs.toTrash {return false}
     if lhs.minimumAgeSeconds != rhs.minimumAgeSeconds {return false}
+    if lhs._origin != rhs._origin {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -6933,7 +7052,7 @@ nonisolated extension Blocktree_V1_TruncateResponse: SwiftProtobuf.Message, Swif
 
 nonisolated extension Blocktree_V1_OpenFileRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".OpenFileRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}writes\0\u{1}creates\0\u{1}mode\0\u{1}owner\0\u{1}exclusive\0\u{3}exact_mode\0\u{1}operation\0\u{1}unix\0\u{1}known\0\u{1}proof\0\u{3}reserves_ids\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}writes\0\u{1}creates\0\u{1}mode\0\u{1}owner\0\u{1}exclusive\0\u{3}exact_mode\0\u{1}operation\0\u{1}unix\0\u{1}known\0\u{1}proof\0\u{3}reserves_ids\0\u{1}origin\0")
 
   fileprivate class _StorageClass {
     var _path: String = String()
@@ -6948,6 +7067,7 @@ nonisolated extension Blocktree_V1_OpenFileRequest: SwiftProtobuf.Message, Swift
     var _known: Blocktree_V1_KnownFile? = nil
     var _proof: Data = Data()
     var _reservesIds: Bool = false
+    var _origin: Blocktree_V1_RequestOrigin? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -6970,6 +7090,7 @@ nonisolated extension Blocktree_V1_OpenFileRequest: SwiftProtobuf.Message, Swift
       _known = source._known
       _proof = source._proof
       _reservesIds = source._reservesIds
+      _origin = source._origin
     }
   }
 
@@ -7000,6 +7121,7 @@ nonisolated extension Blocktree_V1_OpenFileRequest: SwiftProtobuf.Message, Swift
         case 10: try { try decoder.decodeSingularMessageField(value: &_storage._known) }()
         case 11: try { try decoder.decodeSingularBytesField(value: &_storage._proof) }()
         case 12: try { try decoder.decodeSingularBoolField(value: &_storage._reservesIds) }()
+        case 13: try { try decoder.decodeSingularMessageField(value: &_storage._origin) }()
         default: break
         }
       }
@@ -7048,6 +7170,9 @@ nonisolated extension Blocktree_V1_OpenFileRequest: SwiftProtobuf.Message, Swift
       if _storage._reservesIds != false {
         try visitor.visitSingularBoolField(value: _storage._reservesIds, fieldNumber: 12)
       }
+      try { if let v = _storage._origin {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 13)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -7069,6 +7194,7 @@ nonisolated extension Blocktree_V1_OpenFileRequest: SwiftProtobuf.Message, Swift
         if _storage._known != rhs_storage._known {return false}
         if _storage._proof != rhs_storage._proof {return false}
         if _storage._reservesIds != rhs_storage._reservesIds {return false}
+        if _storage._origin != rhs_storage._origin {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -7487,7 +7613,7 @@ nonisolated extension Blocktree_V1_CloseFilesResponse: SwiftProtobuf.Message, Sw
 
 nonisolated extension Blocktree_V1_RenameRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".RenameRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}from\0\u{1}to\0\u{3}no_replace\0\u{1}operation\0\u{3}accepts_more_readers\0\u{1}exchange\0\u{3}known_from\0\u{3}known_to\0\u{3}inherits_access\0\u{3}keeps_mode\0\u{3}replaced_to_trash\0\u{3}replaces_contents\0\u{3}kept_seconds\0\u{3}minimum_age_seconds\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}from\0\u{1}to\0\u{3}no_replace\0\u{1}operation\0\u{3}accepts_more_readers\0\u{1}exchange\0\u{3}known_from\0\u{3}known_to\0\u{3}inherits_access\0\u{3}keeps_mode\0\u{3}replaced_to_trash\0\u{3}replaces_contents\0\u{3}kept_seconds\0\u{3}minimum_age_seconds\0\u{1}origin\0")
 
   fileprivate class _StorageClass {
     var _from: String = String()
@@ -7504,6 +7630,7 @@ nonisolated extension Blocktree_V1_RenameRequest: SwiftProtobuf.Message, SwiftPr
     var _replacesContents: Bool = false
     var _keptSeconds: UInt32 = 0
     var _minimumAgeSeconds: UInt32 = 0
+    var _origin: Blocktree_V1_RequestOrigin? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -7528,6 +7655,7 @@ nonisolated extension Blocktree_V1_RenameRequest: SwiftProtobuf.Message, SwiftPr
       _replacesContents = source._replacesContents
       _keptSeconds = source._keptSeconds
       _minimumAgeSeconds = source._minimumAgeSeconds
+      _origin = source._origin
     }
   }
 
@@ -7560,6 +7688,7 @@ nonisolated extension Blocktree_V1_RenameRequest: SwiftProtobuf.Message, SwiftPr
         case 12: try { try decoder.decodeSingularBoolField(value: &_storage._replacesContents) }()
         case 13: try { try decoder.decodeSingularUInt32Field(value: &_storage._keptSeconds) }()
         case 14: try { try decoder.decodeSingularUInt32Field(value: &_storage._minimumAgeSeconds) }()
+        case 15: try { try decoder.decodeSingularMessageField(value: &_storage._origin) }()
         default: break
         }
       }
@@ -7614,6 +7743,9 @@ nonisolated extension Blocktree_V1_RenameRequest: SwiftProtobuf.Message, SwiftPr
       if _storage._minimumAgeSeconds != 0 {
         try visitor.visitSingularUInt32Field(value: _storage._minimumAgeSeconds, fieldNumber: 14)
       }
+      try { if let v = _storage._origin {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 15)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -7637,6 +7769,7 @@ nonisolated extension Blocktree_V1_RenameRequest: SwiftProtobuf.Message, SwiftPr
         if _storage._replacesContents != rhs_storage._replacesContents {return false}
         if _storage._keptSeconds != rhs_storage._keptSeconds {return false}
         if _storage._minimumAgeSeconds != rhs_storage._minimumAgeSeconds {return false}
+        if _storage._origin != rhs_storage._origin {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -7726,7 +7859,7 @@ nonisolated extension Blocktree_V1_RemovedFile: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Blocktree_V1_RemoveRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".RemoveRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}kind\0\u{1}operation\0\u{1}known\0\u{3}to_trash\0\u{3}with_contents\0\u{3}kept_seconds\0\u{1}expected\0\u{3}minimum_age_seconds\0\u{3}with_versions\0\u{3}prefers_trash\0\u{3}keys_only\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}kind\0\u{1}operation\0\u{1}known\0\u{3}to_trash\0\u{3}with_contents\0\u{3}kept_seconds\0\u{1}expected\0\u{3}minimum_age_seconds\0\u{3}with_versions\0\u{3}prefers_trash\0\u{3}keys_only\0\u{1}origin\0")
 
   fileprivate class _StorageClass {
     var _path: String = String()
@@ -7741,6 +7874,7 @@ nonisolated extension Blocktree_V1_RemoveRequest: SwiftProtobuf.Message, SwiftPr
     var _withVersions: Bool = false
     var _prefersTrash: Bool = false
     var _keysOnly: Bool = false
+    var _origin: Blocktree_V1_RequestOrigin? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -7763,6 +7897,7 @@ nonisolated extension Blocktree_V1_RemoveRequest: SwiftProtobuf.Message, SwiftPr
       _withVersions = source._withVersions
       _prefersTrash = source._prefersTrash
       _keysOnly = source._keysOnly
+      _origin = source._origin
     }
   }
 
@@ -7793,6 +7928,7 @@ nonisolated extension Blocktree_V1_RemoveRequest: SwiftProtobuf.Message, SwiftPr
         case 10: try { try decoder.decodeSingularBoolField(value: &_storage._withVersions) }()
         case 11: try { try decoder.decodeSingularBoolField(value: &_storage._prefersTrash) }()
         case 12: try { try decoder.decodeSingularBoolField(value: &_storage._keysOnly) }()
+        case 13: try { try decoder.decodeSingularMessageField(value: &_storage._origin) }()
         default: break
         }
       }
@@ -7841,6 +7977,9 @@ nonisolated extension Blocktree_V1_RemoveRequest: SwiftProtobuf.Message, SwiftPr
       if _storage._keysOnly != false {
         try visitor.visitSingularBoolField(value: _storage._keysOnly, fieldNumber: 12)
       }
+      try { if let v = _storage._origin {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 13)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -7862,6 +8001,7 @@ nonisolated extension Blocktree_V1_RemoveRequest: SwiftProtobuf.Message, SwiftPr
         if _storage._withVersions != rhs_storage._withVersions {return false}
         if _storage._prefersTrash != rhs_storage._prefersTrash {return false}
         if _storage._keysOnly != rhs_storage._keysOnly {return false}
+        if _storage._origin != rhs_storage._origin {return false}
         return true
       }
       if !storagesAreEqual {return false}

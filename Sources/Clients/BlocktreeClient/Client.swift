@@ -27,7 +27,7 @@ public struct ClientConfiguration: Hashable, Sendable {
   /// Whether files that are replaced by writes and renames go into the trash, if the owner of the directory has enabled
   /// it. Processes of earlier releases delete them.
   public var keepsReplacedFiles: Bool
-  /// The age in seconds from which removed and replaced files go to the trash, for programs that do not know about the
+  /// The age in seconds from which the caller's own content goes to the trash, for programs that do not know about the
   /// trash, such as those in a mounted directory. 0 for programs that request the trash themselves.
   package var minimumAgeForTrash: UInt32 = 0
   /// Whether the program has many clients, whose downloads must share one limit on memory.
@@ -101,6 +101,9 @@ public struct Client: FileOperations {
 
   /// Set this on a copy that writes one whole file from a closure, so that a later write can continue it.
   package var uploadResumption: UploadResumption?
+
+  /// Set this on a copy that creates, removes, renames or truncates files for another program.
+  package var origin: RequestOrigin?
 
   /// How many seconds removed and replaced files stay in the trash if no directory has a rule for it; 0 to follow
   /// ``ClientConfiguration/keepsReplacedFiles``. Shared by all copies of the client.

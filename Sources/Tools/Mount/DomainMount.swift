@@ -10,7 +10,7 @@ package struct DomainMount: Sendable {
   /// The filesystem type in the system's mount table.
   package static let type = "blocktree"
 
-  /// The age in seconds from which removed and replaced files go to the trash, if a directory has a rule for it.
+  /// The age in seconds from which files with the mount's ``OwnContent`` go to the trash, as all other files do.
   ///
   /// Programs remove and replace temporary files, lock files and journals all the time, which would fill the trash.
   /// ``SiblingMounts`` describes an exception.

@@ -306,7 +306,7 @@ extension MountedTree {
       // Zeros would replace the lost bytes, and `rsync --append` would take the file for complete.
       let present: UInt64 = self.state.withLock { $0.files.latestInfo(node)?.size } ?? 0
       if size > present, let failure = await opening.writes.unreportedFailure { throw MountErrno(late: failure) }
-      if size == 0 { try await self.keepContent(beforeEmptying: opening, by: thread) }
+      if size == 0 { try await FormerContentKeeper(self).keepContent(beforeEmptying: opening, by: thread) }
       let change = OpenFileChange()
       let info: FileInfo = try await opening.file.use { try await $0.truncate(to: size, as: change) }
       opening.formerContent?.recordChange(info)

@@ -3,15 +3,14 @@
 internal import BlocktreeClient
 internal import FUSE
 private import Glibc
+private import Support
 private import Synchronization
 internal import Trust
 
 extension MountedTree {
   func openDirectory(_ node: FUSENode, by thread: UInt32) async throws -> FUSEReply {
     // Removing a directory after copying it lists it again, and would then find names that were not copied.
-    if self.timedLeases != nil, let command = CallingProgram(thread: thread).command,
-      command == .move || command == .copy
-    {
+    if self.timedLeases != nil, [.mover, .copier].contains(CallingProgram(thread: thread).role) {
       self.withTimedLeases(of: node) { $0.forgetContents(of: $1) }
     }
     // List the directory now, so that opening it fails without permission. Most directories fit into one page.

@@ -16,6 +16,7 @@ extension MountedTree {
     let mode = self.modeInDomain(mode, isDirectory: false)
     var creation = FileCreation(
       mode: self.modeUntilGroupKnown(mode, in: place.directory), unix: unix, isExclusive: flags & O_EXCL != 0)
+    creation.process = try CallingProgram.id(ofThread: thread)
     creation.mayBeDeferred = flags & (O_EXCL | O_TRUNC) != 0 && flags & (O_APPEND | O_DSYNC) == 0
     if let node = self.state.withLock({ $0.nodes.node(at: place) }) { await self.waitForWrites(node) }
     let asked = ContinuousClock.now
@@ -29,7 +30,7 @@ extension MountedTree {
     }
     do {
       var info = file.infoAtOpening
-      if flags & O_TRUNC != 0, info.size > 0 || writes && self.takesOwnership(byEmptying: info) {
+      if flags & O_TRUNC != 0, info.size > 0 || writes && FormerContentKeeper(self).takesOwnership(byEmptying: info) {
         try await RemovalBarrier(self, thread: thread).wait(toDiscard: info.id)
         info = try await file.truncate(to: 0, as: OpenFileChange())
       }
@@ -103,13 +104,15 @@ extension MountedTree {
         flags & O_TRUNC != 0 || flags & O_ACCMODE == O_WRONLY ? FormerContent(self.cacheMemoryUsage) : nil
       if flags & O_TRUNC != 0 {
         await self.waitForWrites(node)
-        let limits: [SpaceLimit] = await self.scarceLimits(of: node, info)
+        let keeper: FormerContentKeeper<Tree> = FormerContentKeeper(self)
+        let limits: [SpaceLimit] = await keeper.scarceLimits(of: node, info)
         // After ESTALE, the kernel opens the name again, and gets the empty file.
-        if try await self.trashContentBeforeTruncating(of: node, info, isRequired: self.exceedsOwnQuota(info, limits)) {
+        if try await self.trashContentBeforeTruncating(of: node, info, isRequired: keeper.exceedsOwnQuota(info, limits))
+        {
           throw MountErrno(ESTALE)
         }
-        try await self.requireRoomToRestore(file, info, within: limits)
-        if !limits.isEmpty { formerContent?.beginSave(keeping: await self.formerContent(of: file, info)) }
+        try await keeper.requireRoomToRestore(file, info, within: limits)
+        if !limits.isEmpty { formerContent?.beginSave(keeping: await keeper.formerContent(of: file, info)) }
         info = try await file.truncate(to: 0, as: OpenFileChange())
       }
       self.timedLeases?.recordChange(info, asked: asked)
@@ -327,7 +330,7 @@ extension MountedTree {
         failure = error
       }
     }
-    await self.restoreFormerContent(opening)
+    await FormerContentKeeper(self).restore(opening)
     try await self.releaseLocks(LockOwner(node: node, number: owner, isFlock: false))
     if let failure { throw failure }
     if isMove { try await DeferralBarrier(self)?.requireStored(open: node) }
@@ -351,7 +354,7 @@ extension MountedTree {
     self.backgroundWork.start {
       // Until everything is stored, the file counts as open, so that other requests wait for it.
       if opening.writes.hasWritesOrFailure { await opening.writes.waitForWrites() }
-      await self.restoreFormerContent(opening)
+      await FormerContentKeeper(self).restore(opening)
       self.state.withLock { _ = $0.files.remove(handle) }
       if !owners.isEmpty {
         for owner in owners { try? await self.releaseLocks(owner) }
@@ -402,15 +405,17 @@ extension MountedTree {
     if byteCount == 0, !write.bytes.isEmpty { return .written(write.bytes.count) }
     // Earlier writes through other openings come first.
     await self.waitForWrites(opening.file.node, except: opening)
+    try opening.formerContent?.requireWritable()
+    let isBuffered: Bool = try await SpaceBarrier(self).mayBuffer(write, to: opening.file.node)
+    if !isBuffered {
+      await opening.writes.waitForWrites()
+      try await DeferralBarrier(self)?.requireStored(open: opening.file.node)
+    }
     let storedSize: UInt64 = self.state.withLock { $0.files.latestInfo(opening.file.node)?.size } ?? .max
     try await opening.writes.write(
       byteCount == write.bytes.count ? write.bytes : Array(write.bytes.prefix(byteCount)),
       at: goesToEnd ? nil : write.offset, clearsSetID: write.clearsSetID,
-      isPastEnd: !goesToEnd && !write.isFromCache && write.offset > storedSize)
-    // O_SYNC includes this bit. Without its cache, the kernel leaves such syncs to the filesystem.
-    if write.flags & O_DSYNC != 0 {
-      try await opening.writes.flushReportingFailure()
-    }
+      isPastEnd: !goesToEnd && !write.isFromCache && write.offset > storedSize, waits: !isBuffered)
     if !write.isFromCache {
       let end = write.offset &+ UInt64(write.bytes.count)
       self.state.withLock { $0.nodes[kernelSizeOf: opening.file.node].recordGrowth(to: end) }

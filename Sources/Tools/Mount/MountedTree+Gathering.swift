@@ -80,6 +80,7 @@ extension MountedTree {
     } catch {
       // The write may have been done, or may still be done.
       self.dropFromCache(file.node)
+      if (error as? BlocktreeError)?.reason != .outOfOrder { self.freeSpace.recordFailure() }
       throw error
     }
   }

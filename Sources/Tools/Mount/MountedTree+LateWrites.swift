@@ -18,13 +18,12 @@ extension MountedTree {
     return self.lostWrites.with { $0.isEmpty } ? nil : CallingProgram(thread: thread)
   }
 
-  /// Looks up a name. The writer of a refused file finds its placeholder, and so does `rm`.
+  /// Looks up a name. The writer of a refused file finds its placeholder.
   func lookUpOrFindPlaceholder(_ place: EntryName, by thread: UInt32) async throws -> FUSEEntry {
     do { return try await self.lookUp(place) } catch  where MountErrno(error).errorNumber == ENOENT {
       guard let program = try self.programIfWritesWereLost(thread),
         let path = try? self.path(of: place).path,
-        case let writer = program.command == .remove ? nil : program,
-        let info = self.lostWrites.with({ $0.placeholder(at: path, writtenBy: writer) })
+        let info = self.lostWrites.with({ $0.placeholder(at: path, writtenBy: program) })
       else { throw error }
       return self.entryForReply(info, at: place, asked: .now)
     }
@@ -57,6 +56,7 @@ extension MountedTree {
     _ file: FileID, _ node: FUSENode, _ writers: FileWriters, _ store: @escaping WriteQueue.Store
   ) -> WriteQueue.Store {
     { bytes, change, former in
+      if bytes.isAwaited { return try await store(bytes, change, former) }
       do { try await self.outageRetry.run { _ in try await store(bytes, change, former) } } catch {
         if former != nil, (error as? BlocktreeError)?.reason == .outOfOrder { throw error }
         let name: EntryName? = self.state.withLock { $0.nodes.entryName(of: node) }

@@ -121,11 +121,12 @@ extension MountedTree {
     }
   }
 
-  func remove(_ place: EntryName, _ kind: RemovalKind) async throws -> FUSEReply {
+  func remove(_ place: EntryName, _ kind: RemovalKind, by thread: UInt32) async throws -> FUSEReply {
+    let process: UInt64? = try CallingProgram.id(ofThread: thread)
     await self.registerOpeningsInDomain(place)
     let file = self.file(at: place)
     let asked = ContinuousClock.now
-    try await self.tree.remove(try self.path(of: place), kind)
+    try await self.tree.remove(try self.path(of: place), kind, for: ProgramRequest(process: process, displaced: file))
     self.rememberAccessForReplacement(place, of: file)
     // The file may have other names, and its link count has changed.
     self.dropFromCache(fileAt: place)
@@ -134,8 +135,12 @@ extension MountedTree {
     return .done
   }
 
-  func rename(_ place: EntryName, to newPlace: EntryName, _ options: FUSERenameOptions) async throws -> FUSEReply {
+  func rename(_ place: EntryName, to newPlace: EntryName, _ options: FUSERenameOptions, by thread: UInt32) async throws
+    -> FUSEReply
+  {
     if options.contains(.exchange) { return try await self.exchange(place, with: newPlace) }
+    let request: ProgramRequest = .init(
+      process: try CallingProgram.id(ofThread: thread), displaced: self.file(at: newPlace))
     await self.registerOpeningsInDomain(newPlace)
     let (node, file) = (self.state.withLock { $0.nodes.node(at: place) }, self.file(at: place))
     self.noteMove(from: place, to: newPlace)
@@ -143,7 +148,8 @@ extension MountedTree {
       let asked = ContinuousClock.now
       try await self.pendingRenames.trackRename {
         try await self.tree.rename(
-          try self.path(of: place), to: try self.path(of: newPlace), replaces: !options.contains(.noReplace))
+          try self.path(of: place), to: try self.path(of: newPlace), replaces: !options.contains(.noReplace),
+          for: request)
         for place in [place, newPlace] { self.dropFromCache(fileAt: place) }
         self.cacheChange(of: place, to: nil, asked: asked)
         self.dropFromCache(name: newPlace)

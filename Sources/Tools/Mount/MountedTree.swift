@@ -51,8 +51,8 @@ package struct MountedTreeOptions: Sendable {
 ///
 /// Writes of a program are buffered for up to a second, together with the mode and times that it sets meanwhile. When
 /// the program closes the file or calls `fsync`, the call stores them and reports errors. With
-/// ``MountedTreeOptions/closesBeforeStoring``, `close` does not wait for that. Other changes are durable when the call
-/// returns.
+/// ``MountedTreeOptions/closesBeforeStoring``, `close` does not wait for that. Where space is scarce, nothing is
+/// buffered: see ``KnownFreeSpace``. Other changes are durable when the call returns.
 package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
   typealias Opening = OpenFiles<Tree.File>.Opening
   typealias EntryName = NodeTable.EntryName
@@ -102,6 +102,7 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
   let writePacer: Pacer
   let lostWrites: SharedLostWrites
   let outageRetry: OutageRetry
+  let freeSpace: FreeSpaceMonitor
   /// Progress of the requests that are not answered yet.
   private let progress = Mutex<[UInt64: AwaitedTransferProgress]>([:])
   private let log: @Sendable (String) -> Void
@@ -122,6 +123,7 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
     self.writePacer = writePacer
     self.lostWrites = tree.deferredChanges?.lostWrites ?? SharedLostWrites()
     self.outageRetry = tree.deferredChanges?.outageRetry ?? OutageRetry()
+    self.freeSpace = tree.deferredChanges?.freeSpace ?? FreeSpaceMonitor(tree, options.cacheSize, backgroundWork)
     self.backgroundWork = backgroundWork
     self.pendingWriteByteCount = MemoryUsage(max: options.cacheSize.pendingWriteByteCountMax)
     self.kernelLeases = tree.leases.flatMap { leases in kernelCache.map { KernelLeases(leases, $0) } }
@@ -278,6 +280,7 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
     if case .write(let write) = request.operation, !write.isFromCache {
       self.recordWriter(of: write.handle, request)
     }
+    SpaceBarrier(self).prepare(for: request)
     try await SyncBarrier(self)?.wait(before: request)
     try await DeferralBarrier(self)?.wait(before: request)
     return try await RemovalBarrier(self, thread: request.callingThreadID).pass(request) {
@@ -305,10 +308,11 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
     case .unlink(let name):
       let place: EntryName = try self.entryName(name, in: node)
       try await self.requireUnchangedSinceRead(place, by: thread)
-      return try await self.remove(place, .file)
-    case .rmdir(let name): return try await self.remove(self.entryName(name, in: node), .directory)
+      return try await self.remove(place, .file, by: thread)
+    case .rmdir(let name): return try await self.remove(self.entryName(name, in: node), .directory, by: thread)
     case .rename(let name, let directory, let newName, let options):
-      return try await self.rename(self.entryName(name, in: node), to: self.entryName(newName, in: directory), options)
+      return try await self.rename(
+        self.entryName(name, in: node), to: self.entryName(newName, in: directory), options, by: thread)
     case .getattr: return try await self.attributes(of: node)
     case .setattr(let change): return try await self.changeAttributes(node, change, by: thread)
     case .readlink: return .bytes(try await self.readLink(node))

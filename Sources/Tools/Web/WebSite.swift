@@ -26,6 +26,7 @@ struct WebSite: Sendable {
   var locks = DAVLocks()
   let formerFiles: FormerFiles
   let rcloneGuard: RcloneGuard = RcloneGuard()
+  let failedUploadGuard: FailedUploadGuard = FailedUploadGuard()
   let names: NameLookup
   let freeSpace: FreeSpace
 

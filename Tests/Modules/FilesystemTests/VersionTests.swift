@@ -227,6 +227,46 @@ struct VersionTests {
     }
   }
 
+  @Test(
+    "A mount skips the trash only for the content whose token it names", arguments: ["remove", "rename", "truncate"],
+    [true, false])
+  func ownContent(operation: String, isOwn: Bool) async throws {
+    try await InProcessDomain.withClock { _, filesystem in
+      try await self.keep(Self.month, filesystem)
+      var request = self.request(minimumAge: Self.hour)
+      for round: UInt8 in [1, 2] {
+        if operation == "remove" || round == 1 { try await filesystem.put("/f", []) }
+        let mine = try await filesystem.write(.init(repeating: 0, count: 20), to: path("/f"), at: 0, filesystem.asOwner)
+        request.origin = RequestOrigin(ownContentToken: mine.contentToken.description)
+        if !isOwn { _ = try await filesystem.write([round], to: path("/f"), at: 0, filesystem.asOwner) }
+        switch operation {
+        case "remove": _ = try await filesystem.remove(path("/f"), expecting: .file, keeping: .withContents, request)
+        case "truncate": _ = try await filesystem.truncate(path("/f"), to: 0, request)
+        default:
+          try await filesystem.put("/new", [])
+          _ = try await filesystem.rename(path("/new"), to: path("/f"), noReplace: false, request)
+        }
+      }
+      #expect(try await self.contents(filesystem).compactMap(\.first).sorted() == (isOwn ? [] : [1, 2]))
+    }
+  }
+
+  @Test("A program that removes and creates its output in each build keeps only the other user's file")
+  func rebuilds() async throws {
+    try await InProcessDomain.withClock { _, filesystem in
+      try await self.keep(Self.month, filesystem)
+      try await filesystem.put("/out", .init(repeating: 0, count: 20))
+      var (request, token) = (self.request(minimumAge: Self.hour), "")
+      for build in UInt8(1)...3 {
+        request.origin = RequestOrigin(process: UInt64(build), ownContentToken: token)
+        _ = try await filesystem.remove(path("/out"), expecting: .file, keeping: .filesAndEmptyDirectories, request)
+        token = try await filesystem.put("/out", .init(repeating: build, count: 20), as: request).contentToken
+          .description
+      }
+      #expect(try await self.contents(filesystem).map(\.first) == [0])
+    }
+  }
+
   @Test("Truncating a file to nothing keeps its content, once an hour", arguments: [false, true])
   func truncated(isLarge: Bool) async throws {
     try await InProcessDomain.withClock(isLarge: isLarge) { clock, filesystem in

@@ -15,7 +15,7 @@ import Trust
 @testable import Filesystem
 
 /// A link that works for an hour.
-private struct MadeWebLink {
+struct MadeWebLink {
   let maker: TestPrincipal
   let digest: Data
   let link: Blocktree_V1_WebLink

@@ -1,7 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import BlocktreeClient
+import Synchronization
 import TestSupport
 import Testing
+import Trust
+
+@testable import Mount
 
 @Suite("Programs in a mount that delays writes, while any write can be refused")
 struct LateWritePropertyTests {
@@ -64,6 +69,40 @@ struct LateWritePropertyTests {
       // Only a sync fails because of other programs.
       for job in jobs.dropFirst() { #expect(job.hasFailed == job.isRefused, Seeds.again(seed)) }
       try? await mount.sync()
+    }
+  }
+
+  @Test(
+    "At a quota, programs that ignore the result of close lose nothing, while another machine uses the margin",
+    arguments: [nil, .async, .deferring] as [MountUser.Mode?], Seeds.first(30))
+  func quota(mode: MountUser.Mode?, seed: UInt64) async throws {
+    var random = SeededRandom(seed: seed)
+    try await MountUser.run(mode) { mount in
+      // The mount's margin is 32 of these sectors, half of them for other writers.
+      let quota = Int.random(in: 0...(Bool.random(using: &random) ? 20 : 60), using: &random)
+      mount.domain.quota.withLock { $0 = quota }
+      var (othersLeft, moved): (Int, [String]) = (16, [])
+      for number in 1...60 {
+        let name = "file\(number)"
+        if othersLeft > 0, Int.random(in: 0..<3, using: &random) == 0 {
+          othersLeft -= 1
+          let path = try TreePath(parsing: "/\(name)")
+          let file = try await mount.domain.open(path, writes: true, creation: .init(mode: 0o644, isExclusive: true))
+          _ = try? await file.write([1], at: 0)
+          await file.close()
+          continue
+        }
+        // A program moves a file in from another disk. It removes its source unless `write` fails.
+        let program = mount.other(number)
+        if (try? await program.write(name, to: name, checksClose: false)) != nil { moved.append(name) }
+        if number % 12 == 0 || Int.random(in: 0..<8, using: &random) == 0 { try? await program.sync() }
+        if Int.random(in: 0..<8, using: &random) == 0, let old = moved.popLast() {
+          try await mount.other(100).remove(old)
+        }
+      }
+      try await mount.other(101).sync()
+      for name in moved { #expect(mount.stored(name) == name, Seeds.again(seed)) }
+      if quota > 20 { #expect(!moved.isEmpty, Seeds.again(seed)) }
     }
   }
 }

@@ -2,6 +2,7 @@
 
 import FUSE
 import Glibc
+import Support
 import TestSupport
 import Testing
 import Trust
@@ -38,7 +39,10 @@ struct LateWriteTests {
   func cleaning(mode: MountUser.Mode) async throws {
     try await MountUser.run(mode) { user in
       user.refuse("large")
+      // Both files are accepted before either is refused.
+      for method in ["create", "file.write"] { user.domain.hold(method) }
       for (name, text) in [("source", "text"), ("a", "large"), ("b", "large")] { try await user.write(text, to: name) }
+      for method in ["create", "file.write"] { user.domain.release(method) }
       await #expect(throws: Self.full) { try await user.sync() }
       for name in ["a", "b", "source"] { try await user.remove(name) }
       try await user.sync()
@@ -81,12 +85,46 @@ struct LateWriteTests {
     #expect(losses.failure(ofDiscarding: nil, by: stranger) == Self.full)
   }
 
+  @Test("After a late failure, the next write fails itself, and blocks nothing", arguments: MountUser.Mode.allCases)
+  func afterFailure(mode: MountUser.Mode) async throws {
+    try await MountUser.run(mode) { user in
+      user.refuse("large")
+      for (name, text) in [("source", "text"), ("a", "large")] { try await user.write(text, to: name) }
+      await #expect(throws: Self.full) { try await user.sync() }
+      let mover = user.other(1)
+      await #expect(throws: Self.full) { try await mover.write("large", to: "b", checksClose: false) }
+      try await mover.write("small", to: "c")
+      #expect(user.stored("c") == "small")
+      try await mover.remove("source")
+    }
+  }
+
+  @Test("A program that ignores a refused truncation cannot mix two contents", arguments: MountUser.Mode.allCases)
+  func refusedTruncation(mode: MountUser.Mode) async throws {
+    try await MountUser.run(mode) { user in
+      user.refuse("large")
+      for (name, text) in [("text", "a long text"), ("swap", "large")] { try await user.write(text, to: name) }
+      let node = try await user.find("text")
+      guard case .opened(let file) = try await user.ask(.open(flags: O_WRONLY, clearsSetID: false), in: node) else {
+        throw TestError("open")
+      }
+      var change = FUSEAttributeChange()
+      (change.size, change.handle) = (0, file.handle)
+      await #expect(throws: Self.full) { try await user.ask(.setattr(change), in: node) }
+      let write = FUSEWrite(handle: file.handle, offset: 0, bytes: Array("new".utf8), flags: O_WRONLY)
+      await #expect(throws: Self.full) { try await user.ask(.write(write), in: node) }
+      #expect(user.stored("text") == "a long text")
+    }
+  }
+
   @Test("Only commands that may remove their source count as moves")
   func commands() {
-    func command(_ name: String, _ arguments: [String]?) -> KnownCommand? { KnownCommand(name: name) { arguments } }
+    func command(_ name: String, _ arguments: [String]?) -> KnownNames.CommandRole? {
+      KnownNames.role(ofCommand: name) { arguments }
+    }
     for (name, option) in [("tar", "--remove-files"), ("rsync", "--remove-source-files"), ("zip", "-qm")] {
-      #expect(command(name, ["a", option]) == .move)
-      #expect(command(name, nil) == .move)
+      #expect(command(name, ["a", option]) == .mover)
+      #expect(command(name, nil) == .mover)
       #expect(command(name, ["-x", "name"]) == nil)
       #expect(command("bash", [name, option]) == nil)
     }
@@ -110,7 +148,9 @@ struct LateWriteTests {
     try await MountUser.run(.deferring) { user in
       user.domain.fail("file.write", BlocktreeError(code: .deadlineExceeded, message: "for a test"))
       user.domain.loseAnswer(of: "create")
+      user.domain.hold("file.write")
       for name in ["a", "b"] { try await user.write(name, to: name) }
+      user.domain.release("file.write")
       try await user.sync()
       #expect(user.stored("a") == "a" && user.stored("b") == "b" && user.domain.count("create") == 2)
     }

@@ -74,22 +74,30 @@ final class MemoryDomain: PreparedFileTree {
   /// The free space.
   let status = Mutex(
     FilesystemStatus(
-      totalByteCount: 40_960, usedByteCount: 8_192, freeByteCount: 32_768, inodeCount: 2, freeInodeCount: 7,
+      totalByteCount: 1 << 40, usedByteCount: 0, freeByteCount: 1 << 40, inodeCount: 2, freeInodeCount: 7,
       sectorSize: 4_096, generation: 1))
+  /// The number of files with content that the mounted directory may have. Each takes one large sector.
+  let quota = Mutex<Int?>(nil)
+  static let quotaSectorSize = 4 << 20
+  private var filledFileCount: Int { self.root.state.withLock { $0.entries }.count { $0.inode.info.size > 0 } }
 
   /// Writes of these bytes fail with ENOSPC.
   let refusedContents = Mutex<Set<[UInt8]>>([])
   /// Whether listings lack descriptions, as if the files' cluster were down.
   let omitsInfo = Mutex(false)
 
-  fileprivate func requireRoom(for bytes: [UInt8]) throws {
+  fileprivate func requireRoom(for bytes: [UInt8], in file: Inode? = nil) throws {
+    if !bytes.isEmpty, file?.info.size ?? 0 == 0, self.filledFileCount >= self.quota.withLock({ $0 }) ?? .max {
+      throw Self.error(.resourceExhausted, .noSpace)
+    }
     if self.refusedContents.withLock({ $0.contains(bytes) }) { throw Self.error(.resourceExhausted, .noSpace) }
   }
 
-  var calls: [String] { self.asked.withLock { $0 } }
+  /// Without the requests for free space, which depend on the time.
+  var calls: [String] { self.asked.withLock { $0 }.filter { $0 != "room" } }
   var openCount: Int { self.openFiles.withLock { $0.count } }
 
-  func count(_ method: String) -> Int { self.calls.count { $0 == method } }
+  func count(_ method: String) -> Int { self.asked.withLock { $0.count { $0 == method } } }
 
   /// Makes the next call of a method fail.
   func fail(_ method: String, _ error: BlocktreeError) {
@@ -322,7 +330,9 @@ final class MemoryDomain: PreparedFileTree {
     }
   }
 
-  func rename(_ path: some MemoryPlace, to newPath: some MemoryPlace, replaces: Bool) async throws {
+  func rename(_ path: some MemoryPlace, to newPath: some MemoryPlace, replaces: Bool, for _: ProgramRequest = .init())
+    async throws
+  {
     try await self.enter("rename")
     let inode = try self.find(path)
     if (try? self.find(newPath)) != nil {
@@ -348,7 +358,7 @@ final class MemoryDomain: PreparedFileTree {
     }
   }
 
-  func remove(_ path: some MemoryPlace, _ kind: RemovalKind) async throws {
+  func remove(_ path: some MemoryPlace, _ kind: RemovalKind, for _: ProgramRequest = .init()) async throws {
     try await self.enter("remove")
     let inode = try self.find(path)
     if kind == .directory {
@@ -393,7 +403,15 @@ final class MemoryDomain: PreparedFileTree {
 
   func filesystemStatus(_ path: some MemoryPlace) async throws -> FilesystemStatus {
     try await self.enter("room")
-    return self.status.withLock { $0 }
+    var status = self.status.withLock { $0 }
+    guard let quota = self.quota.withLock({ $0 }) else { return status }
+    status.sectorSize = Self.quotaSectorSize
+    status.limits = [
+      SpaceLimit(
+        .directory("/"), byteCountMax: UInt64(quota * status.sectorSize),
+        usedByteCount: UInt64(self.filledFileCount * status.sectorSize))
+    ]
+    return status
   }
 
   func open(_ path: some MemoryPlace, writes: Bool, creation: FileCreation?) async throws -> MemoryFile {
@@ -602,8 +620,10 @@ final class MemoryFile: DomainFile {
       throw MemoryDomain.error(.failedPrecondition, .outOfOrder)
     }
     self.lastWrite.withLock { $0 = nil }
-    try self.tree.requireRoom(for: bytes)
-    let info = try await self.change("file.write", change) { try $0.write(bytes, at: offset, setting: attributes) }
+    let info = try await self.change("file.write", change) {
+      try self.tree.requireRoom(for: bytes, in: $0)
+      return try $0.write(bytes, at: offset, setting: attributes)
+    }
     self.lastWrite.withLock { $0 = change }
     return info
   }

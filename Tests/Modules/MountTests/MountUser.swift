@@ -19,11 +19,12 @@ struct MountUser: Sendable {
   /// No real thread has such an id.
   var thread: UInt32 = 1 << 30
 
-  static func run(_ mode: Mode, _ body: (MountUser) async throws -> Void) async throws {
+  /// - Parameter mode: nil for a mount whose `close` waits.
+  static func run(_ mode: Mode?, _ body: (MountUser) async throws -> Void) async throws {
     let (domain, work) = (MemoryDomain(), BackgroundWork())
     let ownership = Ownership(caller: .principal(try TreePath(parsing: MemoryDomain.owner)), uid: 1_000, gid: 100)
     var options = MountedTreeOptions(root: .root, folder: "/mnt", ownership: ownership)
-    options.closesBeforeStoring = true
+    options.closesBeforeStoring = mode != nil
     func run(_ tree: some DomainTree) async throws {
       let mount = MountedTree(tree, options, work, writePacer: .local(), tellKernel: { _ in }, note: { _ in })
       let running = Task { await work.run() }
@@ -34,7 +35,11 @@ struct MountUser: Sendable {
       await running.value
       if let failure { throw failure }
     }
-    if mode == .async { try await run(domain) } else { try await run(DeferringTree(domain, options, work) { _ in }) }
+    if mode != .deferring {
+      try await run(domain)
+    } else {
+      try await run(DeferringTree(domain, options, work) { _ in })
+    }
   }
 
   func other(_ number: Int) -> MountUser {
@@ -62,7 +67,7 @@ struct MountUser: Sendable {
   }
 
   /// Creates or overwrites a file, and closes it.
-  func write(_ text: String, to name: String) async throws {
+  func write(_ text: String, to name: String, checksClose: Bool = true) async throws {
     let (flags, known) = (O_WRONLY | O_TRUNC, try? await self.find(name))
     let create = FUSEOperation.create(name: Array(name.utf8), mode: 0o100644, flags: flags, clearsSetID: false)
     let (node, handle): (FUSENode, FUSEHandle)
@@ -71,9 +76,14 @@ struct MountUser: Sendable {
     case .opened(let file): (node, handle) = (known ?? .root, file.handle)
     default: throw TestError(name)
     }
-    try await self.ask(.write(FUSEWrite(handle: handle, offset: 0, bytes: Array(text.utf8), flags: flags)), in: node)
-    try await self.ask(.flush(handle, .init(rawValue: 1)), in: node)
+    let write = FUSEWrite(handle: handle, offset: 0, bytes: Array(text.utf8), flags: flags)
+    var failure: (any Error)?
+    do { try await self.ask(.write(write), in: node) } catch { failure = error }
+    do { try await self.ask(.flush(handle, .init(rawValue: 1)), in: node) } catch {
+      if checksClose { failure = failure ?? error }
+    }
     try await self.ask(.release(handle, flags: flags, flock: nil), in: node)
+    if let failure { throw failure }
   }
 
   func remove(_ name: String) async throws {

@@ -273,22 +273,16 @@ struct MountedTreeTests {
       let former = try await mount.create("f", O_WRONLY)
       try await mount.write(former, "old", at: 0)
       #expect(await mount.ask(.fsync(former.handle, dataOnly: false), in: former.node) == .done)
-      /// Writes a file, closes it, and waits until that is logged as lost.
-      func lose(_ file: Mounted.File) async throws {
-        let noteCount = mount.notes.count
-        mount.tree.fail("file.write", MemoryDomain.error(.resourceExhausted, .noSpace))
-        try await mount.write(file, "text", at: 0)
-        _ = await mount.ask(.flush(file.handle, .init(rawValue: 1)), in: file.node)
-        _ = await mount.ask(.release(file.handle, flags: O_WRONLY, flock: nil), in: file.node)
-        try await eventually { mount.notes.count > noteCount }
-      }
       let file = try await mount.create("new", O_WRONLY)
-      try await lose(file)
+      mount.tree.fail("file.write", MemoryDomain.error(.resourceExhausted, .noSpace))
+      try await mount.write(file, "text", at: 0)
+      _ = await mount.ask(.flush(file.handle, .init(rawValue: 1)), in: file.node)
+      _ = await mount.ask(.release(file.handle, flags: O_WRONLY, flock: nil), in: file.node)
+      try await eventually { !mount.notes.isEmpty }
       let rename = FUSEOperation.rename(name: "new", directory: .root, newName: "f", [])
       #expect(await mount.ask(rename) == .failed(ENOSPC))
       #expect(try mount.tree.content("/f") == Array("old".utf8))
       // The program writes the file again, and then it is complete.
-      try await lose(try await mount.open(file.node, O_WRONLY))
       let again = try await mount.open(file.node, O_WRONLY | O_TRUNC)
       try await mount.write(again, "text", at: 0)
       _ = await mount.ask(.flush(again.handle, .init(rawValue: 1)), in: again.node)
@@ -326,16 +320,20 @@ struct MountedTreeTests {
         try await eventually { mount.tree.openCount == 0 }
         return reply
       }
+      func write(_ file: Mounted.File, _ text: String, at offset: UInt64) async -> FUSEReply {
+        let write = FUSEWrite(handle: file.handle, offset: offset, bytes: Array(text.utf8), flags: O_WRONLY)
+        return await mount.ask(.write(write), in: file.node)
+      }
+      mount.tree.status.withLock { $0.limits = [SpaceLimit(.directory("/"), byteCountMax: 10, usedByteCount: 8)] }
       let first = try await mount.create("f", O_WRONLY)
       try await mount.write(first, "old text", at: 0)
       #expect(try await close(first) == .done)
-      mount.tree.status.withLock { $0.limits = [SpaceLimit(.directory("/"), byteCountMax: 10, usedByteCount: 8)] }
 
       let refused = try await mount.open(first.node, O_WRONLY | O_TRUNC)
       #expect(try mount.tree.content("/f").isEmpty)
       mount.tree.fail("file.write", refusal)
-      try await mount.write(refused, "a new and longer text", at: 0)
-      #expect(try await close(refused) == .failed(EDQUOT))
+      #expect(await write(refused, "a new and longer text", at: 0) == .failed(EDQUOT))
+      #expect(try await close(refused) == .done)
       #expect(try mount.tree.content("/f") == Array("old text".utf8))
 
       // This program empties the file after opening it, while another one reads it.
@@ -345,11 +343,11 @@ struct MountedTreeTests {
       (emptying.size, emptying.handle) = (0, sort.handle)
       _ = try await mount.attributes(.setattr(emptying), of: sort.node)
       mount.tree.fail("file.write", refusal)
-      try await mount.write(sort, "a new and longer text", at: 0)
-      #expect(await mount.ask(.flush(sort.handle, .init(rawValue: 1)), in: sort.node) == .failed(EDQUOT))
-      for _ in 0..<2 { try? await mount.write(sort, "more", at: 21) }
+      #expect(await write(sort, "a new and longer text", at: 0) == .failed(EDQUOT))
+      #expect(await mount.ask(.flush(sort.handle, .init(rawValue: 1)), in: sort.node) == .done)
+      #expect(await write(sort, "more", at: 21) == .failed(EDQUOT))
       _ = await mount.ask(.release(reader.handle, flags: O_RDONLY, flock: nil), in: reader.node)
-      #expect(try await close(sort) == .failed(EDQUOT))
+      #expect(try await close(sort) == .done)
       #expect(try mount.tree.content("/f") == Array("old text".utf8))
       #expect(try mount.tree.info("/f").modified == modified)
 
@@ -360,8 +358,8 @@ struct MountedTreeTests {
       _ = await mount.ask(.release(quick.handle, flags: O_WRONLY, flock: nil), in: quick.node)
       try await eventually { mount.tree.openCount == 1 }
       mount.tree.fail("file.write", refusal)
-      try await mount.write(slow, "a new and longer text", at: 0)
-      #expect(try await close(slow) == .failed(EDQUOT))
+      #expect(await write(slow, "a new and longer text", at: 0) == .failed(EDQUOT))
+      #expect(try await close(slow) == .done)
       #expect(try mount.tree.content("/f") == Array("saved".utf8))
 
       // The first part of this save fits.
@@ -369,15 +367,14 @@ struct MountedTreeTests {
       try await mount.write(partial, "a new ", at: 0)
       #expect(await mount.ask(.fsync(partial.handle, dataOnly: false), in: partial.node) == .done)
       mount.tree.fail("file.write", refusal)
-      try await mount.write(partial, "and longer text", at: 6)
-      #expect(try await close(partial) == .failed(EDQUOT))
+      #expect(await write(partial, "and longer text", at: 6) == .failed(EDQUOT))
+      #expect(try await close(partial) == .done)
       #expect(try mount.tree.content("/f") == Array("saved".utf8))
 
       // This program writes something shorter after the error.
       let continued = try await mount.open(first.node, O_WRONLY | O_TRUNC)
       mount.tree.fail("file.write", refusal)
-      try await mount.write(continued, "a new and longer text", at: 0)
-      #expect(await mount.ask(.fsync(continued.handle, dataOnly: false), in: continued.node) == .failed(EDQUOT))
+      #expect(await write(continued, "a new and longer text", at: 0) == .failed(EDQUOT))
       try await mount.write(continued, "new", at: 0)
       #expect(try await close(continued) == .done)
 
@@ -388,8 +385,8 @@ struct MountedTreeTests {
       emptying.handle = vim.handle
       mount.tree.fail("file.write", refusal)
       #expect(await mount.ask(.setattr(emptying), in: vim.node) == .failed(EDQUOT))
-      try await mount.write(vim, "x", at: 0)
-      #expect(try await close(vim) == .failed(EDQUOT))
+      #expect(await write(vim, "x", at: 0) == .failed(EDQUOT))
+      #expect(try await close(vim) == .done)
       #expect(try mount.tree.content("/f") == Array("new".utf8))
     }
   }
@@ -902,6 +899,7 @@ struct MountedTreeTests {
   @Test("The free space is reported")
   func room() async throws {
     try await Mounted.run { mount in
+      mount.tree.status.withLock { ($0.totalByteCount, $0.freeByteCount) = (40_960, 32_768) }
       var statistics = FUSEStatistics(
         blockSize: 4_096, blockCount: 10, freeBlockCount: 8, availableBlockCount: 8, fileCount: 9, freeFileCount: 7,
         longestName: 255)

@@ -63,7 +63,7 @@ struct OfflineTreeTests {
     #expect(await self.errno { _ = try await kept.tree.makeDirectory(new, mode: 0o755, unix: nil) } == EROFS)
     let file = PathAndFileID(try TreePath(parsing: "/a"))
     #expect(await self.errno { _ = try await kept.tree.open(file, writes: true, creation: nil) } == EROFS)
-    #expect(await self.errno { try await kept.tree.remove(file, .file) } == EROFS)
+    #expect(await self.errno { try await kept.tree.remove(file, .file, for: .init()) } == EROFS)
     #expect(kept.domain.calls.count == calls)
     #expect(kept.tree.guaranteedUnchangedDuration > .zero)
     await kept.setConnected(true)

@@ -37,6 +37,7 @@ struct DeferringMountTests {
     echo last > last
     """
 
+  /// At a quota, writes fail at once, so even programs that the mount does not know keep their sources.
   private static let refusals: String = """
     btrpc cluster raise-format
     btrpc mkdir /small; btrpc quota set /small 300K
@@ -47,22 +48,14 @@ struct DeferringMountTests {
     until mountpoint -q $folder; do kill -0 $mount; sleep 0.02; done
     cd $folder
     echo 1 > note
-    if mv ../text moved; then exit 1; fi
-    rm moved; head -c 400K /dev/urandom > ../noise
-    if tar czf noise.tgz --remove-files -C .. noise; then exit 1; fi
-    test -s ../text; test -s ../noise; rm noise.tgz
-    echo "$(< ../text)" > echoed || true
-    if sync .; then exit 1; fi
-    rm echoed; echo 2 > note
-    for argument in . "-f ." "-f a.gz"; do
-      if gunzip a.gz; then exit 1; fi
-      gunzip --test a.gz; rm -f a
-      cp ../text lost || true
-      rm -f lost
-      if sync $argument; then exit 1; fi
-      sync $argument
-    done
-    cd /; if btrpc umount $folder; then exit 1; fi
+    cp "$(command -v mv)" ../unknown
+    if ../unknown ../text moved; then exit 1; fi
+    test -s ../text; rm moved
+    if gunzip a.gz; then exit 1; fi
+    gunzip --test a.gz
+    if cp ../text note; then exit 1; fi
+    test $(cat note) = 1; sync .
+    cd /; btrpc umount $folder
     wait $mount
     """
 
@@ -76,7 +69,7 @@ struct DeferringMountTests {
     for name in {1..10}; do
       echo mine > folder/$name; kill -STOP $mount
       echo theirs | btrpc put - /tree/$name; kill -CONT $mount
-      sync folder || break
+      sync -f folder || break
     done
     test "$(echo $(cat folder/$name folder/$name.conflict-*))" = "theirs mine"
     grep -q "stored as /tree/$name.conflict-" log

@@ -33,6 +33,34 @@ struct MountCommandTests {
       """)
   }
 
+  @Test("a mount keeps other machines' content, but not its own temporary files", arguments: ["", "--defer"])
+  func trash(options: String) async throws {
+    let top = "/kept\(options)"
+    try await self.bash.succeed("btrpc mkdir \(top); btrpc trash keep \(top) 1d")
+    try await self.mounted(
+      top, options,
+      """
+      head -c 9M /dev/urandom > large
+      for round in 1 2 3; do
+        cp -p large m/a; cp large m/a; echo more >> m/a; chmod 600 m/a; mv m/a m/b; echo more >> m/b
+        seq 99 > m/c; sed -i s/1/2/ m/c; mv m/c m/b; install large m/b; ln -s a/long/link/target m/l; rm m/b m/l
+      done
+      test "$(btrpc trash list \(top) 2>&1)" = 'there are no removed files to restore'
+
+      for name in sed cp install rm; do echo "the work of a colleague" | btrpc put - \(top)/$name; done
+      sed -i s/work/edit/ m/sed; cp large m/cp; install large m/install; install large m/install; sync m
+      for name in sed cp install; do btrpc versions \(top)/$name --show last | grep --quiet work; done
+      rm m/rm; btrpc trash restore \(top)/rm
+
+      # A colleague appends while a local program has the file open.
+      exec 3>> m/log; seq 99 >&3; sync m/log
+      btrpc rpc blocktree.v1.FilesystemService/Write \\
+        '{"header": {"path": "\(top)/log", "writeMode": "WRITE_MODE_APPEND"}, "data": "dGhlaXJz"}'
+      seq 99 >&3; exec 3>&-; rm m/log
+      btrpc trash restore \(top)/log; grep --quiet theirs m/log
+      """)
+  }
+
   @Test("a mounted directory is a folder that every program can use")
   func programs() async throws {
     try await self.bash.succeed("btrpc mkdir /m; echo first | btrpc put - /m/a")

@@ -3,6 +3,7 @@
 internal import BlocktreeSchema
 internal import FoundationEssentials
 internal import Inodes
+private import Support
 internal import SwiftProtobuf
 internal import Transport
 internal import Trust
@@ -71,7 +72,7 @@ package struct BackupStore: Sendable {
   /// Opens the store at a location, or creates one if the location is empty.
   package static func openOrCreate(at place: any BackupLocation) async throws -> BackupStore {
     if let store = try await Self.openIfPresent(place) { return store }
-    guard try await place.list("")?.allSatisfy(ForeignFiles.isCreatedBySystem) ?? true else {
+    guard try await place.list("")?.allSatisfy({ KnownNames.name($0, is: .systemData) }) ?? true else {
       // Another program may have just created the store.
       if let store = try await Self.openIfPresent(place) { return store }
       throw BlocktreeError(
@@ -136,7 +137,7 @@ package struct BackupStore: Sendable {
   package func listBackups() async throws -> [BackupEntry] {
     var entries: [BackupEntry] = []
     for name in try await self.location.list("") ?? [] where name.hasSuffix(Self.suffix) {
-      if ForeignFiles.isCreatedBySystem(name) { continue }
+      if KnownNames.name(name, is: .systemData) { continue }
       let id = String(name.dropLast(Self.suffix.count))
       do {
         // Skip a backup that was removed since the names were read.

@@ -2,16 +2,6 @@
 
 /// Recognizes files that people and other programs put beside backups. A store neither reports nor removes them.
 enum ForeignFiles {
-  private static let systemNames: Set<String> = [
-    "lost+found", ".DS_Store", ".Spotlight-V100", ".Trashes", ".fseventsd", "System Volume Information",
-    "$RECYCLE.BIN", "Thumbs.db", "desktop.ini",
-  ]
-
-  /// Whether operating systems create this name by themselves, on a new disk or beside other files.
-  static func isCreatedBySystem(_ name: String) -> Bool {
-    name.utf8.starts(with: "._".utf8) || self.systemNames.contains(name)
-  }
-
   /// Whether a partial file beside the backups is left from a write of the store.
   static func isStoreLeftover(_ name: String) -> Bool {
     let parts: [String] = name.split(separator: ".").map { String($0) }

@@ -118,6 +118,7 @@ extension Client {
       if mode == 0 { request.exactMode = 0 }
       request.exclusive = isExclusive
       request.reservesIds = reservesIDs
+      if let origin = self.origin { request.origin = origin.message }
       if let unix { request.unix = unix.message }
       let (creation, cluster) = (request, attempt.cluster)
       return try await attempt.callWithOperationID(isRepeatable: { $0 != nil || !isExclusive }) {

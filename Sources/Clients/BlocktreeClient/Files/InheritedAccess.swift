@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
+private import Support
 package import Trust
 
 /// The access rules that a saved file takes over from its former version, in mounted folders and through WebDAV.
@@ -19,22 +20,14 @@ package struct InheritedAccess: Sendable {
   package static func forTemporaryFile(
     named name: String, sibling: (String) async throws -> FileInfo?
   ) async rethrows -> InheritedAccess? {
-    let conflicting: [String] = Self.document(ofConflictCopy: name).map { [$0] } ?? []
-    for original in conflicting + EditorSave.originalNames(ofTemporary: name) {
+    let conflicting: [String] = KnownNames.document(ofConflictCopy: name).map { [$0] } ?? []
+    for original in conflicting + KnownNames.originalNames(ofTemporary: name) {
       if let info = try await sibling(original), info.type == .file, info.initialCopyMode.rawValue & 0o004 == 0 {
         return InheritedAccess(from: info, .all)
       }
     }
     return nil
   }
-
-  /// The name of the document whose rules apply to a temporary file or folder of macOS; nil for other names.
-  package static func document(ofMacOSTemporary name: String) -> String? {
-    EditorSave.document(ofMacOSTemporary: name).map { String($0) }
-  }
-
-  /// The name of the document whose rules apply to a conflicting version; nil for other names.
-  package static func document(ofConflictCopy name: String) -> String? { EditorSave.document(ofConflictCopy: name) }
 
   /// The changes for a file that has rules of its own; nil if nothing changes.
   package func changes(for info: FileInfo) -> AttributeChanges? {

@@ -206,8 +206,11 @@ public final class OpenFile: Sendable {
   }
 
   /// Sets the size of the file, for a change that can be sent again.
-  package func truncate(to size: UInt64, as change: OpenFileChange) async throws -> FileInfo {
+  package func truncate(
+    to size: UInt64, as change: OpenFileChange, for origin: RequestOrigin? = nil
+  ) async throws -> FileInfo {
     var request = Blocktree_V1_TruncateRequest()
+    if let origin { request.setOrigin(change.firstOrigin(origin)) }
     request.openFile = self.address
     request.size = size
     let configuration = self.client.core.configuration

@@ -7,8 +7,17 @@ private import Synchronization
 /// the first one was lost with its process.
 package final class OpenFileChange: Sendable {
   private let storedID = Mutex<Blocktree_V1_OperationId?>(nil)
+  private let origin: Mutex<RequestOrigin?> = Mutex(nil)
 
   package init() {}
+
+  /// The origin of the first attempt. The cluster refuses a retry that differs from that attempt.
+  func firstOrigin(_ present: RequestOrigin) -> RequestOrigin {
+    self.origin.withLock { first in
+      first = first ?? present
+      return first ?? present
+    }
+  }
 
   /// The operation id that the cluster knows the change by; nil until it is first sent.
   var id: Blocktree_V1_OperationId? {

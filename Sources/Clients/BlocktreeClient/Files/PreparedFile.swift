@@ -14,6 +14,8 @@ package struct PreparedFile: Hashable, Sendable {
   /// Nil for the group of the directory.
   package var group: String?
   package var accessed: Timestamp?
+  /// See ``RequestOrigin/process``.
+  package var process: UInt64?
 
   package init(id: FileID, mode: FileMode) { (self.id, self.mode) = (id, mode) }
 
@@ -40,6 +42,7 @@ extension FileOperations {
       Blocktree_V1_WriteRequest.with {
         $0.header = .init(path, .create, mode: file.fallbackMode, modified: modified)
         $0.header.prepared = file.message
+        $0.setOrigin(RequestOrigin(process: file.process))
         if let unix { $0.header.unix = unix.message }
         $0.data = Data(bytes)
       })

@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Inodes
-
 /// Files that lost their names a moment ago.
 ///
 /// Some programs save a file by renaming or removing the old one, and giving its name to a new file. The new file then
@@ -9,8 +7,8 @@ internal import Inodes
 package struct ReplacedFileCandidates<Place: Hashable & Sendable>: Sendable {
   package typealias Instant = ContinuousClock.Instant
 
-  /// How long a new file counts as a new version of the old one.
-  package static var replacementWindow: Duration { EditorSave.accessWindow }
+  /// How long a new file counts as a new version of the old one. Windows uses the same time.
+  package static var replacementWindow: Duration { .seconds(15) }
   private static var countMax: Int { 4_096 }
 
   private var files: [Place: (info: FileInfo, expiry: Instant)] = [:]

@@ -6,6 +6,8 @@ internal import Transport
 
 extension Client {
   public func perform(_ request: FileRequest) async throws -> FileResponse {
+    var request: FileRequest = request
+    if let origin { request.call.setOrigin(origin) }
     // Only separate calls carry a trace.
     let batches: Bool = self.batchesOperations && self.core.configuration.traceparent == nil
     let streams: SharedFileOperationStreams? = batches ? self.core.shared.fileOperationStreams : nil

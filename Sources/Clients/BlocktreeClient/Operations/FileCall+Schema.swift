@@ -122,6 +122,7 @@ extension Blocktree_V1_WriteRequest: FileChange, FileTargetCall, OpenFileMessage
     guard self.writesWholeFile else { return }
     (self.header.replacedToTrash, self.header.keptSeconds) = (true, seconds)
   }
+  mutating func setOrigin(_ origin: RequestOrigin) { self.header.origin = origin.message }
 
   func send(over connection: NodeConnection, _ options: CallOptions) async throws -> Outcome {
     if self.appendsByPath, self.hasOperation { return try await self.sendInSession(over: connection, options) }
@@ -158,6 +159,7 @@ extension Blocktree_V1_TruncateRequest: FileChange, FileTargetCall, OpenFileMess
   /// Truncating to nothing counts as replacing.
   mutating func applyTrashRuleToReplaced() { self.toTrash = self.size == 0 }
   mutating func applyTrashRule(minimumAge seconds: UInt32) { self.minimumAgeSeconds = self.toTrash ? seconds : 0 }
+  mutating func setOrigin(_ origin: RequestOrigin) { self.origin = origin.message }
 
   func send(over connection: NodeConnection, _ options: CallOptions) async throws -> Outcome {
     .info(try await connection.filesystem.truncate(self, options: options).info)
@@ -182,6 +184,7 @@ extension Blocktree_V1_RenameRequest: FileChange, TwoNameCall {
   mutating func requestTrashingWithoutRule(for seconds: UInt32) {
     (self.replacedToTrash, self.keptSeconds, self.minimumAgeSeconds) = (true, seconds, 0)
   }
+  mutating func setOrigin(_ origin: RequestOrigin) { self.origin = origin.message }
 
   func send(over connection: NodeConnection, _ options: CallOptions) async throws -> Outcome {
     .info(try await connection.filesystem.rename(self, options: options).info)
@@ -199,6 +202,7 @@ extension Blocktree_V1_RemoveRequest: FileChange, NameTargetCall {
     guard self.kind == .file else { return }
     (self.toTrash, self.keptSeconds, self.minimumAgeSeconds) = (true, seconds, 0)
   }
+  mutating func setOrigin(_ origin: RequestOrigin) { self.origin = origin.message }
 
   func send(over connection: NodeConnection, _ options: CallOptions) async throws -> Outcome {
     .remove(try await connection.filesystem.remove(self, options: options))

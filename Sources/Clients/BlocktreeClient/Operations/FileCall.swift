@@ -36,6 +36,7 @@ protocol FileCall: FileMessage {
   ///
   /// - Parameter seconds: how long to keep a file to which no rule applies.
   mutating func requestTrashingWithoutRule(for seconds: UInt32)
+  mutating func setOrigin(_ origin: RequestOrigin)
 
   /// Performs the operation at the cluster that serves its paths.
   func performRouted(by router: ClientRouter, timeout: Duration?, _ attempt: FileRequest.Attempt) async throws
@@ -46,6 +47,7 @@ extension FileCall {
   mutating func applyTrashRuleToReplaced() {}
   mutating func applyTrashRule(minimumAge seconds: UInt32) {}
   mutating func requestTrashingWithoutRule(for seconds: UInt32) {}
+  mutating func setOrigin(_ origin: RequestOrigin) {}
 }
 
 // MARK: Queries and changes

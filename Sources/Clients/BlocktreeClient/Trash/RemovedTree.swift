@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+private import Support
 internal import Trust
 
 /// Decides which items below a directory belong to one removal.
@@ -38,7 +39,7 @@ struct RemovedTree: Sendable {
   }
 
   private static func isOfficeLock(_ file: TrashedFile) -> Bool {
-    file.entry.type == .file && ["~$", ".~lock."].contains { file.item.originalName.hasPrefix($0) }
+    file.entry.type == .file && KnownNames.name(file.item.originalName, is: .documentLock)
   }
 
   /// The last removed file of each free name, if its time is wanted and its directory comes back. The oldest is first.

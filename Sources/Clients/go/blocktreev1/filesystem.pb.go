@@ -2949,6 +2949,8 @@ type WriteHeader struct {
 	ReplacedToken string `protobuf:"bytes,50,opt,name=replaced_token,json=replacedToken,proto3" json:"replaced_token,omitempty"`
 	// Only for CREATE: the id and further attributes of the file. A symbolic link at the path is then an error.
 	Prepared *PreparedFile `protobuf:"bytes,60,opt,name=prepared,proto3" json:"prepared,omitempty"`
+	// The program that a mount or a WebDAV server acts for.
+	Origin *RequestOrigin `protobuf:"bytes,61,opt,name=origin,proto3" json:"origin,omitempty"`
 }
 
 func (x *WriteHeader) Reset() {
@@ -3144,6 +3146,75 @@ func (x *WriteHeader) GetPrepared() *PreparedFile {
 	return nil
 }
 
+func (x *WriteHeader) GetOrigin() *RequestOrigin {
+	if x != nil {
+		return x.Origin
+	}
+	return nil
+}
+
+// Marks a request that a mount or a WebDAV server makes for a program that knows nothing of versions, links or the
+// trash. Such programs often save a file in several requests, and the node uses this message to recognize the save.
+// Other clients leave it out. Earlier releases ignore it.
+type RequestOrigin struct {
+	state         protoimpl.MessageState
+	sizeCache     protoimpl.SizeCache
+	unknownFields protoimpl.UnknownFields
+
+	// Identifies the program's process among those of the caller; 0 if it is unknown. A file that one process removes and
+	// creates again within a minute keeps its versions and links.
+	Process uint64 `protobuf:"fixed64,1,opt,name=process,proto3" json:"process,omitempty"`
+	// The `FileInfo.content_token` of the removed, replaced or truncated file, if the caller has written all of that
+	// content itself; otherwise empty. `minimum_age_seconds` then applies only to this content and to empty directories.
+	OwnContentToken string `protobuf:"bytes,2,opt,name=own_content_token,json=ownContentToken,proto3" json:"own_content_token,omitempty"`
+}
+
+func (x *RequestOrigin) Reset() {
+	*x = RequestOrigin{}
+	if protoimpl.UnsafeEnabled {
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[27]
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		ms.StoreMessageInfo(mi)
+	}
+}
+
+func (x *RequestOrigin) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RequestOrigin) ProtoMessage() {}
+
+func (x *RequestOrigin) ProtoReflect() protoreflect.Message {
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[27]
+	if protoimpl.UnsafeEnabled && x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RequestOrigin.ProtoReflect.Descriptor instead.
+func (*RequestOrigin) Descriptor() ([]byte, []int) {
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *RequestOrigin) GetProcess() uint64 {
+	if x != nil {
+		return x.Process
+	}
+	return 0
+}
+
+func (x *RequestOrigin) GetOwnContentToken() string {
+	if x != nil {
+		return x.OwnContentToken
+	}
+	return ""
+}
+
 // A new file that a client has shown to its programs before storing it. Earlier releases ignore this message: the
 // answer says which id and attributes the file has.
 type PreparedFile struct {
@@ -3165,7 +3236,7 @@ type PreparedFile struct {
 func (x *PreparedFile) Reset() {
 	*x = PreparedFile{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[27]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[28]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -3178,7 +3249,7 @@ func (x *PreparedFile) String() string {
 func (*PreparedFile) ProtoMessage() {}
 
 func (x *PreparedFile) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[27]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[28]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3191,7 +3262,7 @@ func (x *PreparedFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreparedFile.ProtoReflect.Descriptor instead.
 func (*PreparedFile) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{27}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *PreparedFile) GetFileId() *FileId {
@@ -3243,7 +3314,7 @@ type WrittenAttributes struct {
 func (x *WrittenAttributes) Reset() {
 	*x = WrittenAttributes{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[28]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[29]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -3256,7 +3327,7 @@ func (x *WrittenAttributes) String() string {
 func (*WrittenAttributes) ProtoMessage() {}
 
 func (x *WrittenAttributes) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[28]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[29]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3269,7 +3340,7 @@ func (x *WrittenAttributes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WrittenAttributes.ProtoReflect.Descriptor instead.
 func (*WrittenAttributes) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{28}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *WrittenAttributes) GetMode() uint32 {
@@ -3313,7 +3384,7 @@ type WriteResponse struct {
 func (x *WriteResponse) Reset() {
 	*x = WriteResponse{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[29]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[30]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -3326,7 +3397,7 @@ func (x *WriteResponse) String() string {
 func (*WriteResponse) ProtoMessage() {}
 
 func (x *WriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[29]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[30]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3339,7 +3410,7 @@ func (x *WriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteResponse.ProtoReflect.Descriptor instead.
 func (*WriteResponse) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{29}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *WriteResponse) GetInfo() *FileInfo {
@@ -3375,7 +3446,7 @@ type UploadRequest struct {
 func (x *UploadRequest) Reset() {
 	*x = UploadRequest{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[30]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[31]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -3388,7 +3459,7 @@ func (x *UploadRequest) String() string {
 func (*UploadRequest) ProtoMessage() {}
 
 func (x *UploadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[30]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[31]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3401,7 +3472,7 @@ func (x *UploadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UploadRequest.ProtoReflect.Descriptor instead.
 func (*UploadRequest) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{30}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *UploadRequest) GetHeader() *WriteHeader {
@@ -3461,7 +3532,7 @@ type UploadResponse struct {
 func (x *UploadResponse) Reset() {
 	*x = UploadResponse{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[31]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[32]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -3474,7 +3545,7 @@ func (x *UploadResponse) String() string {
 func (*UploadResponse) ProtoMessage() {}
 
 func (x *UploadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[31]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[32]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3487,7 +3558,7 @@ func (x *UploadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UploadResponse.ProtoReflect.Descriptor instead.
 func (*UploadResponse) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{31}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *UploadResponse) GetResumeToken() []byte {
@@ -3533,7 +3604,7 @@ type CancelUploadRequest struct {
 func (x *CancelUploadRequest) Reset() {
 	*x = CancelUploadRequest{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[32]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[33]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -3546,7 +3617,7 @@ func (x *CancelUploadRequest) String() string {
 func (*CancelUploadRequest) ProtoMessage() {}
 
 func (x *CancelUploadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[32]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[33]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3559,7 +3630,7 @@ func (x *CancelUploadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelUploadRequest.ProtoReflect.Descriptor instead.
 func (*CancelUploadRequest) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{32}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *CancelUploadRequest) GetPath() string {
@@ -3586,7 +3657,7 @@ type CancelUploadResponse struct {
 func (x *CancelUploadResponse) Reset() {
 	*x = CancelUploadResponse{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[33]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[34]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -3599,7 +3670,7 @@ func (x *CancelUploadResponse) String() string {
 func (*CancelUploadResponse) ProtoMessage() {}
 
 func (x *CancelUploadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[33]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[34]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3612,7 +3683,7 @@ func (x *CancelUploadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelUploadResponse.ProtoReflect.Descriptor instead.
 func (*CancelUploadResponse) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{33}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{34}
 }
 
 // Asks for a new size.
@@ -3637,12 +3708,14 @@ type TruncateRequest struct {
 	ToTrash bool `protobuf:"varint,6,opt,name=to_trash,json=toTrash,proto3" json:"to_trash,omitempty"`
 	// With `to_trash`: copies no file that was created less than this many seconds ago, or has at most 12 bytes.
 	MinimumAgeSeconds uint32 `protobuf:"varint,7,opt,name=minimum_age_seconds,json=minimumAgeSeconds,proto3" json:"minimum_age_seconds,omitempty"`
+	// The program that a mount acts for.
+	Origin *RequestOrigin `protobuf:"bytes,8,opt,name=origin,proto3" json:"origin,omitempty"`
 }
 
 func (x *TruncateRequest) Reset() {
 	*x = TruncateRequest{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[34]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[35]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -3655,7 +3728,7 @@ func (x *TruncateRequest) String() string {
 func (*TruncateRequest) ProtoMessage() {}
 
 func (x *TruncateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[34]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[35]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3668,7 +3741,7 @@ func (x *TruncateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateRequest.ProtoReflect.Descriptor instead.
 func (*TruncateRequest) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{34}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *TruncateRequest) GetPath() string {
@@ -3720,6 +3793,13 @@ func (x *TruncateRequest) GetMinimumAgeSeconds() uint32 {
 	return 0
 }
 
+func (x *TruncateRequest) GetOrigin() *RequestOrigin {
+	if x != nil {
+		return x.Origin
+	}
+	return nil
+}
+
 // Answers Truncate.
 type TruncateResponse struct {
 	state         protoimpl.MessageState
@@ -3733,7 +3813,7 @@ type TruncateResponse struct {
 func (x *TruncateResponse) Reset() {
 	*x = TruncateResponse{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[35]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[36]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -3746,7 +3826,7 @@ func (x *TruncateResponse) String() string {
 func (*TruncateResponse) ProtoMessage() {}
 
 func (x *TruncateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[35]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[36]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3759,7 +3839,7 @@ func (x *TruncateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateResponse.ProtoReflect.Descriptor instead.
 func (*TruncateResponse) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{35}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *TruncateResponse) GetInfo() *FileInfo {
@@ -3804,12 +3884,14 @@ type OpenFileRequest struct {
 	Proof []byte `protobuf:"bytes,11,opt,name=proof,proto3" json:"proof,omitempty"`
 	// With `creates`: whether to reserve ids for further files, if this request creates the file.
 	ReservesIds bool `protobuf:"varint,12,opt,name=reserves_ids,json=reservesIds,proto3" json:"reserves_ids,omitempty"`
+	// With `creates`: the program that a mount acts for.
+	Origin *RequestOrigin `protobuf:"bytes,13,opt,name=origin,proto3" json:"origin,omitempty"`
 }
 
 func (x *OpenFileRequest) Reset() {
 	*x = OpenFileRequest{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[36]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[37]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -3822,7 +3904,7 @@ func (x *OpenFileRequest) String() string {
 func (*OpenFileRequest) ProtoMessage() {}
 
 func (x *OpenFileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[36]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[37]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3835,7 +3917,7 @@ func (x *OpenFileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenFileRequest.ProtoReflect.Descriptor instead.
 func (*OpenFileRequest) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{36}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *OpenFileRequest) GetPath() string {
@@ -3922,6 +4004,13 @@ func (x *OpenFileRequest) GetReservesIds() bool {
 	return false
 }
 
+func (x *OpenFileRequest) GetOrigin() *RequestOrigin {
+	if x != nil {
+		return x.Origin
+	}
+	return nil
+}
+
 // Answers OpenFile.
 type OpenFileResponse struct {
 	state         protoimpl.MessageState
@@ -3952,7 +4041,7 @@ type OpenFileResponse struct {
 func (x *OpenFileResponse) Reset() {
 	*x = OpenFileResponse{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[37]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[38]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -3965,7 +4054,7 @@ func (x *OpenFileResponse) String() string {
 func (*OpenFileResponse) ProtoMessage() {}
 
 func (x *OpenFileResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[37]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[38]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3978,7 +4067,7 @@ func (x *OpenFileResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenFileResponse.ProtoReflect.Descriptor instead.
 func (*OpenFileResponse) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{37}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *OpenFileResponse) GetOpenFile() string {
@@ -4057,7 +4146,7 @@ type KeepFilesRequest struct {
 func (x *KeepFilesRequest) Reset() {
 	*x = KeepFilesRequest{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[38]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[39]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -4070,7 +4159,7 @@ func (x *KeepFilesRequest) String() string {
 func (*KeepFilesRequest) ProtoMessage() {}
 
 func (x *KeepFilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[38]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[39]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4083,7 +4172,7 @@ func (x *KeepFilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepFilesRequest.ProtoReflect.Descriptor instead.
 func (*KeepFilesRequest) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{38}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *KeepFilesRequest) GetOpenFiles() []string {
@@ -4106,7 +4195,7 @@ type KeepFilesResponse struct {
 func (x *KeepFilesResponse) Reset() {
 	*x = KeepFilesResponse{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[39]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[40]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -4119,7 +4208,7 @@ func (x *KeepFilesResponse) String() string {
 func (*KeepFilesResponse) ProtoMessage() {}
 
 func (x *KeepFilesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[39]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[40]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4132,7 +4221,7 @@ func (x *KeepFilesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepFilesResponse.ProtoReflect.Descriptor instead.
 func (*KeepFilesResponse) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{39}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *KeepFilesResponse) GetFiles() []*KeptFile {
@@ -4161,7 +4250,7 @@ type KeptFile struct {
 func (x *KeptFile) Reset() {
 	*x = KeptFile{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[40]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[41]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -4174,7 +4263,7 @@ func (x *KeptFile) String() string {
 func (*KeptFile) ProtoMessage() {}
 
 func (x *KeptFile) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[40]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[41]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4187,7 +4276,7 @@ func (x *KeptFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptFile.ProtoReflect.Descriptor instead.
 func (*KeptFile) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{40}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *KeptFile) GetLeaseMs() uint32 {
@@ -4243,7 +4332,7 @@ type LockFileRequest struct {
 func (x *LockFileRequest) Reset() {
 	*x = LockFileRequest{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[41]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[42]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -4256,7 +4345,7 @@ func (x *LockFileRequest) String() string {
 func (*LockFileRequest) ProtoMessage() {}
 
 func (x *LockFileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[41]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[42]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4269,7 +4358,7 @@ func (x *LockFileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockFileRequest.ProtoReflect.Descriptor instead.
 func (*LockFileRequest) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{41}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *LockFileRequest) GetOpenFile() string {
@@ -4341,7 +4430,7 @@ type LockFileResponse struct {
 func (x *LockFileResponse) Reset() {
 	*x = LockFileResponse{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[42]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[43]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -4354,7 +4443,7 @@ func (x *LockFileResponse) String() string {
 func (*LockFileResponse) ProtoMessage() {}
 
 func (x *LockFileResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[42]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[43]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4367,7 +4456,7 @@ func (x *LockFileResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockFileResponse.ProtoReflect.Descriptor instead.
 func (*LockFileResponse) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{42}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *LockFileResponse) GetToken() uint64 {
@@ -4417,7 +4506,7 @@ type FindFileLockRequest struct {
 func (x *FindFileLockRequest) Reset() {
 	*x = FindFileLockRequest{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[43]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[44]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -4430,7 +4519,7 @@ func (x *FindFileLockRequest) String() string {
 func (*FindFileLockRequest) ProtoMessage() {}
 
 func (x *FindFileLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[43]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[44]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4443,7 +4532,7 @@ func (x *FindFileLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindFileLockRequest.ProtoReflect.Descriptor instead.
 func (*FindFileLockRequest) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{43}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *FindFileLockRequest) GetOpenFile() string {
@@ -4487,7 +4576,7 @@ type FindFileLockResponse struct {
 func (x *FindFileLockResponse) Reset() {
 	*x = FindFileLockResponse{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[44]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[45]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -4500,7 +4589,7 @@ func (x *FindFileLockResponse) String() string {
 func (*FindFileLockResponse) ProtoMessage() {}
 
 func (x *FindFileLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[44]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[45]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4513,7 +4602,7 @@ func (x *FindFileLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindFileLockResponse.ProtoReflect.Descriptor instead.
 func (*FindFileLockResponse) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{44}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *FindFileLockResponse) GetLock() *FileLock {
@@ -4536,7 +4625,7 @@ type CloseFilesRequest struct {
 func (x *CloseFilesRequest) Reset() {
 	*x = CloseFilesRequest{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[45]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[46]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -4549,7 +4638,7 @@ func (x *CloseFilesRequest) String() string {
 func (*CloseFilesRequest) ProtoMessage() {}
 
 func (x *CloseFilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[45]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[46]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4562,7 +4651,7 @@ func (x *CloseFilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseFilesRequest.ProtoReflect.Descriptor instead.
 func (*CloseFilesRequest) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{45}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *CloseFilesRequest) GetOpenFiles() []string {
@@ -4582,7 +4671,7 @@ type CloseFilesResponse struct {
 func (x *CloseFilesResponse) Reset() {
 	*x = CloseFilesResponse{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[46]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[47]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -4595,7 +4684,7 @@ func (x *CloseFilesResponse) String() string {
 func (*CloseFilesResponse) ProtoMessage() {}
 
 func (x *CloseFilesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[46]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[47]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4608,7 +4697,7 @@ func (x *CloseFilesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseFilesResponse.ProtoReflect.Descriptor instead.
 func (*CloseFilesResponse) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{46}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{47}
 }
 
 // Asks for another name.
@@ -4664,12 +4753,14 @@ type RenameRequest struct {
 	// at most 12 bytes. For programs that do not know about the trash, and often replace temporary files and lock files.
 	// Earlier releases ignore this field.
 	MinimumAgeSeconds uint32 `protobuf:"varint,14,opt,name=minimum_age_seconds,json=minimumAgeSeconds,proto3" json:"minimum_age_seconds,omitempty"`
+	// The program that a mount or a WebDAV server acts for.
+	Origin *RequestOrigin `protobuf:"bytes,15,opt,name=origin,proto3" json:"origin,omitempty"`
 }
 
 func (x *RenameRequest) Reset() {
 	*x = RenameRequest{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[47]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[48]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -4682,7 +4773,7 @@ func (x *RenameRequest) String() string {
 func (*RenameRequest) ProtoMessage() {}
 
 func (x *RenameRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[47]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[48]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4695,7 +4786,7 @@ func (x *RenameRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameRequest.ProtoReflect.Descriptor instead.
 func (*RenameRequest) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{47}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RenameRequest) GetFrom() string {
@@ -4796,6 +4887,13 @@ func (x *RenameRequest) GetMinimumAgeSeconds() uint32 {
 	return 0
 }
 
+func (x *RenameRequest) GetOrigin() *RequestOrigin {
+	if x != nil {
+		return x.Origin
+	}
+	return nil
+}
+
 // Answers Rename.
 type RenameResponse struct {
 	state         protoimpl.MessageState
@@ -4809,7 +4907,7 @@ type RenameResponse struct {
 func (x *RenameResponse) Reset() {
 	*x = RenameResponse{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[48]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[49]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -4822,7 +4920,7 @@ func (x *RenameResponse) String() string {
 func (*RenameResponse) ProtoMessage() {}
 
 func (x *RenameResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[48]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[49]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4835,7 +4933,7 @@ func (x *RenameResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameResponse.ProtoReflect.Descriptor instead.
 func (*RenameResponse) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{48}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RenameResponse) GetInfo() *FileInfo {
@@ -4865,7 +4963,7 @@ type RemovedFile struct {
 func (x *RemovedFile) Reset() {
 	*x = RemovedFile{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[49]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[50]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -4878,7 +4976,7 @@ func (x *RemovedFile) String() string {
 func (*RemovedFile) ProtoMessage() {}
 
 func (x *RemovedFile) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[49]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[50]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4891,7 +4989,7 @@ func (x *RemovedFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovedFile.ProtoReflect.Descriptor instead.
 func (*RemovedFile) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{49}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RemovedFile) GetFileId() *FileId {
@@ -4954,12 +5052,14 @@ type RemoveRequest struct {
 	// For the credential file of a process: whether to replace its keys only for future writes. Existing data is not
 	// sealed again, so the former keys still open it. Refused for other files. Earlier releases ignore this field.
 	KeysOnly bool `protobuf:"varint,12,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
+	// The program that a mount or a WebDAV server acts for.
+	Origin *RequestOrigin `protobuf:"bytes,13,opt,name=origin,proto3" json:"origin,omitempty"`
 }
 
 func (x *RemoveRequest) Reset() {
 	*x = RemoveRequest{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[50]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[51]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -4972,7 +5072,7 @@ func (x *RemoveRequest) String() string {
 func (*RemoveRequest) ProtoMessage() {}
 
 func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[50]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[51]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4985,7 +5085,7 @@ func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveRequest.ProtoReflect.Descriptor instead.
 func (*RemoveRequest) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{50}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RemoveRequest) GetPath() string {
@@ -5072,6 +5172,13 @@ func (x *RemoveRequest) GetKeysOnly() bool {
 	return false
 }
 
+func (x *RemoveRequest) GetOrigin() *RequestOrigin {
+	if x != nil {
+		return x.Origin
+	}
+	return nil
+}
+
 // Answers Remove.
 type RemoveResponse struct {
 	state         protoimpl.MessageState
@@ -5087,7 +5194,7 @@ type RemoveResponse struct {
 func (x *RemoveResponse) Reset() {
 	*x = RemoveResponse{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[51]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[52]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -5100,7 +5207,7 @@ func (x *RemoveResponse) String() string {
 func (*RemoveResponse) ProtoMessage() {}
 
 func (x *RemoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[51]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[52]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5113,7 +5220,7 @@ func (x *RemoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveResponse.ProtoReflect.Descriptor instead.
 func (*RemoveResponse) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{51}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RemoveResponse) GetTrash() *TrashItem {
@@ -5177,7 +5284,7 @@ type SetAttributesRequest struct {
 func (x *SetAttributesRequest) Reset() {
 	*x = SetAttributesRequest{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[52]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[53]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -5190,7 +5297,7 @@ func (x *SetAttributesRequest) String() string {
 func (*SetAttributesRequest) ProtoMessage() {}
 
 func (x *SetAttributesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[52]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[53]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5203,7 +5310,7 @@ func (x *SetAttributesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAttributesRequest.ProtoReflect.Descriptor instead.
 func (*SetAttributesRequest) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{52}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *SetAttributesRequest) GetPath() string {
@@ -5338,7 +5445,7 @@ type SetAttributesResponse struct {
 func (x *SetAttributesResponse) Reset() {
 	*x = SetAttributesResponse{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[53]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[54]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -5351,7 +5458,7 @@ func (x *SetAttributesResponse) String() string {
 func (*SetAttributesResponse) ProtoMessage() {}
 
 func (x *SetAttributesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[53]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[54]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5364,7 +5471,7 @@ func (x *SetAttributesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAttributesResponse.ProtoReflect.Descriptor instead.
 func (*SetAttributesResponse) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{53}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SetAttributesResponse) GetInfo() *FileInfo {
@@ -5393,7 +5500,7 @@ type ReadExtendedAttributesRequest struct {
 func (x *ReadExtendedAttributesRequest) Reset() {
 	*x = ReadExtendedAttributesRequest{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[54]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[55]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -5406,7 +5513,7 @@ func (x *ReadExtendedAttributesRequest) String() string {
 func (*ReadExtendedAttributesRequest) ProtoMessage() {}
 
 func (x *ReadExtendedAttributesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[54]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[55]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5419,7 +5526,7 @@ func (x *ReadExtendedAttributesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadExtendedAttributesRequest.ProtoReflect.Descriptor instead.
 func (*ReadExtendedAttributesRequest) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{54}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ReadExtendedAttributesRequest) GetPath() string {
@@ -5463,7 +5570,7 @@ type ReadExtendedAttributesResponse struct {
 func (x *ReadExtendedAttributesResponse) Reset() {
 	*x = ReadExtendedAttributesResponse{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[55]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[56]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -5476,7 +5583,7 @@ func (x *ReadExtendedAttributesResponse) String() string {
 func (*ReadExtendedAttributesResponse) ProtoMessage() {}
 
 func (x *ReadExtendedAttributesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[55]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[56]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5489,7 +5596,7 @@ func (x *ReadExtendedAttributesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadExtendedAttributesResponse.ProtoReflect.Descriptor instead.
 func (*ReadExtendedAttributesResponse) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{55}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ReadExtendedAttributesResponse) GetAttributes() []*ExtendedAttribute {
@@ -5525,7 +5632,7 @@ type ChangeExtendedAttributeRequest struct {
 func (x *ChangeExtendedAttributeRequest) Reset() {
 	*x = ChangeExtendedAttributeRequest{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[56]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[57]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -5538,7 +5645,7 @@ func (x *ChangeExtendedAttributeRequest) String() string {
 func (*ChangeExtendedAttributeRequest) ProtoMessage() {}
 
 func (x *ChangeExtendedAttributeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[56]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[57]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5551,7 +5658,7 @@ func (x *ChangeExtendedAttributeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeExtendedAttributeRequest.ProtoReflect.Descriptor instead.
 func (*ChangeExtendedAttributeRequest) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{56}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ChangeExtendedAttributeRequest) GetPath() string {
@@ -5616,7 +5723,7 @@ type ChangeExtendedAttributeResponse struct {
 func (x *ChangeExtendedAttributeResponse) Reset() {
 	*x = ChangeExtendedAttributeResponse{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[57]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[58]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -5629,7 +5736,7 @@ func (x *ChangeExtendedAttributeResponse) String() string {
 func (*ChangeExtendedAttributeResponse) ProtoMessage() {}
 
 func (x *ChangeExtendedAttributeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[57]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[58]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5642,7 +5749,7 @@ func (x *ChangeExtendedAttributeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeExtendedAttributeResponse.ProtoReflect.Descriptor instead.
 func (*ChangeExtendedAttributeResponse) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{57}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ChangeExtendedAttributeResponse) GetInfo() *FileInfo {
@@ -5667,7 +5774,7 @@ type StatFilesystemRequest struct {
 func (x *StatFilesystemRequest) Reset() {
 	*x = StatFilesystemRequest{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[58]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[59]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -5680,7 +5787,7 @@ func (x *StatFilesystemRequest) String() string {
 func (*StatFilesystemRequest) ProtoMessage() {}
 
 func (x *StatFilesystemRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[58]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[59]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5693,7 +5800,7 @@ func (x *StatFilesystemRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatFilesystemRequest.ProtoReflect.Descriptor instead.
 func (*StatFilesystemRequest) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{58}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *StatFilesystemRequest) GetPath() string {
@@ -5748,7 +5855,7 @@ type StatFilesystemResponse struct {
 func (x *StatFilesystemResponse) Reset() {
 	*x = StatFilesystemResponse{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[59]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[60]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -5761,7 +5868,7 @@ func (x *StatFilesystemResponse) String() string {
 func (*StatFilesystemResponse) ProtoMessage() {}
 
 func (x *StatFilesystemResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[59]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[60]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5774,7 +5881,7 @@ func (x *StatFilesystemResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatFilesystemResponse.ProtoReflect.Descriptor instead.
 func (*StatFilesystemResponse) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{59}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *StatFilesystemResponse) GetTotalBytes() uint64 {
@@ -5892,7 +5999,7 @@ type WatchRequest struct {
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[60]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[61]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -5905,7 +6012,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[60]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[61]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5918,7 +6025,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{60}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *WatchRequest) GetPath() string {
@@ -5971,7 +6078,7 @@ type WatchResponse struct {
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[61]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[62]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -5984,7 +6091,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[61]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[62]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5997,7 +6104,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{61}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *WatchResponse) GetEvents() []*WatchEvent {
@@ -6038,7 +6145,7 @@ type WatchEvent struct {
 func (x *WatchEvent) Reset() {
 	*x = WatchEvent{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[62]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[63]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -6051,7 +6158,7 @@ func (x *WatchEvent) String() string {
 func (*WatchEvent) ProtoMessage() {}
 
 func (x *WatchEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[62]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[63]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6064,7 +6171,7 @@ func (x *WatchEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEvent.ProtoReflect.Descriptor instead.
 func (*WatchEvent) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{62}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *WatchEvent) GetKind() WatchEventKind {
@@ -6119,7 +6226,7 @@ type FilesystemServiceOpenSessionRequest struct {
 func (x *FilesystemServiceOpenSessionRequest) Reset() {
 	*x = FilesystemServiceOpenSessionRequest{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[63]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[64]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -6132,7 +6239,7 @@ func (x *FilesystemServiceOpenSessionRequest) String() string {
 func (*FilesystemServiceOpenSessionRequest) ProtoMessage() {}
 
 func (x *FilesystemServiceOpenSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[63]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[64]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6145,7 +6252,7 @@ func (x *FilesystemServiceOpenSessionRequest) ProtoReflect() protoreflect.Messag
 
 // Deprecated: Use FilesystemServiceOpenSessionRequest.ProtoReflect.Descriptor instead.
 func (*FilesystemServiceOpenSessionRequest) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{63}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{64}
 }
 
 // Answers OpenSession.
@@ -6161,7 +6268,7 @@ type FilesystemServiceOpenSessionResponse struct {
 func (x *FilesystemServiceOpenSessionResponse) Reset() {
 	*x = FilesystemServiceOpenSessionResponse{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[64]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[65]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -6174,7 +6281,7 @@ func (x *FilesystemServiceOpenSessionResponse) String() string {
 func (*FilesystemServiceOpenSessionResponse) ProtoMessage() {}
 
 func (x *FilesystemServiceOpenSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[64]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[65]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6187,7 +6294,7 @@ func (x *FilesystemServiceOpenSessionResponse) ProtoReflect() protoreflect.Messa
 
 // Deprecated: Use FilesystemServiceOpenSessionResponse.ProtoReflect.Descriptor instead.
 func (*FilesystemServiceOpenSessionResponse) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{64}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *FilesystemServiceOpenSessionResponse) GetSession() []byte {
@@ -6210,7 +6317,7 @@ type CancelOperationRequest struct {
 func (x *CancelOperationRequest) Reset() {
 	*x = CancelOperationRequest{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[65]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[66]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -6223,7 +6330,7 @@ func (x *CancelOperationRequest) String() string {
 func (*CancelOperationRequest) ProtoMessage() {}
 
 func (x *CancelOperationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[65]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[66]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6236,7 +6343,7 @@ func (x *CancelOperationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelOperationRequest.ProtoReflect.Descriptor instead.
 func (*CancelOperationRequest) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{65}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *CancelOperationRequest) GetCancelled() *OperationId {
@@ -6259,7 +6366,7 @@ type CancelOperationResponse struct {
 func (x *CancelOperationResponse) Reset() {
 	*x = CancelOperationResponse{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[66]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[67]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -6272,7 +6379,7 @@ func (x *CancelOperationResponse) String() string {
 func (*CancelOperationResponse) ProtoMessage() {}
 
 func (x *CancelOperationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[66]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[67]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6285,7 +6392,7 @@ func (x *CancelOperationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelOperationResponse.ProtoReflect.Descriptor instead.
 func (*CancelOperationResponse) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{66}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *CancelOperationResponse) GetWasApplied() bool {
@@ -6310,7 +6417,7 @@ type FilesystemServiceSessionRequest struct {
 func (x *FilesystemServiceSessionRequest) Reset() {
 	*x = FilesystemServiceSessionRequest{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[67]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[68]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -6323,7 +6430,7 @@ func (x *FilesystemServiceSessionRequest) String() string {
 func (*FilesystemServiceSessionRequest) ProtoMessage() {}
 
 func (x *FilesystemServiceSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[67]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[68]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6336,7 +6443,7 @@ func (x *FilesystemServiceSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FilesystemServiceSessionRequest.ProtoReflect.Descriptor instead.
 func (*FilesystemServiceSessionRequest) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{67}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *FilesystemServiceSessionRequest) GetOperations() []*FilesystemOperation {
@@ -6391,7 +6498,7 @@ type FilesystemOperation struct {
 func (x *FilesystemOperation) Reset() {
 	*x = FilesystemOperation{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[68]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[69]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -6404,7 +6511,7 @@ func (x *FilesystemOperation) String() string {
 func (*FilesystemOperation) ProtoMessage() {}
 
 func (x *FilesystemOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[68]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[69]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6417,7 +6524,7 @@ func (x *FilesystemOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FilesystemOperation.ProtoReflect.Descriptor instead.
 func (*FilesystemOperation) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{68}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *FilesystemOperation) GetId() uint64 {
@@ -6731,7 +6838,7 @@ type FilesystemServiceSessionResponse struct {
 func (x *FilesystemServiceSessionResponse) Reset() {
 	*x = FilesystemServiceSessionResponse{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[69]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[70]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -6744,7 +6851,7 @@ func (x *FilesystemServiceSessionResponse) String() string {
 func (*FilesystemServiceSessionResponse) ProtoMessage() {}
 
 func (x *FilesystemServiceSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[69]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[70]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6757,7 +6864,7 @@ func (x *FilesystemServiceSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FilesystemServiceSessionResponse.ProtoReflect.Descriptor instead.
 func (*FilesystemServiceSessionResponse) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{69}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *FilesystemServiceSessionResponse) GetResults() []*FilesystemResult {
@@ -6798,7 +6905,7 @@ type FilesystemResult struct {
 func (x *FilesystemResult) Reset() {
 	*x = FilesystemResult{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[70]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[71]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -6811,7 +6918,7 @@ func (x *FilesystemResult) String() string {
 func (*FilesystemResult) ProtoMessage() {}
 
 func (x *FilesystemResult) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[70]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[71]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6824,7 +6931,7 @@ func (x *FilesystemResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FilesystemResult.ProtoReflect.Descriptor instead.
 func (*FilesystemResult) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{70}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *FilesystemResult) GetId() uint64 {
@@ -7060,7 +7167,7 @@ type AddCredentialRequest struct {
 func (x *AddCredentialRequest) Reset() {
 	*x = AddCredentialRequest{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[71]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[72]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -7073,7 +7180,7 @@ func (x *AddCredentialRequest) String() string {
 func (*AddCredentialRequest) ProtoMessage() {}
 
 func (x *AddCredentialRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[71]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[72]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7086,7 +7193,7 @@ func (x *AddCredentialRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddCredentialRequest.ProtoReflect.Descriptor instead.
 func (*AddCredentialRequest) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{71}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *AddCredentialRequest) GetCredential() []byte {
@@ -7146,7 +7253,7 @@ type AddCredentialResponse struct {
 func (x *AddCredentialResponse) Reset() {
 	*x = AddCredentialResponse{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[72]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[73]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -7159,7 +7266,7 @@ func (x *AddCredentialResponse) String() string {
 func (*AddCredentialResponse) ProtoMessage() {}
 
 func (x *AddCredentialResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[72]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[73]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7172,7 +7279,7 @@ func (x *AddCredentialResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddCredentialResponse.ProtoReflect.Descriptor instead.
 func (*AddCredentialResponse) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{72}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *AddCredentialResponse) GetJoinPackage() *JoinPackage {
@@ -7213,7 +7320,7 @@ type GrantRequest struct {
 func (x *GrantRequest) Reset() {
 	*x = GrantRequest{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[73]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[74]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -7226,7 +7333,7 @@ func (x *GrantRequest) String() string {
 func (*GrantRequest) ProtoMessage() {}
 
 func (x *GrantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[73]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[74]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7239,7 +7346,7 @@ func (x *GrantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantRequest.ProtoReflect.Descriptor instead.
 func (*GrantRequest) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{73}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *GrantRequest) GetPath() string {
@@ -7297,7 +7404,7 @@ type GrantResponse struct {
 func (x *GrantResponse) Reset() {
 	*x = GrantResponse{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[74]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[75]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -7310,7 +7417,7 @@ func (x *GrantResponse) String() string {
 func (*GrantResponse) ProtoMessage() {}
 
 func (x *GrantResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[74]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[75]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7323,7 +7430,7 @@ func (x *GrantResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantResponse.ProtoReflect.Descriptor instead.
 func (*GrantResponse) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{74}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *GrantResponse) GetInfo() *FileInfo {
@@ -7352,7 +7459,7 @@ type RevokeRequest struct {
 func (x *RevokeRequest) Reset() {
 	*x = RevokeRequest{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[75]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[76]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -7365,7 +7472,7 @@ func (x *RevokeRequest) String() string {
 func (*RevokeRequest) ProtoMessage() {}
 
 func (x *RevokeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[75]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[76]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7378,7 +7485,7 @@ func (x *RevokeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeRequest.ProtoReflect.Descriptor instead.
 func (*RevokeRequest) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{75}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *RevokeRequest) GetPath() string {
@@ -7424,7 +7531,7 @@ type RevokeResponse struct {
 func (x *RevokeResponse) Reset() {
 	*x = RevokeResponse{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[76]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[77]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -7437,7 +7544,7 @@ func (x *RevokeResponse) String() string {
 func (*RevokeResponse) ProtoMessage() {}
 
 func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[76]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[77]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7450,7 +7557,7 @@ func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeResponse.ProtoReflect.Descriptor instead.
 func (*RevokeResponse) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{76}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *RevokeResponse) GetInfo() *FileInfo {
@@ -7482,7 +7589,7 @@ type RekeyRequest struct {
 func (x *RekeyRequest) Reset() {
 	*x = RekeyRequest{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[77]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[78]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -7495,7 +7602,7 @@ func (x *RekeyRequest) String() string {
 func (*RekeyRequest) ProtoMessage() {}
 
 func (x *RekeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[77]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[78]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7508,7 +7615,7 @@ func (x *RekeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RekeyRequest.ProtoReflect.Descriptor instead.
 func (*RekeyRequest) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{77}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *RekeyRequest) GetPath() string {
@@ -7540,7 +7647,7 @@ type RekeyResponse struct {
 func (x *RekeyResponse) Reset() {
 	*x = RekeyResponse{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[78]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[79]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -7553,7 +7660,7 @@ func (x *RekeyResponse) String() string {
 func (*RekeyResponse) ProtoMessage() {}
 
 func (x *RekeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[78]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[79]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7566,7 +7673,7 @@ func (x *RekeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RekeyResponse.ProtoReflect.Descriptor instead.
 func (*RekeyResponse) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{78}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *RekeyResponse) GetInfo() *FileInfo {
@@ -7601,7 +7708,7 @@ type CutOffRequest struct {
 func (x *CutOffRequest) Reset() {
 	*x = CutOffRequest{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[79]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[80]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -7614,7 +7721,7 @@ func (x *CutOffRequest) String() string {
 func (*CutOffRequest) ProtoMessage() {}
 
 func (x *CutOffRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[79]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[80]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7627,7 +7734,7 @@ func (x *CutOffRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutOffRequest.ProtoReflect.Descriptor instead.
 func (*CutOffRequest) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{79}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *CutOffRequest) GetPath() string {
@@ -7664,7 +7771,7 @@ type CutOffResponse struct {
 func (x *CutOffResponse) Reset() {
 	*x = CutOffResponse{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[80]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[81]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -7677,7 +7784,7 @@ func (x *CutOffResponse) String() string {
 func (*CutOffResponse) ProtoMessage() {}
 
 func (x *CutOffResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[80]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[81]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7690,7 +7797,7 @@ func (x *CutOffResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutOffResponse.ProtoReflect.Descriptor instead.
 func (*CutOffResponse) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{80}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *CutOffResponse) GetInfo() *FileInfo {
@@ -7727,7 +7834,7 @@ type ChangeShareRequest struct {
 func (x *ChangeShareRequest) Reset() {
 	*x = ChangeShareRequest{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[81]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[82]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -7740,7 +7847,7 @@ func (x *ChangeShareRequest) String() string {
 func (*ChangeShareRequest) ProtoMessage() {}
 
 func (x *ChangeShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[81]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[82]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7753,7 +7860,7 @@ func (x *ChangeShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeShareRequest.ProtoReflect.Descriptor instead.
 func (*ChangeShareRequest) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{81}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ChangeShareRequest) GetPath() string {
@@ -7815,7 +7922,7 @@ type ChangeShareResponse struct {
 func (x *ChangeShareResponse) Reset() {
 	*x = ChangeShareResponse{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[82]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[83]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -7828,7 +7935,7 @@ func (x *ChangeShareResponse) String() string {
 func (*ChangeShareResponse) ProtoMessage() {}
 
 func (x *ChangeShareResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[82]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[83]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7841,7 +7948,7 @@ func (x *ChangeShareResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeShareResponse.ProtoReflect.Descriptor instead.
 func (*ChangeShareResponse) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{82}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ChangeShareResponse) GetInfo() *FileInfo {
@@ -7881,7 +7988,7 @@ type DrainRequest struct {
 func (x *DrainRequest) Reset() {
 	*x = DrainRequest{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[83]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[84]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -7894,7 +8001,7 @@ func (x *DrainRequest) String() string {
 func (*DrainRequest) ProtoMessage() {}
 
 func (x *DrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[83]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[84]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7907,7 +8014,7 @@ func (x *DrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainRequest.ProtoReflect.Descriptor instead.
 func (*DrainRequest) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{83}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *DrainRequest) GetPath() string {
@@ -7937,7 +8044,7 @@ type DrainResponse struct {
 func (x *DrainResponse) Reset() {
 	*x = DrainResponse{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[84]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[85]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -7950,7 +8057,7 @@ func (x *DrainResponse) String() string {
 func (*DrainResponse) ProtoMessage() {}
 
 func (x *DrainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[84]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[85]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7963,7 +8070,7 @@ func (x *DrainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainResponse.ProtoReflect.Descriptor instead.
 func (*DrainResponse) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{84}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *DrainResponse) GetTask() *Task {
@@ -7986,7 +8093,7 @@ type ListTasksRequest struct {
 func (x *ListTasksRequest) Reset() {
 	*x = ListTasksRequest{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[85]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[86]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -7999,7 +8106,7 @@ func (x *ListTasksRequest) String() string {
 func (*ListTasksRequest) ProtoMessage() {}
 
 func (x *ListTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[85]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[86]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8012,7 +8119,7 @@ func (x *ListTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTasksRequest.ProtoReflect.Descriptor instead.
 func (*ListTasksRequest) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{85}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ListTasksRequest) GetPath() string {
@@ -8035,7 +8142,7 @@ type ListTasksResponse struct {
 func (x *ListTasksResponse) Reset() {
 	*x = ListTasksResponse{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[86]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[87]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -8048,7 +8155,7 @@ func (x *ListTasksResponse) String() string {
 func (*ListTasksResponse) ProtoMessage() {}
 
 func (x *ListTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[86]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[87]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8061,7 +8168,7 @@ func (x *ListTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTasksResponse.ProtoReflect.Descriptor instead.
 func (*ListTasksResponse) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{86}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ListTasksResponse) GetTasks() []*Task {
@@ -8108,7 +8215,7 @@ type Task struct {
 func (x *Task) Reset() {
 	*x = Task{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[87]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[88]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -8121,7 +8228,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[87]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[88]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8134,7 +8241,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{87}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Task) GetId() string {
@@ -8248,7 +8355,7 @@ type LeaseRequest struct {
 func (x *LeaseRequest) Reset() {
 	*x = LeaseRequest{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[88]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[89]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -8261,7 +8368,7 @@ func (x *LeaseRequest) String() string {
 func (*LeaseRequest) ProtoMessage() {}
 
 func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[88]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[89]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8274,7 +8381,7 @@ func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRequest.ProtoReflect.Descriptor instead.
 func (*LeaseRequest) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{88}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *LeaseRequest) GetHolder() []byte {
@@ -8321,7 +8428,7 @@ type LeaseGrant struct {
 func (x *LeaseGrant) Reset() {
 	*x = LeaseGrant{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[89]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[90]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -8334,7 +8441,7 @@ func (x *LeaseGrant) String() string {
 func (*LeaseGrant) ProtoMessage() {}
 
 func (x *LeaseGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[89]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[90]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8347,7 +8454,7 @@ func (x *LeaseGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseGrant.ProtoReflect.Descriptor instead.
 func (*LeaseGrant) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{89}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *LeaseGrant) GetDirectory() *FileId {
@@ -8416,7 +8523,7 @@ type HoldLeasesRequest struct {
 func (x *HoldLeasesRequest) Reset() {
 	*x = HoldLeasesRequest{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[90]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[91]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -8429,7 +8536,7 @@ func (x *HoldLeasesRequest) String() string {
 func (*HoldLeasesRequest) ProtoMessage() {}
 
 func (x *HoldLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[90]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[91]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8442,7 +8549,7 @@ func (x *HoldLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldLeasesRequest.ProtoReflect.Descriptor instead.
 func (*HoldLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{90}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *HoldLeasesRequest) GetHolder() []byte {
@@ -8509,7 +8616,7 @@ type HoldLeasesResponse struct {
 func (x *HoldLeasesResponse) Reset() {
 	*x = HoldLeasesResponse{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[91]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[92]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -8522,7 +8629,7 @@ func (x *HoldLeasesResponse) String() string {
 func (*HoldLeasesResponse) ProtoMessage() {}
 
 func (x *HoldLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[91]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[92]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8535,7 +8642,7 @@ func (x *HoldLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldLeasesResponse.ProtoReflect.Descriptor instead.
 func (*HoldLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{91}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *HoldLeasesResponse) GetRecalls() []*LeaseRecall {
@@ -8585,7 +8692,7 @@ type LeaseRecall struct {
 func (x *LeaseRecall) Reset() {
 	*x = LeaseRecall{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[92]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[93]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -8598,7 +8705,7 @@ func (x *LeaseRecall) String() string {
 func (*LeaseRecall) ProtoMessage() {}
 
 func (x *LeaseRecall) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[92]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[93]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8611,7 +8718,7 @@ func (x *LeaseRecall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRecall.ProtoReflect.Descriptor instead.
 func (*LeaseRecall) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{92}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *LeaseRecall) GetNumber() uint64 {
@@ -8657,7 +8764,7 @@ type ListSharesRequest struct {
 func (x *ListSharesRequest) Reset() {
 	*x = ListSharesRequest{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[93]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[94]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -8670,7 +8777,7 @@ func (x *ListSharesRequest) String() string {
 func (*ListSharesRequest) ProtoMessage() {}
 
 func (x *ListSharesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[93]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[94]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8683,7 +8790,7 @@ func (x *ListSharesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSharesRequest.ProtoReflect.Descriptor instead.
 func (*ListSharesRequest) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{93}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ListSharesRequest) GetPath() string {
@@ -8719,7 +8826,7 @@ type ListSharesResponse struct {
 func (x *ListSharesResponse) Reset() {
 	*x = ListSharesResponse{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[94]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[95]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -8732,7 +8839,7 @@ func (x *ListSharesResponse) String() string {
 func (*ListSharesResponse) ProtoMessage() {}
 
 func (x *ListSharesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[94]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[95]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8745,7 +8852,7 @@ func (x *ListSharesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSharesResponse.ProtoReflect.Descriptor instead.
 func (*ListSharesResponse) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{94}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ListSharesResponse) GetFolders() []*SharedFolder {
@@ -8791,7 +8898,7 @@ type SharedFolder struct {
 func (x *SharedFolder) Reset() {
 	*x = SharedFolder{}
 	if protoimpl.UnsafeEnabled {
-		mi := &file_blocktree_v1_filesystem_proto_msgTypes[95]
+		mi := &file_blocktree_v1_filesystem_proto_msgTypes[96]
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		ms.StoreMessageInfo(mi)
 	}
@@ -8804,7 +8911,7 @@ func (x *SharedFolder) String() string {
 func (*SharedFolder) ProtoMessage() {}
 
 func (x *SharedFolder) ProtoReflect() protoreflect.Message {
-	mi := &file_blocktree_v1_filesystem_proto_msgTypes[95]
+	mi := &file_blocktree_v1_filesystem_proto_msgTypes[96]
 	if protoimpl.UnsafeEnabled && x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8817,7 +8924,7 @@ func (x *SharedFolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedFolder.ProtoReflect.Descriptor instead.
 func (*SharedFolder) Descriptor() ([]byte, []int) {
-	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{95}
+	return file_blocktree_v1_filesystem_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *SharedFolder) GetPath() string {
@@ -9197,7 +9304,7 @@ var file_blocktree_v1_filesystem_proto_rawDesc = []byte{
 	0x5f, 0x62, 0x79, 0x74, 0x65, 0x5f, 0x63, 0x6f, 0x75, 0x6e, 0x74, 0x18, 0x04, 0x20, 0x01, 0x28,
 	0x04, 0x48, 0x00, 0x52, 0x0e, 0x74, 0x6f, 0x74, 0x61, 0x6c, 0x42, 0x79, 0x74, 0x65, 0x43, 0x6f,
 	0x75, 0x6e, 0x74, 0x88, 0x01, 0x01, 0x42, 0x13, 0x0a, 0x11, 0x5f, 0x74, 0x6f, 0x74, 0x61, 0x6c,
-	0x5f, 0x62, 0x79, 0x74, 0x65, 0x5f, 0x63, 0x6f, 0x75, 0x6e, 0x74, 0x22, 0x8a, 0x08, 0x0a, 0x0b,
+	0x5f, 0x62, 0x79, 0x74, 0x65, 0x5f, 0x63, 0x6f, 0x75, 0x6e, 0x74, 0x22, 0xbf, 0x08, 0x0a, 0x0b,
 	0x57, 0x72, 0x69, 0x74, 0x65, 0x48, 0x65, 0x61, 0x64, 0x65, 0x72, 0x12, 0x12, 0x0a, 0x04, 0x70,
 	0x61, 0x74, 0x68, 0x18, 0x01, 0x20, 0x01, 0x28, 0x09, 0x52, 0x04, 0x70, 0x61, 0x74, 0x68, 0x12,
 	0x36, 0x0a, 0x0a, 0x77, 0x72, 0x69, 0x74, 0x65, 0x5f, 0x6d, 0x6f, 0x64, 0x65, 0x18, 0x02, 0x20,
@@ -9260,269 +9367,291 @@ var file_blocktree_v1_filesystem_proto_rawDesc = []byte{
 	0x61, 0x72, 0x65, 0x64, 0x18, 0x3c, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x1a, 0x2e, 0x62, 0x6c, 0x6f,
 	0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x50, 0x72, 0x65, 0x70, 0x61, 0x72,
 	0x65, 0x64, 0x46, 0x69, 0x6c, 0x65, 0x52, 0x08, 0x70, 0x72, 0x65, 0x70, 0x61, 0x72, 0x65, 0x64,
-	0x42, 0x0d, 0x0a, 0x0b, 0x5f, 0x65, 0x78, 0x61, 0x63, 0x74, 0x5f, 0x6d, 0x6f, 0x64, 0x65, 0x42,
-	0x17, 0x0a, 0x15, 0x5f, 0x61, 0x6e, 0x6e, 0x6f, 0x75, 0x6e, 0x63, 0x65, 0x64, 0x5f, 0x62, 0x79,
-	0x74, 0x65, 0x5f, 0x63, 0x6f, 0x75, 0x6e, 0x74, 0x22, 0xa9, 0x01, 0x0a, 0x0c, 0x50, 0x72, 0x65,
-	0x70, 0x61, 0x72, 0x65, 0x64, 0x46, 0x69, 0x6c, 0x65, 0x12, 0x2d, 0x0a, 0x07, 0x66, 0x69, 0x6c,
-	0x65, 0x5f, 0x69, 0x64, 0x18, 0x01, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x14, 0x2e, 0x62, 0x6c, 0x6f,
-	0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x46, 0x69, 0x6c, 0x65, 0x49, 0x64,
-	0x52, 0x06, 0x66, 0x69, 0x6c, 0x65, 0x49, 0x64, 0x12, 0x14, 0x0a, 0x05, 0x67, 0x72, 0x6f, 0x75,
-	0x70, 0x18, 0x02, 0x20, 0x01, 0x28, 0x09, 0x52, 0x05, 0x67, 0x72, 0x6f, 0x75, 0x70, 0x12, 0x17,
-	0x0a, 0x04, 0x6d, 0x6f, 0x64, 0x65, 0x18, 0x03, 0x20, 0x01, 0x28, 0x0d, 0x48, 0x00, 0x52, 0x04,
-	0x6d, 0x6f, 0x64, 0x65, 0x88, 0x01, 0x01, 0x12, 0x32, 0x0a, 0x08, 0x61, 0x63, 0x63, 0x65, 0x73,
-	0x73, 0x65, 0x64, 0x18, 0x04, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x16, 0x2e, 0x62, 0x6c, 0x6f, 0x63,
-	0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x46, 0x69, 0x6c, 0x65, 0x54, 0x69, 0x6d,
-	0x65, 0x52, 0x08, 0x61, 0x63, 0x63, 0x65, 0x73, 0x73, 0x65, 0x64, 0x42, 0x07, 0x0a, 0x05, 0x5f,
-	0x6d, 0x6f, 0x64, 0x65, 0x22, 0xc1, 0x01, 0x0a, 0x11, 0x57, 0x72, 0x69, 0x74, 0x74, 0x65, 0x6e,
-	0x41, 0x74, 0x74, 0x72, 0x69, 0x62, 0x75, 0x74, 0x65, 0x73, 0x12, 0x17, 0x0a, 0x04, 0x6d, 0x6f,
-	0x64, 0x65, 0x18, 0x01, 0x20, 0x01, 0x28, 0x0d, 0x48, 0x00, 0x52, 0x04, 0x6d, 0x6f, 0x64, 0x65,
+	0x12, 0x33, 0x0a, 0x06, 0x6f, 0x72, 0x69, 0x67, 0x69, 0x6e, 0x18, 0x3d, 0x20, 0x01, 0x28, 0x0b,
+	0x32, 0x1b, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e,
+	0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x4f, 0x72, 0x69, 0x67, 0x69, 0x6e, 0x52, 0x06, 0x6f,
+	0x72, 0x69, 0x67, 0x69, 0x6e, 0x42, 0x0d, 0x0a, 0x0b, 0x5f, 0x65, 0x78, 0x61, 0x63, 0x74, 0x5f,
+	0x6d, 0x6f, 0x64, 0x65, 0x42, 0x17, 0x0a, 0x15, 0x5f, 0x61, 0x6e, 0x6e, 0x6f, 0x75, 0x6e, 0x63,
+	0x65, 0x64, 0x5f, 0x62, 0x79, 0x74, 0x65, 0x5f, 0x63, 0x6f, 0x75, 0x6e, 0x74, 0x22, 0x55, 0x0a,
+	0x0d, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x4f, 0x72, 0x69, 0x67, 0x69, 0x6e, 0x12, 0x18,
+	0x0a, 0x07, 0x70, 0x72, 0x6f, 0x63, 0x65, 0x73, 0x73, 0x18, 0x01, 0x20, 0x01, 0x28, 0x06, 0x52,
+	0x07, 0x70, 0x72, 0x6f, 0x63, 0x65, 0x73, 0x73, 0x12, 0x2a, 0x0a, 0x11, 0x6f, 0x77, 0x6e, 0x5f,
+	0x63, 0x6f, 0x6e, 0x74, 0x65, 0x6e, 0x74, 0x5f, 0x74, 0x6f, 0x6b, 0x65, 0x6e, 0x18, 0x02, 0x20,
+	0x01, 0x28, 0x09, 0x52, 0x0f, 0x6f, 0x77, 0x6e, 0x43, 0x6f, 0x6e, 0x74, 0x65, 0x6e, 0x74, 0x54,
+	0x6f, 0x6b, 0x65, 0x6e, 0x22, 0xa9, 0x01, 0x0a, 0x0c, 0x50, 0x72, 0x65, 0x70, 0x61, 0x72, 0x65,
+	0x64, 0x46, 0x69, 0x6c, 0x65, 0x12, 0x2d, 0x0a, 0x07, 0x66, 0x69, 0x6c, 0x65, 0x5f, 0x69, 0x64,
+	0x18, 0x01, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x14, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72,
+	0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x46, 0x69, 0x6c, 0x65, 0x49, 0x64, 0x52, 0x06, 0x66, 0x69,
+	0x6c, 0x65, 0x49, 0x64, 0x12, 0x14, 0x0a, 0x05, 0x67, 0x72, 0x6f, 0x75, 0x70, 0x18, 0x02, 0x20,
+	0x01, 0x28, 0x09, 0x52, 0x05, 0x67, 0x72, 0x6f, 0x75, 0x70, 0x12, 0x17, 0x0a, 0x04, 0x6d, 0x6f,
+	0x64, 0x65, 0x18, 0x03, 0x20, 0x01, 0x28, 0x0d, 0x48, 0x00, 0x52, 0x04, 0x6d, 0x6f, 0x64, 0x65,
 	0x88, 0x01, 0x01, 0x12, 0x32, 0x0a, 0x08, 0x61, 0x63, 0x63, 0x65, 0x73, 0x73, 0x65, 0x64, 0x18,
-	0x02, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x16, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65,
+	0x04, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x16, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65,
 	0x65, 0x2e, 0x76, 0x31, 0x2e, 0x46, 0x69, 0x6c, 0x65, 0x54, 0x69, 0x6d, 0x65, 0x52, 0x08, 0x61,
-	0x63, 0x63, 0x65, 0x73, 0x73, 0x65, 0x64, 0x12, 0x32, 0x0a, 0x08, 0x6d, 0x6f, 0x64, 0x69, 0x66,
-	0x69, 0x65, 0x64, 0x18, 0x03, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x16, 0x2e, 0x62, 0x6c, 0x6f, 0x63,
-	0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x46, 0x69, 0x6c, 0x65, 0x54, 0x69, 0x6d,
-	0x65, 0x52, 0x08, 0x6d, 0x6f, 0x64, 0x69, 0x66, 0x69, 0x65, 0x64, 0x12, 0x22, 0x0a, 0x0d, 0x63,
-	0x6c, 0x65, 0x61, 0x72, 0x73, 0x5f, 0x73, 0x65, 0x74, 0x5f, 0x69, 0x64, 0x18, 0x04, 0x20, 0x01,
-	0x28, 0x08, 0x52, 0x0b, 0x63, 0x6c, 0x65, 0x61, 0x72, 0x73, 0x53, 0x65, 0x74, 0x49, 0x64, 0x42,
-	0x07, 0x0a, 0x05, 0x5f, 0x6d, 0x6f, 0x64, 0x65, 0x22, 0x3b, 0x0a, 0x0d, 0x57, 0x72, 0x69, 0x74,
+	0x63, 0x63, 0x65, 0x73, 0x73, 0x65, 0x64, 0x42, 0x07, 0x0a, 0x05, 0x5f, 0x6d, 0x6f, 0x64, 0x65,
+	0x22, 0xc1, 0x01, 0x0a, 0x11, 0x57, 0x72, 0x69, 0x74, 0x74, 0x65, 0x6e, 0x41, 0x74, 0x74, 0x72,
+	0x69, 0x62, 0x75, 0x74, 0x65, 0x73, 0x12, 0x17, 0x0a, 0x04, 0x6d, 0x6f, 0x64, 0x65, 0x18, 0x01,
+	0x20, 0x01, 0x28, 0x0d, 0x48, 0x00, 0x52, 0x04, 0x6d, 0x6f, 0x64, 0x65, 0x88, 0x01, 0x01, 0x12,
+	0x32, 0x0a, 0x08, 0x61, 0x63, 0x63, 0x65, 0x73, 0x73, 0x65, 0x64, 0x18, 0x02, 0x20, 0x01, 0x28,
+	0x0b, 0x32, 0x16, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31,
+	0x2e, 0x46, 0x69, 0x6c, 0x65, 0x54, 0x69, 0x6d, 0x65, 0x52, 0x08, 0x61, 0x63, 0x63, 0x65, 0x73,
+	0x73, 0x65, 0x64, 0x12, 0x32, 0x0a, 0x08, 0x6d, 0x6f, 0x64, 0x69, 0x66, 0x69, 0x65, 0x64, 0x18,
+	0x03, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x16, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65,
+	0x65, 0x2e, 0x76, 0x31, 0x2e, 0x46, 0x69, 0x6c, 0x65, 0x54, 0x69, 0x6d, 0x65, 0x52, 0x08, 0x6d,
+	0x6f, 0x64, 0x69, 0x66, 0x69, 0x65, 0x64, 0x12, 0x22, 0x0a, 0x0d, 0x63, 0x6c, 0x65, 0x61, 0x72,
+	0x73, 0x5f, 0x73, 0x65, 0x74, 0x5f, 0x69, 0x64, 0x18, 0x04, 0x20, 0x01, 0x28, 0x08, 0x52, 0x0b,
+	0x63, 0x6c, 0x65, 0x61, 0x72, 0x73, 0x53, 0x65, 0x74, 0x49, 0x64, 0x42, 0x07, 0x0a, 0x05, 0x5f,
+	0x6d, 0x6f, 0x64, 0x65, 0x22, 0x3b, 0x0a, 0x0d, 0x57, 0x72, 0x69, 0x74, 0x65, 0x52, 0x65, 0x73,
+	0x70, 0x6f, 0x6e, 0x73, 0x65, 0x12, 0x2a, 0x0a, 0x04, 0x69, 0x6e, 0x66, 0x6f, 0x18, 0x01, 0x20,
+	0x01, 0x28, 0x0b, 0x32, 0x16, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e,
+	0x76, 0x31, 0x2e, 0x46, 0x69, 0x6c, 0x65, 0x49, 0x6e, 0x66, 0x6f, 0x52, 0x04, 0x69, 0x6e, 0x66,
+	0x6f, 0x22, 0xd3, 0x01, 0x0a, 0x0d, 0x55, 0x70, 0x6c, 0x6f, 0x61, 0x64, 0x52, 0x65, 0x71, 0x75,
+	0x65, 0x73, 0x74, 0x12, 0x31, 0x0a, 0x06, 0x68, 0x65, 0x61, 0x64, 0x65, 0x72, 0x18, 0x01, 0x20,
+	0x01, 0x28, 0x0b, 0x32, 0x19, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e,
+	0x76, 0x31, 0x2e, 0x57, 0x72, 0x69, 0x74, 0x65, 0x48, 0x65, 0x61, 0x64, 0x65, 0x72, 0x52, 0x06,
+	0x68, 0x65, 0x61, 0x64, 0x65, 0x72, 0x12, 0x12, 0x0a, 0x04, 0x64, 0x61, 0x74, 0x61, 0x18, 0x02,
+	0x20, 0x01, 0x28, 0x0c, 0x52, 0x04, 0x64, 0x61, 0x74, 0x61, 0x12, 0x14, 0x0a, 0x05, 0x7a, 0x65,
+	0x72, 0x6f, 0x73, 0x18, 0x03, 0x20, 0x01, 0x28, 0x04, 0x52, 0x05, 0x7a, 0x65, 0x72, 0x6f, 0x73,
+	0x12, 0x2d, 0x0a, 0x10, 0x74, 0x6f, 0x74, 0x61, 0x6c, 0x5f, 0x62, 0x79, 0x74, 0x65, 0x5f, 0x63,
+	0x6f, 0x75, 0x6e, 0x74, 0x18, 0x04, 0x20, 0x01, 0x28, 0x04, 0x48, 0x00, 0x52, 0x0e, 0x74, 0x6f,
+	0x74, 0x61, 0x6c, 0x42, 0x79, 0x74, 0x65, 0x43, 0x6f, 0x75, 0x6e, 0x74, 0x88, 0x01, 0x01, 0x12,
+	0x21, 0x0a, 0x0c, 0x72, 0x65, 0x73, 0x75, 0x6d, 0x65, 0x5f, 0x74, 0x6f, 0x6b, 0x65, 0x6e, 0x18,
+	0x05, 0x20, 0x01, 0x28, 0x0c, 0x52, 0x0b, 0x72, 0x65, 0x73, 0x75, 0x6d, 0x65, 0x54, 0x6f, 0x6b,
+	0x65, 0x6e, 0x42, 0x13, 0x0a, 0x11, 0x5f, 0x74, 0x6f, 0x74, 0x61, 0x6c, 0x5f, 0x62, 0x79, 0x74,
+	0x65, 0x5f, 0x63, 0x6f, 0x75, 0x6e, 0x74, 0x22, 0xbb, 0x01, 0x0a, 0x0e, 0x55, 0x70, 0x6c, 0x6f,
+	0x61, 0x64, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65, 0x12, 0x21, 0x0a, 0x0c, 0x72, 0x65,
+	0x73, 0x75, 0x6d, 0x65, 0x5f, 0x74, 0x6f, 0x6b, 0x65, 0x6e, 0x18, 0x01, 0x20, 0x01, 0x28, 0x0c,
+	0x52, 0x0b, 0x72, 0x65, 0x73, 0x75, 0x6d, 0x65, 0x54, 0x6f, 0x6b, 0x65, 0x6e, 0x12, 0x2a, 0x0a,
+	0x11, 0x73, 0x74, 0x6f, 0x72, 0x65, 0x64, 0x5f, 0x62, 0x79, 0x74, 0x65, 0x5f, 0x63, 0x6f, 0x75,
+	0x6e, 0x74, 0x18, 0x02, 0x20, 0x01, 0x28, 0x04, 0x52, 0x0f, 0x73, 0x74, 0x6f, 0x72, 0x65, 0x64,
+	0x42, 0x79, 0x74, 0x65, 0x43, 0x6f, 0x75, 0x6e, 0x74, 0x12, 0x2e, 0x0a, 0x13, 0x72, 0x65, 0x63,
+	0x65, 0x69, 0x76, 0x65, 0x64, 0x5f, 0x62, 0x79, 0x74, 0x65, 0x5f, 0x63, 0x6f, 0x75, 0x6e, 0x74,
+	0x18, 0x03, 0x20, 0x01, 0x28, 0x04, 0x52, 0x11, 0x72, 0x65, 0x63, 0x65, 0x69, 0x76, 0x65, 0x64,
+	0x42, 0x79, 0x74, 0x65, 0x43, 0x6f, 0x75, 0x6e, 0x74, 0x12, 0x2a, 0x0a, 0x04, 0x69, 0x6e, 0x66,
+	0x6f, 0x18, 0x04, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x16, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74,
+	0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x46, 0x69, 0x6c, 0x65, 0x49, 0x6e, 0x66, 0x6f, 0x52,
+	0x04, 0x69, 0x6e, 0x66, 0x6f, 0x22, 0x4c, 0x0a, 0x13, 0x43, 0x61, 0x6e, 0x63, 0x65, 0x6c, 0x55,
+	0x70, 0x6c, 0x6f, 0x61, 0x64, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x12, 0x12, 0x0a, 0x04,
+	0x70, 0x61, 0x74, 0x68, 0x18, 0x01, 0x20, 0x01, 0x28, 0x09, 0x52, 0x04, 0x70, 0x61, 0x74, 0x68,
+	0x12, 0x21, 0x0a, 0x0c, 0x72, 0x65, 0x73, 0x75, 0x6d, 0x65, 0x5f, 0x74, 0x6f, 0x6b, 0x65, 0x6e,
+	0x18, 0x02, 0x20, 0x01, 0x28, 0x0c, 0x52, 0x0b, 0x72, 0x65, 0x73, 0x75, 0x6d, 0x65, 0x54, 0x6f,
+	0x6b, 0x65, 0x6e, 0x22, 0x16, 0x0a, 0x14, 0x43, 0x61, 0x6e, 0x63, 0x65, 0x6c, 0x55, 0x70, 0x6c,
+	0x6f, 0x61, 0x64, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65, 0x22, 0xbe, 0x02, 0x0a, 0x0f,
+	0x54, 0x72, 0x75, 0x6e, 0x63, 0x61, 0x74, 0x65, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x12,
+	0x12, 0x0a, 0x04, 0x70, 0x61, 0x74, 0x68, 0x18, 0x01, 0x20, 0x01, 0x28, 0x09, 0x52, 0x04, 0x70,
+	0x61, 0x74, 0x68, 0x12, 0x12, 0x0a, 0x04, 0x73, 0x69, 0x7a, 0x65, 0x18, 0x02, 0x20, 0x01, 0x28,
+	0x04, 0x52, 0x04, 0x73, 0x69, 0x7a, 0x65, 0x12, 0x37, 0x0a, 0x09, 0x6f, 0x70, 0x65, 0x72, 0x61,
+	0x74, 0x69, 0x6f, 0x6e, 0x18, 0x03, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x19, 0x2e, 0x62, 0x6c, 0x6f,
+	0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x4f, 0x70, 0x65, 0x72, 0x61, 0x74,
+	0x69, 0x6f, 0x6e, 0x49, 0x64, 0x52, 0x09, 0x6f, 0x70, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e,
+	0x12, 0x1b, 0x0a, 0x09, 0x6f, 0x70, 0x65, 0x6e, 0x5f, 0x66, 0x69, 0x6c, 0x65, 0x18, 0x04, 0x20,
+	0x01, 0x28, 0x09, 0x52, 0x08, 0x6f, 0x70, 0x65, 0x6e, 0x46, 0x69, 0x6c, 0x65, 0x12, 0x2d, 0x0a,
+	0x05, 0x6b, 0x6e, 0x6f, 0x77, 0x6e, 0x18, 0x05, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x17, 0x2e, 0x62,
+	0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x4b, 0x6e, 0x6f, 0x77,
+	0x6e, 0x46, 0x69, 0x6c, 0x65, 0x52, 0x05, 0x6b, 0x6e, 0x6f, 0x77, 0x6e, 0x12, 0x19, 0x0a, 0x08,
+	0x74, 0x6f, 0x5f, 0x74, 0x72, 0x61, 0x73, 0x68, 0x18, 0x06, 0x20, 0x01, 0x28, 0x08, 0x52, 0x07,
+	0x74, 0x6f, 0x54, 0x72, 0x61, 0x73, 0x68, 0x12, 0x2e, 0x0a, 0x13, 0x6d, 0x69, 0x6e, 0x69, 0x6d,
+	0x75, 0x6d, 0x5f, 0x61, 0x67, 0x65, 0x5f, 0x73, 0x65, 0x63, 0x6f, 0x6e, 0x64, 0x73, 0x18, 0x07,
+	0x20, 0x01, 0x28, 0x0d, 0x52, 0x11, 0x6d, 0x69, 0x6e, 0x69, 0x6d, 0x75, 0x6d, 0x41, 0x67, 0x65,
+	0x53, 0x65, 0x63, 0x6f, 0x6e, 0x64, 0x73, 0x12, 0x33, 0x0a, 0x06, 0x6f, 0x72, 0x69, 0x67, 0x69,
+	0x6e, 0x18, 0x08, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x1b, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74,
+	0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x4f, 0x72,
+	0x69, 0x67, 0x69, 0x6e, 0x52, 0x06, 0x6f, 0x72, 0x69, 0x67, 0x69, 0x6e, 0x22, 0x3e, 0x0a, 0x10,
+	0x54, 0x72, 0x75, 0x6e, 0x63, 0x61, 0x74, 0x65, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65,
+	0x12, 0x2a, 0x0a, 0x04, 0x69, 0x6e, 0x66, 0x6f, 0x18, 0x01, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x16,
+	0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x46, 0x69,
+	0x6c, 0x65, 0x49, 0x6e, 0x66, 0x6f, 0x52, 0x04, 0x69, 0x6e, 0x66, 0x6f, 0x22, 0xda, 0x03, 0x0a,
+	0x0f, 0x4f, 0x70, 0x65, 0x6e, 0x46, 0x69, 0x6c, 0x65, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74,
+	0x12, 0x12, 0x0a, 0x04, 0x70, 0x61, 0x74, 0x68, 0x18, 0x01, 0x20, 0x01, 0x28, 0x09, 0x52, 0x04,
+	0x70, 0x61, 0x74, 0x68, 0x12, 0x16, 0x0a, 0x06, 0x77, 0x72, 0x69, 0x74, 0x65, 0x73, 0x18, 0x02,
+	0x20, 0x01, 0x28, 0x08, 0x52, 0x06, 0x77, 0x72, 0x69, 0x74, 0x65, 0x73, 0x12, 0x18, 0x0a, 0x07,
+	0x63, 0x72, 0x65, 0x61, 0x74, 0x65, 0x73, 0x18, 0x03, 0x20, 0x01, 0x28, 0x08, 0x52, 0x07, 0x63,
+	0x72, 0x65, 0x61, 0x74, 0x65, 0x73, 0x12, 0x12, 0x0a, 0x04, 0x6d, 0x6f, 0x64, 0x65, 0x18, 0x04,
+	0x20, 0x01, 0x28, 0x0d, 0x52, 0x04, 0x6d, 0x6f, 0x64, 0x65, 0x12, 0x14, 0x0a, 0x05, 0x6f, 0x77,
+	0x6e, 0x65, 0x72, 0x18, 0x05, 0x20, 0x01, 0x28, 0x09, 0x52, 0x05, 0x6f, 0x77, 0x6e, 0x65, 0x72,
+	0x12, 0x1c, 0x0a, 0x09, 0x65, 0x78, 0x63, 0x6c, 0x75, 0x73, 0x69, 0x76, 0x65, 0x18, 0x06, 0x20,
+	0x01, 0x28, 0x08, 0x52, 0x09, 0x65, 0x78, 0x63, 0x6c, 0x75, 0x73, 0x69, 0x76, 0x65, 0x12, 0x22,
+	0x0a, 0x0a, 0x65, 0x78, 0x61, 0x63, 0x74, 0x5f, 0x6d, 0x6f, 0x64, 0x65, 0x18, 0x07, 0x20, 0x01,
+	0x28, 0x0d, 0x48, 0x00, 0x52, 0x09, 0x65, 0x78, 0x61, 0x63, 0x74, 0x4d, 0x6f, 0x64, 0x65, 0x88,
+	0x01, 0x01, 0x12, 0x37, 0x0a, 0x09, 0x6f, 0x70, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x18,
+	0x08, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x19, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65,
+	0x65, 0x2e, 0x76, 0x31, 0x2e, 0x4f, 0x70, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x49, 0x64,
+	0x52, 0x09, 0x6f, 0x70, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x12, 0x30, 0x0a, 0x04, 0x75,
+	0x6e, 0x69, 0x78, 0x18, 0x09, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x1c, 0x2e, 0x62, 0x6c, 0x6f, 0x63,
+	0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x55, 0x6e, 0x69, 0x78, 0x41, 0x74, 0x74,
+	0x72, 0x69, 0x62, 0x75, 0x74, 0x65, 0x73, 0x52, 0x04, 0x75, 0x6e, 0x69, 0x78, 0x12, 0x2d, 0x0a,
+	0x05, 0x6b, 0x6e, 0x6f, 0x77, 0x6e, 0x18, 0x0a, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x17, 0x2e, 0x62,
+	0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x4b, 0x6e, 0x6f, 0x77,
+	0x6e, 0x46, 0x69, 0x6c, 0x65, 0x52, 0x05, 0x6b, 0x6e, 0x6f, 0x77, 0x6e, 0x12, 0x14, 0x0a, 0x05,
+	0x70, 0x72, 0x6f, 0x6f, 0x66, 0x18, 0x0b, 0x20, 0x01, 0x28, 0x0c, 0x52, 0x05, 0x70, 0x72, 0x6f,
+	0x6f, 0x66, 0x12, 0x21, 0x0a, 0x0c, 0x72, 0x65, 0x73, 0x65, 0x72, 0x76, 0x65, 0x73, 0x5f, 0x69,
+	0x64, 0x73, 0x18, 0x0c, 0x20, 0x01, 0x28, 0x08, 0x52, 0x0b, 0x72, 0x65, 0x73, 0x65, 0x72, 0x76,
+	0x65, 0x73, 0x49, 0x64, 0x73, 0x12, 0x33, 0x0a, 0x06, 0x6f, 0x72, 0x69, 0x67, 0x69, 0x6e, 0x18,
+	0x0d, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x1b, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65,
+	0x65, 0x2e, 0x76, 0x31, 0x2e, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x4f, 0x72, 0x69, 0x67,
+	0x69, 0x6e, 0x52, 0x06, 0x6f, 0x72, 0x69, 0x67, 0x69, 0x6e, 0x42, 0x0d, 0x0a, 0x0b, 0x5f, 0x65,
+	0x78, 0x61, 0x63, 0x74, 0x5f, 0x6d, 0x6f, 0x64, 0x65, 0x22, 0xd2, 0x02, 0x0a, 0x10, 0x4f, 0x70,
+	0x65, 0x6e, 0x46, 0x69, 0x6c, 0x65, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65, 0x12, 0x1b,
+	0x0a, 0x09, 0x6f, 0x70, 0x65, 0x6e, 0x5f, 0x66, 0x69, 0x6c, 0x65, 0x18, 0x01, 0x20, 0x01, 0x28,
+	0x09, 0x52, 0x08, 0x6f, 0x70, 0x65, 0x6e, 0x46, 0x69, 0x6c, 0x65, 0x12, 0x19, 0x0a, 0x08, 0x6c,
+	0x65, 0x61, 0x73, 0x65, 0x5f, 0x6d, 0x73, 0x18, 0x02, 0x20, 0x01, 0x28, 0x0d, 0x52, 0x07, 0x6c,
+	0x65, 0x61, 0x73, 0x65, 0x4d, 0x73, 0x12, 0x2a, 0x0a, 0x04, 0x69, 0x6e, 0x66, 0x6f, 0x18, 0x03,
+	0x20, 0x01, 0x28, 0x0b, 0x32, 0x16, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65,
+	0x2e, 0x76, 0x31, 0x2e, 0x46, 0x69, 0x6c, 0x65, 0x49, 0x6e, 0x66, 0x6f, 0x52, 0x04, 0x69, 0x6e,
+	0x66, 0x6f, 0x12, 0x19, 0x0a, 0x08, 0x77, 0x61, 0x73, 0x5f, 0x6d, 0x61, 0x64, 0x65, 0x18, 0x04,
+	0x20, 0x01, 0x28, 0x08, 0x52, 0x07, 0x77, 0x61, 0x73, 0x4d, 0x61, 0x64, 0x65, 0x12, 0x16, 0x0a,
+	0x06, 0x68, 0x6f, 0x6c, 0x64, 0x65, 0x72, 0x18, 0x05, 0x20, 0x01, 0x28, 0x0c, 0x52, 0x06, 0x68,
+	0x6f, 0x6c, 0x64, 0x65, 0x72, 0x12, 0x23, 0x0a, 0x0d, 0x6f, 0x72, 0x64, 0x65, 0x72, 0x73, 0x5f,
+	0x77, 0x72, 0x69, 0x74, 0x65, 0x73, 0x18, 0x06, 0x20, 0x01, 0x28, 0x08, 0x52, 0x0c, 0x6f, 0x72,
+	0x64, 0x65, 0x72, 0x73, 0x57, 0x72, 0x69, 0x74, 0x65, 0x73, 0x12, 0x14, 0x0a, 0x05, 0x70, 0x72,
+	0x6f, 0x6f, 0x66, 0x18, 0x07, 0x20, 0x01, 0x28, 0x0c, 0x52, 0x05, 0x70, 0x72, 0x6f, 0x6f, 0x66,
+	0x12, 0x40, 0x0a, 0x11, 0x66, 0x69, 0x72, 0x73, 0x74, 0x5f, 0x72, 0x65, 0x73, 0x65, 0x72, 0x76,
+	0x65, 0x64, 0x5f, 0x69, 0x64, 0x18, 0x08, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x14, 0x2e, 0x62, 0x6c,
+	0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x46, 0x69, 0x6c, 0x65, 0x49,
+	0x64, 0x52, 0x0f, 0x66, 0x69, 0x72, 0x73, 0x74, 0x52, 0x65, 0x73, 0x65, 0x72, 0x76, 0x65, 0x64,
+	0x49, 0x64, 0x12, 0x2a, 0x0a, 0x11, 0x72, 0x65, 0x73, 0x65, 0x72, 0x76, 0x65, 0x64, 0x5f, 0x69,
+	0x64, 0x5f, 0x63, 0x6f, 0x75, 0x6e, 0x74, 0x18, 0x09, 0x20, 0x01, 0x28, 0x0d, 0x52, 0x0f, 0x72,
+	0x65, 0x73, 0x65, 0x72, 0x76, 0x65, 0x64, 0x49, 0x64, 0x43, 0x6f, 0x75, 0x6e, 0x74, 0x22, 0x31,
+	0x0a, 0x10, 0x4b, 0x65, 0x65, 0x70, 0x46, 0x69, 0x6c, 0x65, 0x73, 0x52, 0x65, 0x71, 0x75, 0x65,
+	0x73, 0x74, 0x12, 0x1d, 0x0a, 0x0a, 0x6f, 0x70, 0x65, 0x6e, 0x5f, 0x66, 0x69, 0x6c, 0x65, 0x73,
+	0x18, 0x01, 0x20, 0x03, 0x28, 0x09, 0x52, 0x09, 0x6f, 0x70, 0x65, 0x6e, 0x46, 0x69, 0x6c, 0x65,
+	0x73, 0x22, 0x41, 0x0a, 0x11, 0x4b, 0x65, 0x65, 0x70, 0x46, 0x69, 0x6c, 0x65, 0x73, 0x52, 0x65,
+	0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65, 0x12, 0x2c, 0x0a, 0x05, 0x66, 0x69, 0x6c, 0x65, 0x73, 0x18,
+	0x01, 0x20, 0x03, 0x28, 0x0b, 0x32, 0x16, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65,
+	0x65, 0x2e, 0x76, 0x31, 0x2e, 0x4b, 0x65, 0x70, 0x74, 0x46, 0x69, 0x6c, 0x65, 0x52, 0x05, 0x66,
+	0x69, 0x6c, 0x65, 0x73, 0x22, 0x61, 0x0a, 0x08, 0x4b, 0x65, 0x70, 0x74, 0x46, 0x69, 0x6c, 0x65,
+	0x12, 0x19, 0x0a, 0x08, 0x6c, 0x65, 0x61, 0x73, 0x65, 0x5f, 0x6d, 0x73, 0x18, 0x01, 0x20, 0x01,
+	0x28, 0x0d, 0x52, 0x07, 0x6c, 0x65, 0x61, 0x73, 0x65, 0x4d, 0x73, 0x12, 0x24, 0x0a, 0x0e, 0x68,
+	0x61, 0x73, 0x5f, 0x6c, 0x6f, 0x73, 0x74, 0x5f, 0x6c, 0x6f, 0x63, 0x6b, 0x73, 0x18, 0x02, 0x20,
+	0x01, 0x28, 0x08, 0x52, 0x0c, 0x68, 0x61, 0x73, 0x4c, 0x6f, 0x73, 0x74, 0x4c, 0x6f, 0x63, 0x6b,
+	0x73, 0x12, 0x14, 0x0a, 0x05, 0x70, 0x72, 0x6f, 0x6f, 0x66, 0x18, 0x03, 0x20, 0x01, 0x28, 0x0c,
+	0x52, 0x05, 0x70, 0x72, 0x6f, 0x6f, 0x66, 0x22, 0xf3, 0x01, 0x0a, 0x0f, 0x4c, 0x6f, 0x63, 0x6b,
+	0x46, 0x69, 0x6c, 0x65, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x12, 0x1b, 0x0a, 0x09, 0x6f,
+	0x70, 0x65, 0x6e, 0x5f, 0x66, 0x69, 0x6c, 0x65, 0x18, 0x01, 0x20, 0x01, 0x28, 0x09, 0x52, 0x08,
+	0x6f, 0x70, 0x65, 0x6e, 0x46, 0x69, 0x6c, 0x65, 0x12, 0x2a, 0x0a, 0x04, 0x6b, 0x69, 0x6e, 0x64,
+	0x18, 0x02, 0x20, 0x01, 0x28, 0x0e, 0x32, 0x16, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72,
+	0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x4c, 0x6f, 0x63, 0x6b, 0x4b, 0x69, 0x6e, 0x64, 0x52, 0x04,
+	0x6b, 0x69, 0x6e, 0x64, 0x12, 0x16, 0x0a, 0x06, 0x6f, 0x66, 0x66, 0x73, 0x65, 0x74, 0x18, 0x03,
+	0x20, 0x01, 0x28, 0x04, 0x52, 0x06, 0x6f, 0x66, 0x66, 0x73, 0x65, 0x74, 0x12, 0x16, 0x0a, 0x06,
+	0x6c, 0x65, 0x6e, 0x67, 0x74, 0x68, 0x18, 0x04, 0x20, 0x01, 0x28, 0x04, 0x52, 0x06, 0x6c, 0x65,
+	0x6e, 0x67, 0x74, 0x68, 0x12, 0x17, 0x0a, 0x07, 0x77, 0x61, 0x69, 0x74, 0x5f, 0x6d, 0x73, 0x18,
+	0x05, 0x20, 0x01, 0x28, 0x0d, 0x52, 0x06, 0x77, 0x61, 0x69, 0x74, 0x4d, 0x73, 0x12, 0x23, 0x0a,
+	0x0d, 0x66, 0x6f, 0x72, 0x6d, 0x65, 0x72, 0x5f, 0x68, 0x6f, 0x6c, 0x64, 0x65, 0x72, 0x18, 0x06,
+	0x20, 0x01, 0x28, 0x0c, 0x52, 0x0c, 0x66, 0x6f, 0x72, 0x6d, 0x65, 0x72, 0x48, 0x6f, 0x6c, 0x64,
+	0x65, 0x72, 0x12, 0x29, 0x0a, 0x10, 0x6f, 0x75, 0x74, 0x6c, 0x69, 0x76, 0x65, 0x73, 0x5f, 0x70,
+	0x72, 0x6f, 0x63, 0x65, 0x73, 0x73, 0x18, 0x07, 0x20, 0x01, 0x28, 0x08, 0x52, 0x0f, 0x6f, 0x75,
+	0x74, 0x6c, 0x69, 0x76, 0x65, 0x73, 0x50, 0x72, 0x6f, 0x63, 0x65, 0x73, 0x73, 0x22, 0x78, 0x0a,
+	0x10, 0x4c, 0x6f, 0x63, 0x6b, 0x46, 0x69, 0x6c, 0x65, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73,
+	0x65, 0x12, 0x14, 0x0a, 0x05, 0x74, 0x6f, 0x6b, 0x65, 0x6e, 0x18, 0x01, 0x20, 0x01, 0x28, 0x04,
+	0x52, 0x05, 0x74, 0x6f, 0x6b, 0x65, 0x6e, 0x12, 0x19, 0x0a, 0x08, 0x6c, 0x65, 0x61, 0x73, 0x65,
+	0x5f, 0x6d, 0x73, 0x18, 0x02, 0x20, 0x01, 0x28, 0x0d, 0x52, 0x07, 0x6c, 0x65, 0x61, 0x73, 0x65,
+	0x4d, 0x73, 0x12, 0x1b, 0x0a, 0x09, 0x77, 0x65, 0x72, 0x65, 0x5f, 0x6c, 0x6f, 0x73, 0x74, 0x18,
+	0x03, 0x20, 0x01, 0x28, 0x08, 0x52, 0x08, 0x77, 0x65, 0x72, 0x65, 0x4c, 0x6f, 0x73, 0x74, 0x12,
+	0x16, 0x0a, 0x06, 0x68, 0x6f, 0x6c, 0x64, 0x65, 0x72, 0x18, 0x04, 0x20, 0x01, 0x28, 0x0c, 0x52,
+	0x06, 0x68, 0x6f, 0x6c, 0x64, 0x65, 0x72, 0x22, 0x8e, 0x01, 0x0a, 0x13, 0x46, 0x69, 0x6e, 0x64,
+	0x46, 0x69, 0x6c, 0x65, 0x4c, 0x6f, 0x63, 0x6b, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x12,
+	0x1b, 0x0a, 0x09, 0x6f, 0x70, 0x65, 0x6e, 0x5f, 0x66, 0x69, 0x6c, 0x65, 0x18, 0x01, 0x20, 0x01,
+	0x28, 0x09, 0x52, 0x08, 0x6f, 0x70, 0x65, 0x6e, 0x46, 0x69, 0x6c, 0x65, 0x12, 0x2a, 0x0a, 0x04,
+	0x6b, 0x69, 0x6e, 0x64, 0x18, 0x02, 0x20, 0x01, 0x28, 0x0e, 0x32, 0x16, 0x2e, 0x62, 0x6c, 0x6f,
+	0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x4c, 0x6f, 0x63, 0x6b, 0x4b, 0x69,
+	0x6e, 0x64, 0x52, 0x04, 0x6b, 0x69, 0x6e, 0x64, 0x12, 0x16, 0x0a, 0x06, 0x6f, 0x66, 0x66, 0x73,
+	0x65, 0x74, 0x18, 0x03, 0x20, 0x01, 0x28, 0x04, 0x52, 0x06, 0x6f, 0x66, 0x66, 0x73, 0x65, 0x74,
+	0x12, 0x16, 0x0a, 0x06, 0x6c, 0x65, 0x6e, 0x67, 0x74, 0x68, 0x18, 0x04, 0x20, 0x01, 0x28, 0x04,
+	0x52, 0x06, 0x6c, 0x65, 0x6e, 0x67, 0x74, 0x68, 0x22, 0x42, 0x0a, 0x14, 0x46, 0x69, 0x6e, 0x64,
+	0x46, 0x69, 0x6c, 0x65, 0x4c, 0x6f, 0x63, 0x6b, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65,
+	0x12, 0x2a, 0x0a, 0x04, 0x6c, 0x6f, 0x63, 0x6b, 0x18, 0x01, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x16,
+	0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x46, 0x69,
+	0x6c, 0x65, 0x4c, 0x6f, 0x63, 0x6b, 0x52, 0x04, 0x6c, 0x6f, 0x63, 0x6b, 0x22, 0x32, 0x0a, 0x11,
+	0x43, 0x6c, 0x6f, 0x73, 0x65, 0x46, 0x69, 0x6c, 0x65, 0x73, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73,
+	0x74, 0x12, 0x1d, 0x0a, 0x0a, 0x6f, 0x70, 0x65, 0x6e, 0x5f, 0x66, 0x69, 0x6c, 0x65, 0x73, 0x18,
+	0x01, 0x20, 0x03, 0x28, 0x09, 0x52, 0x09, 0x6f, 0x70, 0x65, 0x6e, 0x46, 0x69, 0x6c, 0x65, 0x73,
+	0x22, 0x14, 0x0a, 0x12, 0x43, 0x6c, 0x6f, 0x73, 0x65, 0x46, 0x69, 0x6c, 0x65, 0x73, 0x52, 0x65,
+	0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65, 0x22, 0xee, 0x04, 0x0a, 0x0d, 0x52, 0x65, 0x6e, 0x61, 0x6d,
+	0x65, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x12, 0x12, 0x0a, 0x04, 0x66, 0x72, 0x6f, 0x6d,
+	0x18, 0x01, 0x20, 0x01, 0x28, 0x09, 0x52, 0x04, 0x66, 0x72, 0x6f, 0x6d, 0x12, 0x0e, 0x0a, 0x02,
+	0x74, 0x6f, 0x18, 0x02, 0x20, 0x01, 0x28, 0x09, 0x52, 0x02, 0x74, 0x6f, 0x12, 0x1d, 0x0a, 0x0a,
+	0x6e, 0x6f, 0x5f, 0x72, 0x65, 0x70, 0x6c, 0x61, 0x63, 0x65, 0x18, 0x03, 0x20, 0x01, 0x28, 0x08,
+	0x52, 0x09, 0x6e, 0x6f, 0x52, 0x65, 0x70, 0x6c, 0x61, 0x63, 0x65, 0x12, 0x37, 0x0a, 0x09, 0x6f,
+	0x70, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x18, 0x04, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x19,
+	0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x4f, 0x70,
+	0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x49, 0x64, 0x52, 0x09, 0x6f, 0x70, 0x65, 0x72, 0x61,
+	0x74, 0x69, 0x6f, 0x6e, 0x12, 0x30, 0x0a, 0x14, 0x61, 0x63, 0x63, 0x65, 0x70, 0x74, 0x73, 0x5f,
+	0x6d, 0x6f, 0x72, 0x65, 0x5f, 0x72, 0x65, 0x61, 0x64, 0x65, 0x72, 0x73, 0x18, 0x05, 0x20, 0x01,
+	0x28, 0x08, 0x52, 0x12, 0x61, 0x63, 0x63, 0x65, 0x70, 0x74, 0x73, 0x4d, 0x6f, 0x72, 0x65, 0x52,
+	0x65, 0x61, 0x64, 0x65, 0x72, 0x73, 0x12, 0x1a, 0x0a, 0x08, 0x65, 0x78, 0x63, 0x68, 0x61, 0x6e,
+	0x67, 0x65, 0x18, 0x06, 0x20, 0x01, 0x28, 0x08, 0x52, 0x08, 0x65, 0x78, 0x63, 0x68, 0x61, 0x6e,
+	0x67, 0x65, 0x12, 0x36, 0x0a, 0x0a, 0x6b, 0x6e, 0x6f, 0x77, 0x6e, 0x5f, 0x66, 0x72, 0x6f, 0x6d,
+	0x18, 0x07, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x17, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72,
+	0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x4b, 0x6e, 0x6f, 0x77, 0x6e, 0x46, 0x69, 0x6c, 0x65, 0x52,
+	0x09, 0x6b, 0x6e, 0x6f, 0x77, 0x6e, 0x46, 0x72, 0x6f, 0x6d, 0x12, 0x32, 0x0a, 0x08, 0x6b, 0x6e,
+	0x6f, 0x77, 0x6e, 0x5f, 0x74, 0x6f, 0x18, 0x08, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x17, 0x2e, 0x62,
+	0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x4b, 0x6e, 0x6f, 0x77,
+	0x6e, 0x46, 0x69, 0x6c, 0x65, 0x52, 0x07, 0x6b, 0x6e, 0x6f, 0x77, 0x6e, 0x54, 0x6f, 0x12, 0x27,
+	0x0a, 0x0f, 0x69, 0x6e, 0x68, 0x65, 0x72, 0x69, 0x74, 0x73, 0x5f, 0x61, 0x63, 0x63, 0x65, 0x73,
+	0x73, 0x18, 0x09, 0x20, 0x01, 0x28, 0x08, 0x52, 0x0e, 0x69, 0x6e, 0x68, 0x65, 0x72, 0x69, 0x74,
+	0x73, 0x41, 0x63, 0x63, 0x65, 0x73, 0x73, 0x12, 0x1d, 0x0a, 0x0a, 0x6b, 0x65, 0x65, 0x70, 0x73,
+	0x5f, 0x6d, 0x6f, 0x64, 0x65, 0x18, 0x0a, 0x20, 0x01, 0x28, 0x08, 0x52, 0x09, 0x6b, 0x65, 0x65,
+	0x70, 0x73, 0x4d, 0x6f, 0x64, 0x65, 0x12, 0x2a, 0x0a, 0x11, 0x72, 0x65, 0x70, 0x6c, 0x61, 0x63,
+	0x65, 0x64, 0x5f, 0x74, 0x6f, 0x5f, 0x74, 0x72, 0x61, 0x73, 0x68, 0x18, 0x0b, 0x20, 0x01, 0x28,
+	0x08, 0x52, 0x0f, 0x72, 0x65, 0x70, 0x6c, 0x61, 0x63, 0x65, 0x64, 0x54, 0x6f, 0x54, 0x72, 0x61,
+	0x73, 0x68, 0x12, 0x2b, 0x0a, 0x11, 0x72, 0x65, 0x70, 0x6c, 0x61, 0x63, 0x65, 0x73, 0x5f, 0x63,
+	0x6f, 0x6e, 0x74, 0x65, 0x6e, 0x74, 0x73, 0x18, 0x0c, 0x20, 0x01, 0x28, 0x08, 0x52, 0x10, 0x72,
+	0x65, 0x70, 0x6c, 0x61, 0x63, 0x65, 0x73, 0x43, 0x6f, 0x6e, 0x74, 0x65, 0x6e, 0x74, 0x73, 0x12,
+	0x21, 0x0a, 0x0c, 0x6b, 0x65, 0x70, 0x74, 0x5f, 0x73, 0x65, 0x63, 0x6f, 0x6e, 0x64, 0x73, 0x18,
+	0x0d, 0x20, 0x01, 0x28, 0x0d, 0x52, 0x0b, 0x6b, 0x65, 0x70, 0x74, 0x53, 0x65, 0x63, 0x6f, 0x6e,
+	0x64, 0x73, 0x12, 0x2e, 0x0a, 0x13, 0x6d, 0x69, 0x6e, 0x69, 0x6d, 0x75, 0x6d, 0x5f, 0x61, 0x67,
+	0x65, 0x5f, 0x73, 0x65, 0x63, 0x6f, 0x6e, 0x64, 0x73, 0x18, 0x0e, 0x20, 0x01, 0x28, 0x0d, 0x52,
+	0x11, 0x6d, 0x69, 0x6e, 0x69, 0x6d, 0x75, 0x6d, 0x41, 0x67, 0x65, 0x53, 0x65, 0x63, 0x6f, 0x6e,
+	0x64, 0x73, 0x12, 0x33, 0x0a, 0x06, 0x6f, 0x72, 0x69, 0x67, 0x69, 0x6e, 0x18, 0x0f, 0x20, 0x01,
+	0x28, 0x0b, 0x32, 0x1b, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76,
+	0x31, 0x2e, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x4f, 0x72, 0x69, 0x67, 0x69, 0x6e, 0x52,
+	0x06, 0x6f, 0x72, 0x69, 0x67, 0x69, 0x6e, 0x22, 0x3c, 0x0a, 0x0e, 0x52, 0x65, 0x6e, 0x61, 0x6d,
 	0x65, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65, 0x12, 0x2a, 0x0a, 0x04, 0x69, 0x6e, 0x66,
 	0x6f, 0x18, 0x01, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x16, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74,
 	0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x46, 0x69, 0x6c, 0x65, 0x49, 0x6e, 0x66, 0x6f, 0x52,
-	0x04, 0x69, 0x6e, 0x66, 0x6f, 0x22, 0xd3, 0x01, 0x0a, 0x0d, 0x55, 0x70, 0x6c, 0x6f, 0x61, 0x64,
-	0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x12, 0x31, 0x0a, 0x06, 0x68, 0x65, 0x61, 0x64, 0x65,
-	0x72, 0x18, 0x01, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x19, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74,
-	0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x57, 0x72, 0x69, 0x74, 0x65, 0x48, 0x65, 0x61, 0x64,
-	0x65, 0x72, 0x52, 0x06, 0x68, 0x65, 0x61, 0x64, 0x65, 0x72, 0x12, 0x12, 0x0a, 0x04, 0x64, 0x61,
-	0x74, 0x61, 0x18, 0x02, 0x20, 0x01, 0x28, 0x0c, 0x52, 0x04, 0x64, 0x61, 0x74, 0x61, 0x12, 0x14,
-	0x0a, 0x05, 0x7a, 0x65, 0x72, 0x6f, 0x73, 0x18, 0x03, 0x20, 0x01, 0x28, 0x04, 0x52, 0x05, 0x7a,
-	0x65, 0x72, 0x6f, 0x73, 0x12, 0x2d, 0x0a, 0x10, 0x74, 0x6f, 0x74, 0x61, 0x6c, 0x5f, 0x62, 0x79,
-	0x74, 0x65, 0x5f, 0x63, 0x6f, 0x75, 0x6e, 0x74, 0x18, 0x04, 0x20, 0x01, 0x28, 0x04, 0x48, 0x00,
-	0x52, 0x0e, 0x74, 0x6f, 0x74, 0x61, 0x6c, 0x42, 0x79, 0x74, 0x65, 0x43, 0x6f, 0x75, 0x6e, 0x74,
-	0x88, 0x01, 0x01, 0x12, 0x21, 0x0a, 0x0c, 0x72, 0x65, 0x73, 0x75, 0x6d, 0x65, 0x5f, 0x74, 0x6f,
-	0x6b, 0x65, 0x6e, 0x18, 0x05, 0x20, 0x01, 0x28, 0x0c, 0x52, 0x0b, 0x72, 0x65, 0x73, 0x75, 0x6d,
-	0x65, 0x54, 0x6f, 0x6b, 0x65, 0x6e, 0x42, 0x13, 0x0a, 0x11, 0x5f, 0x74, 0x6f, 0x74, 0x61, 0x6c,
-	0x5f, 0x62, 0x79, 0x74, 0x65, 0x5f, 0x63, 0x6f, 0x75, 0x6e, 0x74, 0x22, 0xbb, 0x01, 0x0a, 0x0e,
-	0x55, 0x70, 0x6c, 0x6f, 0x61, 0x64, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65, 0x12, 0x21,
-	0x0a, 0x0c, 0x72, 0x65, 0x73, 0x75, 0x6d, 0x65, 0x5f, 0x74, 0x6f, 0x6b, 0x65, 0x6e, 0x18, 0x01,
-	0x20, 0x01, 0x28, 0x0c, 0x52, 0x0b, 0x72, 0x65, 0x73, 0x75, 0x6d, 0x65, 0x54, 0x6f, 0x6b, 0x65,
-	0x6e, 0x12, 0x2a, 0x0a, 0x11, 0x73, 0x74, 0x6f, 0x72, 0x65, 0x64, 0x5f, 0x62, 0x79, 0x74, 0x65,
-	0x5f, 0x63, 0x6f, 0x75, 0x6e, 0x74, 0x18, 0x02, 0x20, 0x01, 0x28, 0x04, 0x52, 0x0f, 0x73, 0x74,
-	0x6f, 0x72, 0x65, 0x64, 0x42, 0x79, 0x74, 0x65, 0x43, 0x6f, 0x75, 0x6e, 0x74, 0x12, 0x2e, 0x0a,
-	0x13, 0x72, 0x65, 0x63, 0x65, 0x69, 0x76, 0x65, 0x64, 0x5f, 0x62, 0x79, 0x74, 0x65, 0x5f, 0x63,
-	0x6f, 0x75, 0x6e, 0x74, 0x18, 0x03, 0x20, 0x01, 0x28, 0x04, 0x52, 0x11, 0x72, 0x65, 0x63, 0x65,
-	0x69, 0x76, 0x65, 0x64, 0x42, 0x79, 0x74, 0x65, 0x43, 0x6f, 0x75, 0x6e, 0x74, 0x12, 0x2a, 0x0a,
-	0x04, 0x69, 0x6e, 0x66, 0x6f, 0x18, 0x04, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x16, 0x2e, 0x62, 0x6c,
-	0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x46, 0x69, 0x6c, 0x65, 0x49,
-	0x6e, 0x66, 0x6f, 0x52, 0x04, 0x69, 0x6e, 0x66, 0x6f, 0x22, 0x4c, 0x0a, 0x13, 0x43, 0x61, 0x6e,
-	0x63, 0x65, 0x6c, 0x55, 0x70, 0x6c, 0x6f, 0x61, 0x64, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74,
-	0x12, 0x12, 0x0a, 0x04, 0x70, 0x61, 0x74, 0x68, 0x18, 0x01, 0x20, 0x01, 0x28, 0x09, 0x52, 0x04,
-	0x70, 0x61, 0x74, 0x68, 0x12, 0x21, 0x0a, 0x0c, 0x72, 0x65, 0x73, 0x75, 0x6d, 0x65, 0x5f, 0x74,
-	0x6f, 0x6b, 0x65, 0x6e, 0x18, 0x02, 0x20, 0x01, 0x28, 0x0c, 0x52, 0x0b, 0x72, 0x65, 0x73, 0x75,
-	0x6d, 0x65, 0x54, 0x6f, 0x6b, 0x65, 0x6e, 0x22, 0x16, 0x0a, 0x14, 0x43, 0x61, 0x6e, 0x63, 0x65,
-	0x6c, 0x55, 0x70, 0x6c, 0x6f, 0x61, 0x64, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65, 0x22,
-	0x89, 0x02, 0x0a, 0x0f, 0x54, 0x72, 0x75, 0x6e, 0x63, 0x61, 0x74, 0x65, 0x52, 0x65, 0x71, 0x75,
-	0x65, 0x73, 0x74, 0x12, 0x12, 0x0a, 0x04, 0x70, 0x61, 0x74, 0x68, 0x18, 0x01, 0x20, 0x01, 0x28,
-	0x09, 0x52, 0x04, 0x70, 0x61, 0x74, 0x68, 0x12, 0x12, 0x0a, 0x04, 0x73, 0x69, 0x7a, 0x65, 0x18,
-	0x02, 0x20, 0x01, 0x28, 0x04, 0x52, 0x04, 0x73, 0x69, 0x7a, 0x65, 0x12, 0x37, 0x0a, 0x09, 0x6f,
-	0x70, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x18, 0x03, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x19,
-	0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x4f, 0x70,
-	0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x49, 0x64, 0x52, 0x09, 0x6f, 0x70, 0x65, 0x72, 0x61,
-	0x74, 0x69, 0x6f, 0x6e, 0x12, 0x1b, 0x0a, 0x09, 0x6f, 0x70, 0x65, 0x6e, 0x5f, 0x66, 0x69, 0x6c,
-	0x65, 0x18, 0x04, 0x20, 0x01, 0x28, 0x09, 0x52, 0x08, 0x6f, 0x70, 0x65, 0x6e, 0x46, 0x69, 0x6c,
-	0x65, 0x12, 0x2d, 0x0a, 0x05, 0x6b, 0x6e, 0x6f, 0x77, 0x6e, 0x18, 0x05, 0x20, 0x01, 0x28, 0x0b,
-	0x32, 0x17, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e,
-	0x4b, 0x6e, 0x6f, 0x77, 0x6e, 0x46, 0x69, 0x6c, 0x65, 0x52, 0x05, 0x6b, 0x6e, 0x6f, 0x77, 0x6e,
-	0x12, 0x19, 0x0a, 0x08, 0x74, 0x6f, 0x5f, 0x74, 0x72, 0x61, 0x73, 0x68, 0x18, 0x06, 0x20, 0x01,
-	0x28, 0x08, 0x52, 0x07, 0x74, 0x6f, 0x54, 0x72, 0x61, 0x73, 0x68, 0x12, 0x2e, 0x0a, 0x13, 0x6d,
-	0x69, 0x6e, 0x69, 0x6d, 0x75, 0x6d, 0x5f, 0x61, 0x67, 0x65, 0x5f, 0x73, 0x65, 0x63, 0x6f, 0x6e,
-	0x64, 0x73, 0x18, 0x07, 0x20, 0x01, 0x28, 0x0d, 0x52, 0x11, 0x6d, 0x69, 0x6e, 0x69, 0x6d, 0x75,
-	0x6d, 0x41, 0x67, 0x65, 0x53, 0x65, 0x63, 0x6f, 0x6e, 0x64, 0x73, 0x22, 0x3e, 0x0a, 0x10, 0x54,
-	0x72, 0x75, 0x6e, 0x63, 0x61, 0x74, 0x65, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65, 0x12,
-	0x2a, 0x0a, 0x04, 0x69, 0x6e, 0x66, 0x6f, 0x18, 0x01, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x16, 0x2e,
-	0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x46, 0x69, 0x6c,
-	0x65, 0x49, 0x6e, 0x66, 0x6f, 0x52, 0x04, 0x69, 0x6e, 0x66, 0x6f, 0x22, 0xa5, 0x03, 0x0a, 0x0f,
-	0x4f, 0x70, 0x65, 0x6e, 0x46, 0x69, 0x6c, 0x65, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x12,
-	0x12, 0x0a, 0x04, 0x70, 0x61, 0x74, 0x68, 0x18, 0x01, 0x20, 0x01, 0x28, 0x09, 0x52, 0x04, 0x70,
-	0x61, 0x74, 0x68, 0x12, 0x16, 0x0a, 0x06, 0x77, 0x72, 0x69, 0x74, 0x65, 0x73, 0x18, 0x02, 0x20,
-	0x01, 0x28, 0x08, 0x52, 0x06, 0x77, 0x72, 0x69, 0x74, 0x65, 0x73, 0x12, 0x18, 0x0a, 0x07, 0x63,
-	0x72, 0x65, 0x61, 0x74, 0x65, 0x73, 0x18, 0x03, 0x20, 0x01, 0x28, 0x08, 0x52, 0x07, 0x63, 0x72,
-	0x65, 0x61, 0x74, 0x65, 0x73, 0x12, 0x12, 0x0a, 0x04, 0x6d, 0x6f, 0x64, 0x65, 0x18, 0x04, 0x20,
-	0x01, 0x28, 0x0d, 0x52, 0x04, 0x6d, 0x6f, 0x64, 0x65, 0x12, 0x14, 0x0a, 0x05, 0x6f, 0x77, 0x6e,
-	0x65, 0x72, 0x18, 0x05, 0x20, 0x01, 0x28, 0x09, 0x52, 0x05, 0x6f, 0x77, 0x6e, 0x65, 0x72, 0x12,
-	0x1c, 0x0a, 0x09, 0x65, 0x78, 0x63, 0x6c, 0x75, 0x73, 0x69, 0x76, 0x65, 0x18, 0x06, 0x20, 0x01,
-	0x28, 0x08, 0x52, 0x09, 0x65, 0x78, 0x63, 0x6c, 0x75, 0x73, 0x69, 0x76, 0x65, 0x12, 0x22, 0x0a,
-	0x0a, 0x65, 0x78, 0x61, 0x63, 0x74, 0x5f, 0x6d, 0x6f, 0x64, 0x65, 0x18, 0x07, 0x20, 0x01, 0x28,
-	0x0d, 0x48, 0x00, 0x52, 0x09, 0x65, 0x78, 0x61, 0x63, 0x74, 0x4d, 0x6f, 0x64, 0x65, 0x88, 0x01,
-	0x01, 0x12, 0x37, 0x0a, 0x09, 0x6f, 0x70, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x18, 0x08,
-	0x20, 0x01, 0x28, 0x0b, 0x32, 0x19, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65,
-	0x2e, 0x76, 0x31, 0x2e, 0x4f, 0x70, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x49, 0x64, 0x52,
-	0x09, 0x6f, 0x70, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x12, 0x30, 0x0a, 0x04, 0x75, 0x6e,
-	0x69, 0x78, 0x18, 0x09, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x1c, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b,
-	0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x55, 0x6e, 0x69, 0x78, 0x41, 0x74, 0x74, 0x72,
-	0x69, 0x62, 0x75, 0x74, 0x65, 0x73, 0x52, 0x04, 0x75, 0x6e, 0x69, 0x78, 0x12, 0x2d, 0x0a, 0x05,
-	0x6b, 0x6e, 0x6f, 0x77, 0x6e, 0x18, 0x0a, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x17, 0x2e, 0x62, 0x6c,
-	0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x4b, 0x6e, 0x6f, 0x77, 0x6e,
-	0x46, 0x69, 0x6c, 0x65, 0x52, 0x05, 0x6b, 0x6e, 0x6f, 0x77, 0x6e, 0x12, 0x14, 0x0a, 0x05, 0x70,
-	0x72, 0x6f, 0x6f, 0x66, 0x18, 0x0b, 0x20, 0x01, 0x28, 0x0c, 0x52, 0x05, 0x70, 0x72, 0x6f, 0x6f,
-	0x66, 0x12, 0x21, 0x0a, 0x0c, 0x72, 0x65, 0x73, 0x65, 0x72, 0x76, 0x65, 0x73, 0x5f, 0x69, 0x64,
-	0x73, 0x18, 0x0c, 0x20, 0x01, 0x28, 0x08, 0x52, 0x0b, 0x72, 0x65, 0x73, 0x65, 0x72, 0x76, 0x65,
-	0x73, 0x49, 0x64, 0x73, 0x42, 0x0d, 0x0a, 0x0b, 0x5f, 0x65, 0x78, 0x61, 0x63, 0x74, 0x5f, 0x6d,
-	0x6f, 0x64, 0x65, 0x22, 0xd2, 0x02, 0x0a, 0x10, 0x4f, 0x70, 0x65, 0x6e, 0x46, 0x69, 0x6c, 0x65,
-	0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65, 0x12, 0x1b, 0x0a, 0x09, 0x6f, 0x70, 0x65, 0x6e,
-	0x5f, 0x66, 0x69, 0x6c, 0x65, 0x18, 0x01, 0x20, 0x01, 0x28, 0x09, 0x52, 0x08, 0x6f, 0x70, 0x65,
-	0x6e, 0x46, 0x69, 0x6c, 0x65, 0x12, 0x19, 0x0a, 0x08, 0x6c, 0x65, 0x61, 0x73, 0x65, 0x5f, 0x6d,
-	0x73, 0x18, 0x02, 0x20, 0x01, 0x28, 0x0d, 0x52, 0x07, 0x6c, 0x65, 0x61, 0x73, 0x65, 0x4d, 0x73,
-	0x12, 0x2a, 0x0a, 0x04, 0x69, 0x6e, 0x66, 0x6f, 0x18, 0x03, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x16,
-	0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x46, 0x69,
-	0x6c, 0x65, 0x49, 0x6e, 0x66, 0x6f, 0x52, 0x04, 0x69, 0x6e, 0x66, 0x6f, 0x12, 0x19, 0x0a, 0x08,
-	0x77, 0x61, 0x73, 0x5f, 0x6d, 0x61, 0x64, 0x65, 0x18, 0x04, 0x20, 0x01, 0x28, 0x08, 0x52, 0x07,
-	0x77, 0x61, 0x73, 0x4d, 0x61, 0x64, 0x65, 0x12, 0x16, 0x0a, 0x06, 0x68, 0x6f, 0x6c, 0x64, 0x65,
-	0x72, 0x18, 0x05, 0x20, 0x01, 0x28, 0x0c, 0x52, 0x06, 0x68, 0x6f, 0x6c, 0x64, 0x65, 0x72, 0x12,
-	0x23, 0x0a, 0x0d, 0x6f, 0x72, 0x64, 0x65, 0x72, 0x73, 0x5f, 0x77, 0x72, 0x69, 0x74, 0x65, 0x73,
-	0x18, 0x06, 0x20, 0x01, 0x28, 0x08, 0x52, 0x0c, 0x6f, 0x72, 0x64, 0x65, 0x72, 0x73, 0x57, 0x72,
-	0x69, 0x74, 0x65, 0x73, 0x12, 0x14, 0x0a, 0x05, 0x70, 0x72, 0x6f, 0x6f, 0x66, 0x18, 0x07, 0x20,
-	0x01, 0x28, 0x0c, 0x52, 0x05, 0x70, 0x72, 0x6f, 0x6f, 0x66, 0x12, 0x40, 0x0a, 0x11, 0x66, 0x69,
-	0x72, 0x73, 0x74, 0x5f, 0x72, 0x65, 0x73, 0x65, 0x72, 0x76, 0x65, 0x64, 0x5f, 0x69, 0x64, 0x18,
-	0x08, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x14, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65,
-	0x65, 0x2e, 0x76, 0x31, 0x2e, 0x46, 0x69, 0x6c, 0x65, 0x49, 0x64, 0x52, 0x0f, 0x66, 0x69, 0x72,
-	0x73, 0x74, 0x52, 0x65, 0x73, 0x65, 0x72, 0x76, 0x65, 0x64, 0x49, 0x64, 0x12, 0x2a, 0x0a, 0x11,
-	0x72, 0x65, 0x73, 0x65, 0x72, 0x76, 0x65, 0x64, 0x5f, 0x69, 0x64, 0x5f, 0x63, 0x6f, 0x75, 0x6e,
-	0x74, 0x18, 0x09, 0x20, 0x01, 0x28, 0x0d, 0x52, 0x0f, 0x72, 0x65, 0x73, 0x65, 0x72, 0x76, 0x65,
-	0x64, 0x49, 0x64, 0x43, 0x6f, 0x75, 0x6e, 0x74, 0x22, 0x31, 0x0a, 0x10, 0x4b, 0x65, 0x65, 0x70,
-	0x46, 0x69, 0x6c, 0x65, 0x73, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x12, 0x1d, 0x0a, 0x0a,
-	0x6f, 0x70, 0x65, 0x6e, 0x5f, 0x66, 0x69, 0x6c, 0x65, 0x73, 0x18, 0x01, 0x20, 0x03, 0x28, 0x09,
-	0x52, 0x09, 0x6f, 0x70, 0x65, 0x6e, 0x46, 0x69, 0x6c, 0x65, 0x73, 0x22, 0x41, 0x0a, 0x11, 0x4b,
-	0x65, 0x65, 0x70, 0x46, 0x69, 0x6c, 0x65, 0x73, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65,
-	0x12, 0x2c, 0x0a, 0x05, 0x66, 0x69, 0x6c, 0x65, 0x73, 0x18, 0x01, 0x20, 0x03, 0x28, 0x0b, 0x32,
-	0x16, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x4b,
-	0x65, 0x70, 0x74, 0x46, 0x69, 0x6c, 0x65, 0x52, 0x05, 0x66, 0x69, 0x6c, 0x65, 0x73, 0x22, 0x61,
-	0x0a, 0x08, 0x4b, 0x65, 0x70, 0x74, 0x46, 0x69, 0x6c, 0x65, 0x12, 0x19, 0x0a, 0x08, 0x6c, 0x65,
-	0x61, 0x73, 0x65, 0x5f, 0x6d, 0x73, 0x18, 0x01, 0x20, 0x01, 0x28, 0x0d, 0x52, 0x07, 0x6c, 0x65,
-	0x61, 0x73, 0x65, 0x4d, 0x73, 0x12, 0x24, 0x0a, 0x0e, 0x68, 0x61, 0x73, 0x5f, 0x6c, 0x6f, 0x73,
-	0x74, 0x5f, 0x6c, 0x6f, 0x63, 0x6b, 0x73, 0x18, 0x02, 0x20, 0x01, 0x28, 0x08, 0x52, 0x0c, 0x68,
-	0x61, 0x73, 0x4c, 0x6f, 0x73, 0x74, 0x4c, 0x6f, 0x63, 0x6b, 0x73, 0x12, 0x14, 0x0a, 0x05, 0x70,
-	0x72, 0x6f, 0x6f, 0x66, 0x18, 0x03, 0x20, 0x01, 0x28, 0x0c, 0x52, 0x05, 0x70, 0x72, 0x6f, 0x6f,
-	0x66, 0x22, 0xf3, 0x01, 0x0a, 0x0f, 0x4c, 0x6f, 0x63, 0x6b, 0x46, 0x69, 0x6c, 0x65, 0x52, 0x65,
-	0x71, 0x75, 0x65, 0x73, 0x74, 0x12, 0x1b, 0x0a, 0x09, 0x6f, 0x70, 0x65, 0x6e, 0x5f, 0x66, 0x69,
-	0x6c, 0x65, 0x18, 0x01, 0x20, 0x01, 0x28, 0x09, 0x52, 0x08, 0x6f, 0x70, 0x65, 0x6e, 0x46, 0x69,
-	0x6c, 0x65, 0x12, 0x2a, 0x0a, 0x04, 0x6b, 0x69, 0x6e, 0x64, 0x18, 0x02, 0x20, 0x01, 0x28, 0x0e,
-	0x32, 0x16, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e,
-	0x4c, 0x6f, 0x63, 0x6b, 0x4b, 0x69, 0x6e, 0x64, 0x52, 0x04, 0x6b, 0x69, 0x6e, 0x64, 0x12, 0x16,
-	0x0a, 0x06, 0x6f, 0x66, 0x66, 0x73, 0x65, 0x74, 0x18, 0x03, 0x20, 0x01, 0x28, 0x04, 0x52, 0x06,
-	0x6f, 0x66, 0x66, 0x73, 0x65, 0x74, 0x12, 0x16, 0x0a, 0x06, 0x6c, 0x65, 0x6e, 0x67, 0x74, 0x68,
-	0x18, 0x04, 0x20, 0x01, 0x28, 0x04, 0x52, 0x06, 0x6c, 0x65, 0x6e, 0x67, 0x74, 0x68, 0x12, 0x17,
-	0x0a, 0x07, 0x77, 0x61, 0x69, 0x74, 0x5f, 0x6d, 0x73, 0x18, 0x05, 0x20, 0x01, 0x28, 0x0d, 0x52,
-	0x06, 0x77, 0x61, 0x69, 0x74, 0x4d, 0x73, 0x12, 0x23, 0x0a, 0x0d, 0x66, 0x6f, 0x72, 0x6d, 0x65,
-	0x72, 0x5f, 0x68, 0x6f, 0x6c, 0x64, 0x65, 0x72, 0x18, 0x06, 0x20, 0x01, 0x28, 0x0c, 0x52, 0x0c,
-	0x66, 0x6f, 0x72, 0x6d, 0x65, 0x72, 0x48, 0x6f, 0x6c, 0x64, 0x65, 0x72, 0x12, 0x29, 0x0a, 0x10,
-	0x6f, 0x75, 0x74, 0x6c, 0x69, 0x76, 0x65, 0x73, 0x5f, 0x70, 0x72, 0x6f, 0x63, 0x65, 0x73, 0x73,
-	0x18, 0x07, 0x20, 0x01, 0x28, 0x08, 0x52, 0x0f, 0x6f, 0x75, 0x74, 0x6c, 0x69, 0x76, 0x65, 0x73,
-	0x50, 0x72, 0x6f, 0x63, 0x65, 0x73, 0x73, 0x22, 0x78, 0x0a, 0x10, 0x4c, 0x6f, 0x63, 0x6b, 0x46,
-	0x69, 0x6c, 0x65, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65, 0x12, 0x14, 0x0a, 0x05, 0x74,
-	0x6f, 0x6b, 0x65, 0x6e, 0x18, 0x01, 0x20, 0x01, 0x28, 0x04, 0x52, 0x05, 0x74, 0x6f, 0x6b, 0x65,
-	0x6e, 0x12, 0x19, 0x0a, 0x08, 0x6c, 0x65, 0x61, 0x73, 0x65, 0x5f, 0x6d, 0x73, 0x18, 0x02, 0x20,
-	0x01, 0x28, 0x0d, 0x52, 0x07, 0x6c, 0x65, 0x61, 0x73, 0x65, 0x4d, 0x73, 0x12, 0x1b, 0x0a, 0x09,
-	0x77, 0x65, 0x72, 0x65, 0x5f, 0x6c, 0x6f, 0x73, 0x74, 0x18, 0x03, 0x20, 0x01, 0x28, 0x08, 0x52,
-	0x08, 0x77, 0x65, 0x72, 0x65, 0x4c, 0x6f, 0x73, 0x74, 0x12, 0x16, 0x0a, 0x06, 0x68, 0x6f, 0x6c,
-	0x64, 0x65, 0x72, 0x18, 0x04, 0x20, 0x01, 0x28, 0x0c, 0x52, 0x06, 0x68, 0x6f, 0x6c, 0x64, 0x65,
-	0x72, 0x22, 0x8e, 0x01, 0x0a, 0x13, 0x46, 0x69, 0x6e, 0x64, 0x46, 0x69, 0x6c, 0x65, 0x4c, 0x6f,
-	0x63, 0x6b, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x12, 0x1b, 0x0a, 0x09, 0x6f, 0x70, 0x65,
-	0x6e, 0x5f, 0x66, 0x69, 0x6c, 0x65, 0x18, 0x01, 0x20, 0x01, 0x28, 0x09, 0x52, 0x08, 0x6f, 0x70,
-	0x65, 0x6e, 0x46, 0x69, 0x6c, 0x65, 0x12, 0x2a, 0x0a, 0x04, 0x6b, 0x69, 0x6e, 0x64, 0x18, 0x02,
-	0x20, 0x01, 0x28, 0x0e, 0x32, 0x16, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65,
-	0x2e, 0x76, 0x31, 0x2e, 0x4c, 0x6f, 0x63, 0x6b, 0x4b, 0x69, 0x6e, 0x64, 0x52, 0x04, 0x6b, 0x69,
-	0x6e, 0x64, 0x12, 0x16, 0x0a, 0x06, 0x6f, 0x66, 0x66, 0x73, 0x65, 0x74, 0x18, 0x03, 0x20, 0x01,
-	0x28, 0x04, 0x52, 0x06, 0x6f, 0x66, 0x66, 0x73, 0x65, 0x74, 0x12, 0x16, 0x0a, 0x06, 0x6c, 0x65,
-	0x6e, 0x67, 0x74, 0x68, 0x18, 0x04, 0x20, 0x01, 0x28, 0x04, 0x52, 0x06, 0x6c, 0x65, 0x6e, 0x67,
-	0x74, 0x68, 0x22, 0x42, 0x0a, 0x14, 0x46, 0x69, 0x6e, 0x64, 0x46, 0x69, 0x6c, 0x65, 0x4c, 0x6f,
-	0x63, 0x6b, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65, 0x12, 0x2a, 0x0a, 0x04, 0x6c, 0x6f,
-	0x63, 0x6b, 0x18, 0x01, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x16, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b,
-	0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x46, 0x69, 0x6c, 0x65, 0x4c, 0x6f, 0x63, 0x6b,
-	0x52, 0x04, 0x6c, 0x6f, 0x63, 0x6b, 0x22, 0x32, 0x0a, 0x11, 0x43, 0x6c, 0x6f, 0x73, 0x65, 0x46,
-	0x69, 0x6c, 0x65, 0x73, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x12, 0x1d, 0x0a, 0x0a, 0x6f,
-	0x70, 0x65, 0x6e, 0x5f, 0x66, 0x69, 0x6c, 0x65, 0x73, 0x18, 0x01, 0x20, 0x03, 0x28, 0x09, 0x52,
-	0x09, 0x6f, 0x70, 0x65, 0x6e, 0x46, 0x69, 0x6c, 0x65, 0x73, 0x22, 0x14, 0x0a, 0x12, 0x43, 0x6c,
-	0x6f, 0x73, 0x65, 0x46, 0x69, 0x6c, 0x65, 0x73, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65,
-	0x22, 0xb9, 0x04, 0x0a, 0x0d, 0x52, 0x65, 0x6e, 0x61, 0x6d, 0x65, 0x52, 0x65, 0x71, 0x75, 0x65,
-	0x73, 0x74, 0x12, 0x12, 0x0a, 0x04, 0x66, 0x72, 0x6f, 0x6d, 0x18, 0x01, 0x20, 0x01, 0x28, 0x09,
-	0x52, 0x04, 0x66, 0x72, 0x6f, 0x6d, 0x12, 0x0e, 0x0a, 0x02, 0x74, 0x6f, 0x18, 0x02, 0x20, 0x01,
-	0x28, 0x09, 0x52, 0x02, 0x74, 0x6f, 0x12, 0x1d, 0x0a, 0x0a, 0x6e, 0x6f, 0x5f, 0x72, 0x65, 0x70,
-	0x6c, 0x61, 0x63, 0x65, 0x18, 0x03, 0x20, 0x01, 0x28, 0x08, 0x52, 0x09, 0x6e, 0x6f, 0x52, 0x65,
-	0x70, 0x6c, 0x61, 0x63, 0x65, 0x12, 0x37, 0x0a, 0x09, 0x6f, 0x70, 0x65, 0x72, 0x61, 0x74, 0x69,
-	0x6f, 0x6e, 0x18, 0x04, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x19, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b,
-	0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x4f, 0x70, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f,
-	0x6e, 0x49, 0x64, 0x52, 0x09, 0x6f, 0x70, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x12, 0x30,
-	0x0a, 0x14, 0x61, 0x63, 0x63, 0x65, 0x70, 0x74, 0x73, 0x5f, 0x6d, 0x6f, 0x72, 0x65, 0x5f, 0x72,
-	0x65, 0x61, 0x64, 0x65, 0x72, 0x73, 0x18, 0x05, 0x20, 0x01, 0x28, 0x08, 0x52, 0x12, 0x61, 0x63,
-	0x63, 0x65, 0x70, 0x74, 0x73, 0x4d, 0x6f, 0x72, 0x65, 0x52, 0x65, 0x61, 0x64, 0x65, 0x72, 0x73,
-	0x12, 0x1a, 0x0a, 0x08, 0x65, 0x78, 0x63, 0x68, 0x61, 0x6e, 0x67, 0x65, 0x18, 0x06, 0x20, 0x01,
-	0x28, 0x08, 0x52, 0x08, 0x65, 0x78, 0x63, 0x68, 0x61, 0x6e, 0x67, 0x65, 0x12, 0x36, 0x0a, 0x0a,
-	0x6b, 0x6e, 0x6f, 0x77, 0x6e, 0x5f, 0x66, 0x72, 0x6f, 0x6d, 0x18, 0x07, 0x20, 0x01, 0x28, 0x0b,
-	0x32, 0x17, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e,
-	0x4b, 0x6e, 0x6f, 0x77, 0x6e, 0x46, 0x69, 0x6c, 0x65, 0x52, 0x09, 0x6b, 0x6e, 0x6f, 0x77, 0x6e,
-	0x46, 0x72, 0x6f, 0x6d, 0x12, 0x32, 0x0a, 0x08, 0x6b, 0x6e, 0x6f, 0x77, 0x6e, 0x5f, 0x74, 0x6f,
-	0x18, 0x08, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x17, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72,
-	0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x4b, 0x6e, 0x6f, 0x77, 0x6e, 0x46, 0x69, 0x6c, 0x65, 0x52,
-	0x07, 0x6b, 0x6e, 0x6f, 0x77, 0x6e, 0x54, 0x6f, 0x12, 0x27, 0x0a, 0x0f, 0x69, 0x6e, 0x68, 0x65,
-	0x72, 0x69, 0x74, 0x73, 0x5f, 0x61, 0x63, 0x63, 0x65, 0x73, 0x73, 0x18, 0x09, 0x20, 0x01, 0x28,
-	0x08, 0x52, 0x0e, 0x69, 0x6e, 0x68, 0x65, 0x72, 0x69, 0x74, 0x73, 0x41, 0x63, 0x63, 0x65, 0x73,
-	0x73, 0x12, 0x1d, 0x0a, 0x0a, 0x6b, 0x65, 0x65, 0x70, 0x73, 0x5f, 0x6d, 0x6f, 0x64, 0x65, 0x18,
-	0x0a, 0x20, 0x01, 0x28, 0x08, 0x52, 0x09, 0x6b, 0x65, 0x65, 0x70, 0x73, 0x4d, 0x6f, 0x64, 0x65,
-	0x12, 0x2a, 0x0a, 0x11, 0x72, 0x65, 0x70, 0x6c, 0x61, 0x63, 0x65, 0x64, 0x5f, 0x74, 0x6f, 0x5f,
-	0x74, 0x72, 0x61, 0x73, 0x68, 0x18, 0x0b, 0x20, 0x01, 0x28, 0x08, 0x52, 0x0f, 0x72, 0x65, 0x70,
-	0x6c, 0x61, 0x63, 0x65, 0x64, 0x54, 0x6f, 0x54, 0x72, 0x61, 0x73, 0x68, 0x12, 0x2b, 0x0a, 0x11,
-	0x72, 0x65, 0x70, 0x6c, 0x61, 0x63, 0x65, 0x73, 0x5f, 0x63, 0x6f, 0x6e, 0x74, 0x65, 0x6e, 0x74,
-	0x73, 0x18, 0x0c, 0x20, 0x01, 0x28, 0x08, 0x52, 0x10, 0x72, 0x65, 0x70, 0x6c, 0x61, 0x63, 0x65,
-	0x73, 0x43, 0x6f, 0x6e, 0x74, 0x65, 0x6e, 0x74, 0x73, 0x12, 0x21, 0x0a, 0x0c, 0x6b, 0x65, 0x70,
-	0x74, 0x5f, 0x73, 0x65, 0x63, 0x6f, 0x6e, 0x64, 0x73, 0x18, 0x0d, 0x20, 0x01, 0x28, 0x0d, 0x52,
-	0x0b, 0x6b, 0x65, 0x70, 0x74, 0x53, 0x65, 0x63, 0x6f, 0x6e, 0x64, 0x73, 0x12, 0x2e, 0x0a, 0x13,
-	0x6d, 0x69, 0x6e, 0x69, 0x6d, 0x75, 0x6d, 0x5f, 0x61, 0x67, 0x65, 0x5f, 0x73, 0x65, 0x63, 0x6f,
-	0x6e, 0x64, 0x73, 0x18, 0x0e, 0x20, 0x01, 0x28, 0x0d, 0x52, 0x11, 0x6d, 0x69, 0x6e, 0x69, 0x6d,
-	0x75, 0x6d, 0x41, 0x67, 0x65, 0x53, 0x65, 0x63, 0x6f, 0x6e, 0x64, 0x73, 0x22, 0x3c, 0x0a, 0x0e,
-	0x52, 0x65, 0x6e, 0x61, 0x6d, 0x65, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65, 0x12, 0x2a,
-	0x0a, 0x04, 0x69, 0x6e, 0x66, 0x6f, 0x18, 0x01, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x16, 0x2e, 0x62,
-	0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x46, 0x69, 0x6c, 0x65,
-	0x49, 0x6e, 0x66, 0x6f, 0x52, 0x04, 0x69, 0x6e, 0x66, 0x6f, 0x22, 0x7b, 0x0a, 0x0b, 0x52, 0x65,
-	0x6d, 0x6f, 0x76, 0x65, 0x64, 0x46, 0x69, 0x6c, 0x65, 0x12, 0x2d, 0x0a, 0x07, 0x66, 0x69, 0x6c,
-	0x65, 0x5f, 0x69, 0x64, 0x18, 0x01, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x14, 0x2e, 0x62, 0x6c, 0x6f,
-	0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x46, 0x69, 0x6c, 0x65, 0x49, 0x64,
-	0x52, 0x06, 0x66, 0x69, 0x6c, 0x65, 0x49, 0x64, 0x12, 0x18, 0x0a, 0x07, 0x76, 0x65, 0x72, 0x73,
-	0x69, 0x6f, 0x6e, 0x18, 0x02, 0x20, 0x01, 0x28, 0x04, 0x52, 0x07, 0x76, 0x65, 0x72, 0x73, 0x69,
-	0x6f, 0x6e, 0x12, 0x23, 0x0a, 0x0d, 0x63, 0x6f, 0x6e, 0x74, 0x65, 0x6e, 0x74, 0x5f, 0x74, 0x6f,
-	0x6b, 0x65, 0x6e, 0x18, 0x03, 0x20, 0x01, 0x28, 0x09, 0x52, 0x0c, 0x63, 0x6f, 0x6e, 0x74, 0x65,
-	0x6e, 0x74, 0x54, 0x6f, 0x6b, 0x65, 0x6e, 0x22, 0xea, 0x03, 0x0a, 0x0d, 0x52, 0x65, 0x6d, 0x6f,
-	0x76, 0x65, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x12, 0x12, 0x0a, 0x04, 0x70, 0x61, 0x74,
-	0x68, 0x18, 0x01, 0x20, 0x01, 0x28, 0x09, 0x52, 0x04, 0x70, 0x61, 0x74, 0x68, 0x12, 0x2c, 0x0a,
-	0x04, 0x6b, 0x69, 0x6e, 0x64, 0x18, 0x02, 0x20, 0x01, 0x28, 0x0e, 0x32, 0x18, 0x2e, 0x62, 0x6c,
-	0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x52, 0x65, 0x6d, 0x6f, 0x76,
-	0x65, 0x4b, 0x69, 0x6e, 0x64, 0x52, 0x04, 0x6b, 0x69, 0x6e, 0x64, 0x12, 0x37, 0x0a, 0x09, 0x6f,
-	0x70, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x18, 0x03, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x19,
-	0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x4f, 0x70,
-	0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x49, 0x64, 0x52, 0x09, 0x6f, 0x70, 0x65, 0x72, 0x61,
-	0x74, 0x69, 0x6f, 0x6e, 0x12, 0x2d, 0x0a, 0x05, 0x6b, 0x6e, 0x6f, 0x77, 0x6e, 0x18, 0x04, 0x20,
-	0x01, 0x28, 0x0b, 0x32, 0x17, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e,
-	0x76, 0x31, 0x2e, 0x4b, 0x6e, 0x6f, 0x77, 0x6e, 0x46, 0x69, 0x6c, 0x65, 0x52, 0x05, 0x6b, 0x6e,
-	0x6f, 0x77, 0x6e, 0x12, 0x19, 0x0a, 0x08, 0x74, 0x6f, 0x5f, 0x74, 0x72, 0x61, 0x73, 0x68, 0x18,
-	0x05, 0x20, 0x01, 0x28, 0x08, 0x52, 0x07, 0x74, 0x6f, 0x54, 0x72, 0x61, 0x73, 0x68, 0x12, 0x23,
-	0x0a, 0x0d, 0x77, 0x69, 0x74, 0x68, 0x5f, 0x63, 0x6f, 0x6e, 0x74, 0x65, 0x6e, 0x74, 0x73, 0x18,
-	0x06, 0x20, 0x01, 0x28, 0x08, 0x52, 0x0c, 0x77, 0x69, 0x74, 0x68, 0x43, 0x6f, 0x6e, 0x74, 0x65,
-	0x6e, 0x74, 0x73, 0x12, 0x21, 0x0a, 0x0c, 0x6b, 0x65, 0x70, 0x74, 0x5f, 0x73, 0x65, 0x63, 0x6f,
-	0x6e, 0x64, 0x73, 0x18, 0x07, 0x20, 0x01, 0x28, 0x0d, 0x52, 0x0b, 0x6b, 0x65, 0x70, 0x74, 0x53,
-	0x65, 0x63, 0x6f, 0x6e, 0x64, 0x73, 0x12, 0x35, 0x0a, 0x08, 0x65, 0x78, 0x70, 0x65, 0x63, 0x74,
-	0x65, 0x64, 0x18, 0x08, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x19, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b,
-	0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x52, 0x65, 0x6d, 0x6f, 0x76, 0x65, 0x64, 0x46,
-	0x69, 0x6c, 0x65, 0x52, 0x08, 0x65, 0x78, 0x70, 0x65, 0x63, 0x74, 0x65, 0x64, 0x12, 0x2e, 0x0a,
-	0x13, 0x6d, 0x69, 0x6e, 0x69, 0x6d, 0x75, 0x6d, 0x5f, 0x61, 0x67, 0x65, 0x5f, 0x73, 0x65, 0x63,
-	0x6f, 0x6e, 0x64, 0x73, 0x18, 0x09, 0x20, 0x01, 0x28, 0x0d, 0x52, 0x11, 0x6d, 0x69, 0x6e, 0x69,
-	0x6d, 0x75, 0x6d, 0x41, 0x67, 0x65, 0x53, 0x65, 0x63, 0x6f, 0x6e, 0x64, 0x73, 0x12, 0x23, 0x0a,
-	0x0d, 0x77, 0x69, 0x74, 0x68, 0x5f, 0x76, 0x65, 0x72, 0x73, 0x69, 0x6f, 0x6e, 0x73, 0x18, 0x0a,
-	0x20, 0x01, 0x28, 0x08, 0x52, 0x0c, 0x77, 0x69, 0x74, 0x68, 0x56, 0x65, 0x72, 0x73, 0x69, 0x6f,
-	0x6e, 0x73, 0x12, 0x23, 0x0a, 0x0d, 0x70, 0x72, 0x65, 0x66, 0x65, 0x72, 0x73, 0x5f, 0x74, 0x72,
-	0x61, 0x73, 0x68, 0x18, 0x0b, 0x20, 0x01, 0x28, 0x08, 0x52, 0x0c, 0x70, 0x72, 0x65, 0x66, 0x65,
-	0x72, 0x73, 0x54, 0x72, 0x61, 0x73, 0x68, 0x12, 0x1b, 0x0a, 0x09, 0x6b, 0x65, 0x79, 0x73, 0x5f,
-	0x6f, 0x6e, 0x6c, 0x79, 0x18, 0x0c, 0x20, 0x01, 0x28, 0x08, 0x52, 0x08, 0x6b, 0x65, 0x79, 0x73,
-	0x4f, 0x6e, 0x6c, 0x79, 0x22, 0x5c, 0x0a, 0x0e, 0x52, 0x65, 0x6d, 0x6f, 0x76, 0x65, 0x52, 0x65,
+	0x04, 0x69, 0x6e, 0x66, 0x6f, 0x22, 0x7b, 0x0a, 0x0b, 0x52, 0x65, 0x6d, 0x6f, 0x76, 0x65, 0x64,
+	0x46, 0x69, 0x6c, 0x65, 0x12, 0x2d, 0x0a, 0x07, 0x66, 0x69, 0x6c, 0x65, 0x5f, 0x69, 0x64, 0x18,
+	0x01, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x14, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65,
+	0x65, 0x2e, 0x76, 0x31, 0x2e, 0x46, 0x69, 0x6c, 0x65, 0x49, 0x64, 0x52, 0x06, 0x66, 0x69, 0x6c,
+	0x65, 0x49, 0x64, 0x12, 0x18, 0x0a, 0x07, 0x76, 0x65, 0x72, 0x73, 0x69, 0x6f, 0x6e, 0x18, 0x02,
+	0x20, 0x01, 0x28, 0x04, 0x52, 0x07, 0x76, 0x65, 0x72, 0x73, 0x69, 0x6f, 0x6e, 0x12, 0x23, 0x0a,
+	0x0d, 0x63, 0x6f, 0x6e, 0x74, 0x65, 0x6e, 0x74, 0x5f, 0x74, 0x6f, 0x6b, 0x65, 0x6e, 0x18, 0x03,
+	0x20, 0x01, 0x28, 0x09, 0x52, 0x0c, 0x63, 0x6f, 0x6e, 0x74, 0x65, 0x6e, 0x74, 0x54, 0x6f, 0x6b,
+	0x65, 0x6e, 0x22, 0x9f, 0x04, 0x0a, 0x0d, 0x52, 0x65, 0x6d, 0x6f, 0x76, 0x65, 0x52, 0x65, 0x71,
+	0x75, 0x65, 0x73, 0x74, 0x12, 0x12, 0x0a, 0x04, 0x70, 0x61, 0x74, 0x68, 0x18, 0x01, 0x20, 0x01,
+	0x28, 0x09, 0x52, 0x04, 0x70, 0x61, 0x74, 0x68, 0x12, 0x2c, 0x0a, 0x04, 0x6b, 0x69, 0x6e, 0x64,
+	0x18, 0x02, 0x20, 0x01, 0x28, 0x0e, 0x32, 0x18, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72,
+	0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x52, 0x65, 0x6d, 0x6f, 0x76, 0x65, 0x4b, 0x69, 0x6e, 0x64,
+	0x52, 0x04, 0x6b, 0x69, 0x6e, 0x64, 0x12, 0x37, 0x0a, 0x09, 0x6f, 0x70, 0x65, 0x72, 0x61, 0x74,
+	0x69, 0x6f, 0x6e, 0x18, 0x03, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x19, 0x2e, 0x62, 0x6c, 0x6f, 0x63,
+	0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x4f, 0x70, 0x65, 0x72, 0x61, 0x74, 0x69,
+	0x6f, 0x6e, 0x49, 0x64, 0x52, 0x09, 0x6f, 0x70, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x12,
+	0x2d, 0x0a, 0x05, 0x6b, 0x6e, 0x6f, 0x77, 0x6e, 0x18, 0x04, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x17,
+	0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x4b, 0x6e,
+	0x6f, 0x77, 0x6e, 0x46, 0x69, 0x6c, 0x65, 0x52, 0x05, 0x6b, 0x6e, 0x6f, 0x77, 0x6e, 0x12, 0x19,
+	0x0a, 0x08, 0x74, 0x6f, 0x5f, 0x74, 0x72, 0x61, 0x73, 0x68, 0x18, 0x05, 0x20, 0x01, 0x28, 0x08,
+	0x52, 0x07, 0x74, 0x6f, 0x54, 0x72, 0x61, 0x73, 0x68, 0x12, 0x23, 0x0a, 0x0d, 0x77, 0x69, 0x74,
+	0x68, 0x5f, 0x63, 0x6f, 0x6e, 0x74, 0x65, 0x6e, 0x74, 0x73, 0x18, 0x06, 0x20, 0x01, 0x28, 0x08,
+	0x52, 0x0c, 0x77, 0x69, 0x74, 0x68, 0x43, 0x6f, 0x6e, 0x74, 0x65, 0x6e, 0x74, 0x73, 0x12, 0x21,
+	0x0a, 0x0c, 0x6b, 0x65, 0x70, 0x74, 0x5f, 0x73, 0x65, 0x63, 0x6f, 0x6e, 0x64, 0x73, 0x18, 0x07,
+	0x20, 0x01, 0x28, 0x0d, 0x52, 0x0b, 0x6b, 0x65, 0x70, 0x74, 0x53, 0x65, 0x63, 0x6f, 0x6e, 0x64,
+	0x73, 0x12, 0x35, 0x0a, 0x08, 0x65, 0x78, 0x70, 0x65, 0x63, 0x74, 0x65, 0x64, 0x18, 0x08, 0x20,
+	0x01, 0x28, 0x0b, 0x32, 0x19, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e,
+	0x76, 0x31, 0x2e, 0x52, 0x65, 0x6d, 0x6f, 0x76, 0x65, 0x64, 0x46, 0x69, 0x6c, 0x65, 0x52, 0x08,
+	0x65, 0x78, 0x70, 0x65, 0x63, 0x74, 0x65, 0x64, 0x12, 0x2e, 0x0a, 0x13, 0x6d, 0x69, 0x6e, 0x69,
+	0x6d, 0x75, 0x6d, 0x5f, 0x61, 0x67, 0x65, 0x5f, 0x73, 0x65, 0x63, 0x6f, 0x6e, 0x64, 0x73, 0x18,
+	0x09, 0x20, 0x01, 0x28, 0x0d, 0x52, 0x11, 0x6d, 0x69, 0x6e, 0x69, 0x6d, 0x75, 0x6d, 0x41, 0x67,
+	0x65, 0x53, 0x65, 0x63, 0x6f, 0x6e, 0x64, 0x73, 0x12, 0x23, 0x0a, 0x0d, 0x77, 0x69, 0x74, 0x68,
+	0x5f, 0x76, 0x65, 0x72, 0x73, 0x69, 0x6f, 0x6e, 0x73, 0x18, 0x0a, 0x20, 0x01, 0x28, 0x08, 0x52,
+	0x0c, 0x77, 0x69, 0x74, 0x68, 0x56, 0x65, 0x72, 0x73, 0x69, 0x6f, 0x6e, 0x73, 0x12, 0x23, 0x0a,
+	0x0d, 0x70, 0x72, 0x65, 0x66, 0x65, 0x72, 0x73, 0x5f, 0x74, 0x72, 0x61, 0x73, 0x68, 0x18, 0x0b,
+	0x20, 0x01, 0x28, 0x08, 0x52, 0x0c, 0x70, 0x72, 0x65, 0x66, 0x65, 0x72, 0x73, 0x54, 0x72, 0x61,
+	0x73, 0x68, 0x12, 0x1b, 0x0a, 0x09, 0x6b, 0x65, 0x79, 0x73, 0x5f, 0x6f, 0x6e, 0x6c, 0x79, 0x18,
+	0x0c, 0x20, 0x01, 0x28, 0x08, 0x52, 0x08, 0x6b, 0x65, 0x79, 0x73, 0x4f, 0x6e, 0x6c, 0x79, 0x12,
+	0x33, 0x0a, 0x06, 0x6f, 0x72, 0x69, 0x67, 0x69, 0x6e, 0x18, 0x0d, 0x20, 0x01, 0x28, 0x0b, 0x32,
+	0x1b, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65, 0x65, 0x2e, 0x76, 0x31, 0x2e, 0x52,
+	0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x4f, 0x72, 0x69, 0x67, 0x69, 0x6e, 0x52, 0x06, 0x6f, 0x72,
+	0x69, 0x67, 0x69, 0x6e, 0x22, 0x5c, 0x0a, 0x0e, 0x52, 0x65, 0x6d, 0x6f, 0x76, 0x65, 0x52, 0x65,
 	0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65, 0x12, 0x2d, 0x0a, 0x05, 0x74, 0x72, 0x61, 0x73, 0x68, 0x18,
 	0x01, 0x20, 0x01, 0x28, 0x0b, 0x32, 0x17, 0x2e, 0x62, 0x6c, 0x6f, 0x63, 0x6b, 0x74, 0x72, 0x65,
 	0x65, 0x2e, 0x76, 0x31, 0x2e, 0x54, 0x72, 0x61, 0x73, 0x68, 0x49, 0x74, 0x65, 0x6d, 0x52, 0x05,
@@ -10385,7 +10514,7 @@ func file_blocktree_v1_filesystem_proto_rawDescGZIP() []byte {
 }
 
 var file_blocktree_v1_filesystem_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_blocktree_v1_filesystem_proto_msgTypes = make([]protoimpl.MessageInfo, 96)
+var file_blocktree_v1_filesystem_proto_msgTypes = make([]protoimpl.MessageInfo, 97)
 var file_blocktree_v1_filesystem_proto_goTypes = []interface{}{
 	(TrashItemKind)(0),                           // 0: blocktree.v1.TrashItemKind
 	(WriteMode)(0),                               // 1: blocktree.v1.WriteMode
@@ -10422,351 +10551,357 @@ var file_blocktree_v1_filesystem_proto_goTypes = []interface{}{
 	(*ReplacedFile)(nil),                         // 32: blocktree.v1.ReplacedFile
 	(*WriteRequest)(nil),                         // 33: blocktree.v1.WriteRequest
 	(*WriteHeader)(nil),                          // 34: blocktree.v1.WriteHeader
-	(*PreparedFile)(nil),                         // 35: blocktree.v1.PreparedFile
-	(*WrittenAttributes)(nil),                    // 36: blocktree.v1.WrittenAttributes
-	(*WriteResponse)(nil),                        // 37: blocktree.v1.WriteResponse
-	(*UploadRequest)(nil),                        // 38: blocktree.v1.UploadRequest
-	(*UploadResponse)(nil),                       // 39: blocktree.v1.UploadResponse
-	(*CancelUploadRequest)(nil),                  // 40: blocktree.v1.CancelUploadRequest
-	(*CancelUploadResponse)(nil),                 // 41: blocktree.v1.CancelUploadResponse
-	(*TruncateRequest)(nil),                      // 42: blocktree.v1.TruncateRequest
-	(*TruncateResponse)(nil),                     // 43: blocktree.v1.TruncateResponse
-	(*OpenFileRequest)(nil),                      // 44: blocktree.v1.OpenFileRequest
-	(*OpenFileResponse)(nil),                     // 45: blocktree.v1.OpenFileResponse
-	(*KeepFilesRequest)(nil),                     // 46: blocktree.v1.KeepFilesRequest
-	(*KeepFilesResponse)(nil),                    // 47: blocktree.v1.KeepFilesResponse
-	(*KeptFile)(nil),                             // 48: blocktree.v1.KeptFile
-	(*LockFileRequest)(nil),                      // 49: blocktree.v1.LockFileRequest
-	(*LockFileResponse)(nil),                     // 50: blocktree.v1.LockFileResponse
-	(*FindFileLockRequest)(nil),                  // 51: blocktree.v1.FindFileLockRequest
-	(*FindFileLockResponse)(nil),                 // 52: blocktree.v1.FindFileLockResponse
-	(*CloseFilesRequest)(nil),                    // 53: blocktree.v1.CloseFilesRequest
-	(*CloseFilesResponse)(nil),                   // 54: blocktree.v1.CloseFilesResponse
-	(*RenameRequest)(nil),                        // 55: blocktree.v1.RenameRequest
-	(*RenameResponse)(nil),                       // 56: blocktree.v1.RenameResponse
-	(*RemovedFile)(nil),                          // 57: blocktree.v1.RemovedFile
-	(*RemoveRequest)(nil),                        // 58: blocktree.v1.RemoveRequest
-	(*RemoveResponse)(nil),                       // 59: blocktree.v1.RemoveResponse
-	(*SetAttributesRequest)(nil),                 // 60: blocktree.v1.SetAttributesRequest
-	(*SetAttributesResponse)(nil),                // 61: blocktree.v1.SetAttributesResponse
-	(*ReadExtendedAttributesRequest)(nil),        // 62: blocktree.v1.ReadExtendedAttributesRequest
-	(*ReadExtendedAttributesResponse)(nil),       // 63: blocktree.v1.ReadExtendedAttributesResponse
-	(*ChangeExtendedAttributeRequest)(nil),       // 64: blocktree.v1.ChangeExtendedAttributeRequest
-	(*ChangeExtendedAttributeResponse)(nil),      // 65: blocktree.v1.ChangeExtendedAttributeResponse
-	(*StatFilesystemRequest)(nil),                // 66: blocktree.v1.StatFilesystemRequest
-	(*StatFilesystemResponse)(nil),               // 67: blocktree.v1.StatFilesystemResponse
-	(*WatchRequest)(nil),                         // 68: blocktree.v1.WatchRequest
-	(*WatchResponse)(nil),                        // 69: blocktree.v1.WatchResponse
-	(*WatchEvent)(nil),                           // 70: blocktree.v1.WatchEvent
-	(*FilesystemServiceOpenSessionRequest)(nil),  // 71: blocktree.v1.FilesystemServiceOpenSessionRequest
-	(*FilesystemServiceOpenSessionResponse)(nil), // 72: blocktree.v1.FilesystemServiceOpenSessionResponse
-	(*CancelOperationRequest)(nil),               // 73: blocktree.v1.CancelOperationRequest
-	(*CancelOperationResponse)(nil),              // 74: blocktree.v1.CancelOperationResponse
-	(*FilesystemServiceSessionRequest)(nil),      // 75: blocktree.v1.FilesystemServiceSessionRequest
-	(*FilesystemOperation)(nil),                  // 76: blocktree.v1.FilesystemOperation
-	(*FilesystemServiceSessionResponse)(nil),     // 77: blocktree.v1.FilesystemServiceSessionResponse
-	(*FilesystemResult)(nil),                     // 78: blocktree.v1.FilesystemResult
-	(*AddCredentialRequest)(nil),                 // 79: blocktree.v1.AddCredentialRequest
-	(*AddCredentialResponse)(nil),                // 80: blocktree.v1.AddCredentialResponse
-	(*GrantRequest)(nil),                         // 81: blocktree.v1.GrantRequest
-	(*GrantResponse)(nil),                        // 82: blocktree.v1.GrantResponse
-	(*RevokeRequest)(nil),                        // 83: blocktree.v1.RevokeRequest
-	(*RevokeResponse)(nil),                       // 84: blocktree.v1.RevokeResponse
-	(*RekeyRequest)(nil),                         // 85: blocktree.v1.RekeyRequest
-	(*RekeyResponse)(nil),                        // 86: blocktree.v1.RekeyResponse
-	(*CutOffRequest)(nil),                        // 87: blocktree.v1.CutOffRequest
-	(*CutOffResponse)(nil),                       // 88: blocktree.v1.CutOffResponse
-	(*ChangeShareRequest)(nil),                   // 89: blocktree.v1.ChangeShareRequest
-	(*ChangeShareResponse)(nil),                  // 90: blocktree.v1.ChangeShareResponse
-	(*DrainRequest)(nil),                         // 91: blocktree.v1.DrainRequest
-	(*DrainResponse)(nil),                        // 92: blocktree.v1.DrainResponse
-	(*ListTasksRequest)(nil),                     // 93: blocktree.v1.ListTasksRequest
-	(*ListTasksResponse)(nil),                    // 94: blocktree.v1.ListTasksResponse
-	(*Task)(nil),                                 // 95: blocktree.v1.Task
-	(*LeaseRequest)(nil),                         // 96: blocktree.v1.LeaseRequest
-	(*LeaseGrant)(nil),                           // 97: blocktree.v1.LeaseGrant
-	(*HoldLeasesRequest)(nil),                    // 98: blocktree.v1.HoldLeasesRequest
-	(*HoldLeasesResponse)(nil),                   // 99: blocktree.v1.HoldLeasesResponse
-	(*LeaseRecall)(nil),                          // 100: blocktree.v1.LeaseRecall
-	(*ListSharesRequest)(nil),                    // 101: blocktree.v1.ListSharesRequest
-	(*ListSharesResponse)(nil),                   // 102: blocktree.v1.ListSharesResponse
-	(*SharedFolder)(nil),                         // 103: blocktree.v1.SharedFolder
-	(*FileId)(nil),                               // 104: blocktree.v1.FileId
-	(FileType)(0),                                // 105: blocktree.v1.FileType
-	(*AccessEntry)(nil),                          // 106: blocktree.v1.AccessEntry
-	(*FileTime)(nil),                             // 107: blocktree.v1.FileTime
-	(*UnixAttributes)(nil),                       // 108: blocktree.v1.UnixAttributes
-	(*TrashRule)(nil),                            // 109: blocktree.v1.TrashRule
-	(*Share)(nil),                                // 110: blocktree.v1.Share
-	(*OperationId)(nil),                          // 111: blocktree.v1.OperationId
-	(LockKind)(0),                                // 112: blocktree.v1.LockKind
-	(*FileLock)(nil),                             // 113: blocktree.v1.FileLock
-	(*ExtendedAttribute)(nil),                    // 114: blocktree.v1.ExtendedAttribute
-	(*SpaceLimit)(nil),                           // 115: blocktree.v1.SpaceLimit
-	(*OperationTrace)(nil),                       // 116: blocktree.v1.OperationTrace
-	(*Failure)(nil),                              // 117: blocktree.v1.Failure
-	(*JoinPackage)(nil),                          // 118: blocktree.v1.JoinPackage
-	(*ShareMember)(nil),                          // 119: blocktree.v1.ShareMember
+	(*RequestOrigin)(nil),                        // 35: blocktree.v1.RequestOrigin
+	(*PreparedFile)(nil),                         // 36: blocktree.v1.PreparedFile
+	(*WrittenAttributes)(nil),                    // 37: blocktree.v1.WrittenAttributes
+	(*WriteResponse)(nil),                        // 38: blocktree.v1.WriteResponse
+	(*UploadRequest)(nil),                        // 39: blocktree.v1.UploadRequest
+	(*UploadResponse)(nil),                       // 40: blocktree.v1.UploadResponse
+	(*CancelUploadRequest)(nil),                  // 41: blocktree.v1.CancelUploadRequest
+	(*CancelUploadResponse)(nil),                 // 42: blocktree.v1.CancelUploadResponse
+	(*TruncateRequest)(nil),                      // 43: blocktree.v1.TruncateRequest
+	(*TruncateResponse)(nil),                     // 44: blocktree.v1.TruncateResponse
+	(*OpenFileRequest)(nil),                      // 45: blocktree.v1.OpenFileRequest
+	(*OpenFileResponse)(nil),                     // 46: blocktree.v1.OpenFileResponse
+	(*KeepFilesRequest)(nil),                     // 47: blocktree.v1.KeepFilesRequest
+	(*KeepFilesResponse)(nil),                    // 48: blocktree.v1.KeepFilesResponse
+	(*KeptFile)(nil),                             // 49: blocktree.v1.KeptFile
+	(*LockFileRequest)(nil),                      // 50: blocktree.v1.LockFileRequest
+	(*LockFileResponse)(nil),                     // 51: blocktree.v1.LockFileResponse
+	(*FindFileLockRequest)(nil),                  // 52: blocktree.v1.FindFileLockRequest
+	(*FindFileLockResponse)(nil),                 // 53: blocktree.v1.FindFileLockResponse
+	(*CloseFilesRequest)(nil),                    // 54: blocktree.v1.CloseFilesRequest
+	(*CloseFilesResponse)(nil),                   // 55: blocktree.v1.CloseFilesResponse
+	(*RenameRequest)(nil),                        // 56: blocktree.v1.RenameRequest
+	(*RenameResponse)(nil),                       // 57: blocktree.v1.RenameResponse
+	(*RemovedFile)(nil),                          // 58: blocktree.v1.RemovedFile
+	(*RemoveRequest)(nil),                        // 59: blocktree.v1.RemoveRequest
+	(*RemoveResponse)(nil),                       // 60: blocktree.v1.RemoveResponse
+	(*SetAttributesRequest)(nil),                 // 61: blocktree.v1.SetAttributesRequest
+	(*SetAttributesResponse)(nil),                // 62: blocktree.v1.SetAttributesResponse
+	(*ReadExtendedAttributesRequest)(nil),        // 63: blocktree.v1.ReadExtendedAttributesRequest
+	(*ReadExtendedAttributesResponse)(nil),       // 64: blocktree.v1.ReadExtendedAttributesResponse
+	(*ChangeExtendedAttributeRequest)(nil),       // 65: blocktree.v1.ChangeExtendedAttributeRequest
+	(*ChangeExtendedAttributeResponse)(nil),      // 66: blocktree.v1.ChangeExtendedAttributeResponse
+	(*StatFilesystemRequest)(nil),                // 67: blocktree.v1.StatFilesystemRequest
+	(*StatFilesystemResponse)(nil),               // 68: blocktree.v1.StatFilesystemResponse
+	(*WatchRequest)(nil),                         // 69: blocktree.v1.WatchRequest
+	(*WatchResponse)(nil),                        // 70: blocktree.v1.WatchResponse
+	(*WatchEvent)(nil),                           // 71: blocktree.v1.WatchEvent
+	(*FilesystemServiceOpenSessionRequest)(nil),  // 72: blocktree.v1.FilesystemServiceOpenSessionRequest
+	(*FilesystemServiceOpenSessionResponse)(nil), // 73: blocktree.v1.FilesystemServiceOpenSessionResponse
+	(*CancelOperationRequest)(nil),               // 74: blocktree.v1.CancelOperationRequest
+	(*CancelOperationResponse)(nil),              // 75: blocktree.v1.CancelOperationResponse
+	(*FilesystemServiceSessionRequest)(nil),      // 76: blocktree.v1.FilesystemServiceSessionRequest
+	(*FilesystemOperation)(nil),                  // 77: blocktree.v1.FilesystemOperation
+	(*FilesystemServiceSessionResponse)(nil),     // 78: blocktree.v1.FilesystemServiceSessionResponse
+	(*FilesystemResult)(nil),                     // 79: blocktree.v1.FilesystemResult
+	(*AddCredentialRequest)(nil),                 // 80: blocktree.v1.AddCredentialRequest
+	(*AddCredentialResponse)(nil),                // 81: blocktree.v1.AddCredentialResponse
+	(*GrantRequest)(nil),                         // 82: blocktree.v1.GrantRequest
+	(*GrantResponse)(nil),                        // 83: blocktree.v1.GrantResponse
+	(*RevokeRequest)(nil),                        // 84: blocktree.v1.RevokeRequest
+	(*RevokeResponse)(nil),                       // 85: blocktree.v1.RevokeResponse
+	(*RekeyRequest)(nil),                         // 86: blocktree.v1.RekeyRequest
+	(*RekeyResponse)(nil),                        // 87: blocktree.v1.RekeyResponse
+	(*CutOffRequest)(nil),                        // 88: blocktree.v1.CutOffRequest
+	(*CutOffResponse)(nil),                       // 89: blocktree.v1.CutOffResponse
+	(*ChangeShareRequest)(nil),                   // 90: blocktree.v1.ChangeShareRequest
+	(*ChangeShareResponse)(nil),                  // 91: blocktree.v1.ChangeShareResponse
+	(*DrainRequest)(nil),                         // 92: blocktree.v1.DrainRequest
+	(*DrainResponse)(nil),                        // 93: blocktree.v1.DrainResponse
+	(*ListTasksRequest)(nil),                     // 94: blocktree.v1.ListTasksRequest
+	(*ListTasksResponse)(nil),                    // 95: blocktree.v1.ListTasksResponse
+	(*Task)(nil),                                 // 96: blocktree.v1.Task
+	(*LeaseRequest)(nil),                         // 97: blocktree.v1.LeaseRequest
+	(*LeaseGrant)(nil),                           // 98: blocktree.v1.LeaseGrant
+	(*HoldLeasesRequest)(nil),                    // 99: blocktree.v1.HoldLeasesRequest
+	(*HoldLeasesResponse)(nil),                   // 100: blocktree.v1.HoldLeasesResponse
+	(*LeaseRecall)(nil),                          // 101: blocktree.v1.LeaseRecall
+	(*ListSharesRequest)(nil),                    // 102: blocktree.v1.ListSharesRequest
+	(*ListSharesResponse)(nil),                   // 103: blocktree.v1.ListSharesResponse
+	(*SharedFolder)(nil),                         // 104: blocktree.v1.SharedFolder
+	(*FileId)(nil),                               // 105: blocktree.v1.FileId
+	(FileType)(0),                                // 106: blocktree.v1.FileType
+	(*AccessEntry)(nil),                          // 107: blocktree.v1.AccessEntry
+	(*FileTime)(nil),                             // 108: blocktree.v1.FileTime
+	(*UnixAttributes)(nil),                       // 109: blocktree.v1.UnixAttributes
+	(*TrashRule)(nil),                            // 110: blocktree.v1.TrashRule
+	(*Share)(nil),                                // 111: blocktree.v1.Share
+	(*OperationId)(nil),                          // 112: blocktree.v1.OperationId
+	(LockKind)(0),                                // 113: blocktree.v1.LockKind
+	(*FileLock)(nil),                             // 114: blocktree.v1.FileLock
+	(*ExtendedAttribute)(nil),                    // 115: blocktree.v1.ExtendedAttribute
+	(*SpaceLimit)(nil),                           // 116: blocktree.v1.SpaceLimit
+	(*OperationTrace)(nil),                       // 117: blocktree.v1.OperationTrace
+	(*Failure)(nil),                              // 118: blocktree.v1.Failure
+	(*JoinPackage)(nil),                          // 119: blocktree.v1.JoinPackage
+	(*ShareMember)(nil),                          // 120: blocktree.v1.ShareMember
 }
 var file_blocktree_v1_filesystem_proto_depIdxs = []int32{
-	104, // 0: blocktree.v1.FileInfo.file_id:type_name -> blocktree.v1.FileId
-	105, // 1: blocktree.v1.FileInfo.type:type_name -> blocktree.v1.FileType
-	106, // 2: blocktree.v1.FileInfo.access:type_name -> blocktree.v1.AccessEntry
-	107, // 3: blocktree.v1.FileInfo.modified:type_name -> blocktree.v1.FileTime
-	107, // 4: blocktree.v1.FileInfo.accessed:type_name -> blocktree.v1.FileTime
-	108, // 5: blocktree.v1.FileInfo.unix:type_name -> blocktree.v1.UnixAttributes
-	109, // 6: blocktree.v1.FileInfo.trash:type_name -> blocktree.v1.TrashRule
-	110, // 7: blocktree.v1.FileInfo.share:type_name -> blocktree.v1.Share
-	104, // 8: blocktree.v1.KnownFile.file_id:type_name -> blocktree.v1.FileId
+	105, // 0: blocktree.v1.FileInfo.file_id:type_name -> blocktree.v1.FileId
+	106, // 1: blocktree.v1.FileInfo.type:type_name -> blocktree.v1.FileType
+	107, // 2: blocktree.v1.FileInfo.access:type_name -> blocktree.v1.AccessEntry
+	108, // 3: blocktree.v1.FileInfo.modified:type_name -> blocktree.v1.FileTime
+	108, // 4: blocktree.v1.FileInfo.accessed:type_name -> blocktree.v1.FileTime
+	109, // 5: blocktree.v1.FileInfo.unix:type_name -> blocktree.v1.UnixAttributes
+	110, // 6: blocktree.v1.FileInfo.trash:type_name -> blocktree.v1.TrashRule
+	111, // 7: blocktree.v1.FileInfo.share:type_name -> blocktree.v1.Share
+	105, // 8: blocktree.v1.KnownFile.file_id:type_name -> blocktree.v1.FileId
 	9,   // 9: blocktree.v1.StatRequest.known:type_name -> blocktree.v1.KnownFile
-	96,  // 10: blocktree.v1.StatRequest.lease:type_name -> blocktree.v1.LeaseRequest
+	97,  // 10: blocktree.v1.StatRequest.lease:type_name -> blocktree.v1.LeaseRequest
 	8,   // 11: blocktree.v1.StatResponse.info:type_name -> blocktree.v1.FileInfo
-	97,  // 12: blocktree.v1.StatResponse.lease:type_name -> blocktree.v1.LeaseGrant
+	98,  // 12: blocktree.v1.StatResponse.lease:type_name -> blocktree.v1.LeaseGrant
 	12,  // 13: blocktree.v1.StatResponse.access:type_name -> blocktree.v1.AccessContext
 	13,  // 14: blocktree.v1.AccessContext.audience:type_name -> blocktree.v1.Audience
 	13,  // 15: blocktree.v1.AccessContext.other_names:type_name -> blocktree.v1.Audience
-	109, // 16: blocktree.v1.AccessContext.trash:type_name -> blocktree.v1.TrashRule
-	106, // 17: blocktree.v1.AccessContext.kept_access:type_name -> blocktree.v1.AccessEntry
-	106, // 18: blocktree.v1.Audience.passage:type_name -> blocktree.v1.AccessEntry
-	110, // 19: blocktree.v1.Audience.share:type_name -> blocktree.v1.Share
+	110, // 16: blocktree.v1.AccessContext.trash:type_name -> blocktree.v1.TrashRule
+	107, // 17: blocktree.v1.AccessContext.kept_access:type_name -> blocktree.v1.AccessEntry
+	107, // 18: blocktree.v1.Audience.passage:type_name -> blocktree.v1.AccessEntry
+	111, // 19: blocktree.v1.Audience.share:type_name -> blocktree.v1.Share
 	14,  // 20: blocktree.v1.Audience.keys:type_name -> blocktree.v1.HeldKey
 	9,   // 21: blocktree.v1.ListRequest.known:type_name -> blocktree.v1.KnownFile
-	96,  // 22: blocktree.v1.ListRequest.lease:type_name -> blocktree.v1.LeaseRequest
+	97,  // 22: blocktree.v1.ListRequest.lease:type_name -> blocktree.v1.LeaseRequest
 	16,  // 23: blocktree.v1.ListRequest.ahead:type_name -> blocktree.v1.ListingsAhead
 	19,  // 24: blocktree.v1.ListingAhead.entries:type_name -> blocktree.v1.DirectoryEntry
-	97,  // 25: blocktree.v1.ListingAhead.lease:type_name -> blocktree.v1.LeaseGrant
+	98,  // 25: blocktree.v1.ListingAhead.lease:type_name -> blocktree.v1.LeaseGrant
 	19,  // 26: blocktree.v1.ListResponse.entries:type_name -> blocktree.v1.DirectoryEntry
-	97,  // 27: blocktree.v1.ListResponse.lease:type_name -> blocktree.v1.LeaseGrant
+	98,  // 27: blocktree.v1.ListResponse.lease:type_name -> blocktree.v1.LeaseGrant
 	17,  // 28: blocktree.v1.ListResponse.ahead:type_name -> blocktree.v1.ListingAhead
-	104, // 29: blocktree.v1.DirectoryEntry.file_id:type_name -> blocktree.v1.FileId
-	105, // 30: blocktree.v1.DirectoryEntry.type:type_name -> blocktree.v1.FileType
+	105, // 29: blocktree.v1.DirectoryEntry.file_id:type_name -> blocktree.v1.FileId
+	106, // 30: blocktree.v1.DirectoryEntry.type:type_name -> blocktree.v1.FileType
 	8,   // 31: blocktree.v1.DirectoryEntry.info:type_name -> blocktree.v1.FileInfo
 	20,  // 32: blocktree.v1.DirectoryEntry.trash:type_name -> blocktree.v1.TrashItem
 	0,   // 33: blocktree.v1.TrashItem.kind:type_name -> blocktree.v1.TrashItemKind
-	111, // 34: blocktree.v1.MakeDirectoryRequest.operation:type_name -> blocktree.v1.OperationId
-	108, // 35: blocktree.v1.MakeDirectoryRequest.unix:type_name -> blocktree.v1.UnixAttributes
+	112, // 34: blocktree.v1.MakeDirectoryRequest.operation:type_name -> blocktree.v1.OperationId
+	109, // 35: blocktree.v1.MakeDirectoryRequest.unix:type_name -> blocktree.v1.UnixAttributes
 	9,   // 36: blocktree.v1.MakeDirectoryRequest.known:type_name -> blocktree.v1.KnownFile
 	8,   // 37: blocktree.v1.MakeDirectoryResponse.info:type_name -> blocktree.v1.FileInfo
-	111, // 38: blocktree.v1.MakeSymbolicLinkRequest.operation:type_name -> blocktree.v1.OperationId
-	108, // 39: blocktree.v1.MakeSymbolicLinkRequest.unix:type_name -> blocktree.v1.UnixAttributes
+	112, // 38: blocktree.v1.MakeSymbolicLinkRequest.operation:type_name -> blocktree.v1.OperationId
+	109, // 39: blocktree.v1.MakeSymbolicLinkRequest.unix:type_name -> blocktree.v1.UnixAttributes
 	9,   // 40: blocktree.v1.MakeSymbolicLinkRequest.known:type_name -> blocktree.v1.KnownFile
 	8,   // 41: blocktree.v1.MakeSymbolicLinkResponse.info:type_name -> blocktree.v1.FileInfo
 	9,   // 42: blocktree.v1.ReadSymbolicLinkRequest.known:type_name -> blocktree.v1.KnownFile
-	111, // 43: blocktree.v1.MakeLinkRequest.operation:type_name -> blocktree.v1.OperationId
+	112, // 43: blocktree.v1.MakeLinkRequest.operation:type_name -> blocktree.v1.OperationId
 	9,   // 44: blocktree.v1.MakeLinkRequest.known_existing:type_name -> blocktree.v1.KnownFile
 	9,   // 45: blocktree.v1.MakeLinkRequest.known:type_name -> blocktree.v1.KnownFile
 	8,   // 46: blocktree.v1.MakeLinkResponse.info:type_name -> blocktree.v1.FileInfo
 	9,   // 47: blocktree.v1.ReadRequest.known:type_name -> blocktree.v1.KnownFile
 	8,   // 48: blocktree.v1.ReadResponse.info:type_name -> blocktree.v1.FileInfo
 	31,  // 49: blocktree.v1.ReadResponse.stretch:type_name -> blocktree.v1.FileStretch
-	104, // 50: blocktree.v1.ReplacedFile.file_id:type_name -> blocktree.v1.FileId
+	105, // 50: blocktree.v1.ReplacedFile.file_id:type_name -> blocktree.v1.FileId
 	34,  // 51: blocktree.v1.WriteRequest.header:type_name -> blocktree.v1.WriteHeader
 	1,   // 52: blocktree.v1.WriteHeader.write_mode:type_name -> blocktree.v1.WriteMode
-	111, // 53: blocktree.v1.WriteHeader.operation:type_name -> blocktree.v1.OperationId
-	107, // 54: blocktree.v1.WriteHeader.modified:type_name -> blocktree.v1.FileTime
-	108, // 55: blocktree.v1.WriteHeader.unix:type_name -> blocktree.v1.UnixAttributes
-	36,  // 56: blocktree.v1.WriteHeader.attributes:type_name -> blocktree.v1.WrittenAttributes
-	111, // 57: blocktree.v1.WriteHeader.follows:type_name -> blocktree.v1.OperationId
+	112, // 53: blocktree.v1.WriteHeader.operation:type_name -> blocktree.v1.OperationId
+	108, // 54: blocktree.v1.WriteHeader.modified:type_name -> blocktree.v1.FileTime
+	109, // 55: blocktree.v1.WriteHeader.unix:type_name -> blocktree.v1.UnixAttributes
+	37,  // 56: blocktree.v1.WriteHeader.attributes:type_name -> blocktree.v1.WrittenAttributes
+	112, // 57: blocktree.v1.WriteHeader.follows:type_name -> blocktree.v1.OperationId
 	9,   // 58: blocktree.v1.WriteHeader.known:type_name -> blocktree.v1.KnownFile
 	32,  // 59: blocktree.v1.WriteHeader.replaced:type_name -> blocktree.v1.ReplacedFile
-	35,  // 60: blocktree.v1.WriteHeader.prepared:type_name -> blocktree.v1.PreparedFile
-	104, // 61: blocktree.v1.PreparedFile.file_id:type_name -> blocktree.v1.FileId
-	107, // 62: blocktree.v1.PreparedFile.accessed:type_name -> blocktree.v1.FileTime
-	107, // 63: blocktree.v1.WrittenAttributes.accessed:type_name -> blocktree.v1.FileTime
-	107, // 64: blocktree.v1.WrittenAttributes.modified:type_name -> blocktree.v1.FileTime
-	8,   // 65: blocktree.v1.WriteResponse.info:type_name -> blocktree.v1.FileInfo
-	34,  // 66: blocktree.v1.UploadRequest.header:type_name -> blocktree.v1.WriteHeader
-	8,   // 67: blocktree.v1.UploadResponse.info:type_name -> blocktree.v1.FileInfo
-	111, // 68: blocktree.v1.TruncateRequest.operation:type_name -> blocktree.v1.OperationId
-	9,   // 69: blocktree.v1.TruncateRequest.known:type_name -> blocktree.v1.KnownFile
-	8,   // 70: blocktree.v1.TruncateResponse.info:type_name -> blocktree.v1.FileInfo
-	111, // 71: blocktree.v1.OpenFileRequest.operation:type_name -> blocktree.v1.OperationId
-	108, // 72: blocktree.v1.OpenFileRequest.unix:type_name -> blocktree.v1.UnixAttributes
-	9,   // 73: blocktree.v1.OpenFileRequest.known:type_name -> blocktree.v1.KnownFile
-	8,   // 74: blocktree.v1.OpenFileResponse.info:type_name -> blocktree.v1.FileInfo
-	104, // 75: blocktree.v1.OpenFileResponse.first_reserved_id:type_name -> blocktree.v1.FileId
-	48,  // 76: blocktree.v1.KeepFilesResponse.files:type_name -> blocktree.v1.KeptFile
-	112, // 77: blocktree.v1.LockFileRequest.kind:type_name -> blocktree.v1.LockKind
-	112, // 78: blocktree.v1.FindFileLockRequest.kind:type_name -> blocktree.v1.LockKind
-	113, // 79: blocktree.v1.FindFileLockResponse.lock:type_name -> blocktree.v1.FileLock
-	111, // 80: blocktree.v1.RenameRequest.operation:type_name -> blocktree.v1.OperationId
-	9,   // 81: blocktree.v1.RenameRequest.known_from:type_name -> blocktree.v1.KnownFile
-	9,   // 82: blocktree.v1.RenameRequest.known_to:type_name -> blocktree.v1.KnownFile
-	8,   // 83: blocktree.v1.RenameResponse.info:type_name -> blocktree.v1.FileInfo
-	104, // 84: blocktree.v1.RemovedFile.file_id:type_name -> blocktree.v1.FileId
-	2,   // 85: blocktree.v1.RemoveRequest.kind:type_name -> blocktree.v1.RemoveKind
-	111, // 86: blocktree.v1.RemoveRequest.operation:type_name -> blocktree.v1.OperationId
-	9,   // 87: blocktree.v1.RemoveRequest.known:type_name -> blocktree.v1.KnownFile
-	57,  // 88: blocktree.v1.RemoveRequest.expected:type_name -> blocktree.v1.RemovedFile
-	20,  // 89: blocktree.v1.RemoveResponse.trash:type_name -> blocktree.v1.TrashItem
-	106, // 90: blocktree.v1.SetAttributesRequest.access:type_name -> blocktree.v1.AccessEntry
-	111, // 91: blocktree.v1.SetAttributesRequest.operation:type_name -> blocktree.v1.OperationId
-	107, // 92: blocktree.v1.SetAttributesRequest.accessed:type_name -> blocktree.v1.FileTime
-	107, // 93: blocktree.v1.SetAttributesRequest.modified:type_name -> blocktree.v1.FileTime
-	108, // 94: blocktree.v1.SetAttributesRequest.unix:type_name -> blocktree.v1.UnixAttributes
-	9,   // 95: blocktree.v1.SetAttributesRequest.known:type_name -> blocktree.v1.KnownFile
-	109, // 96: blocktree.v1.SetAttributesRequest.trash:type_name -> blocktree.v1.TrashRule
-	8,   // 97: blocktree.v1.SetAttributesResponse.info:type_name -> blocktree.v1.FileInfo
-	9,   // 98: blocktree.v1.ReadExtendedAttributesRequest.known:type_name -> blocktree.v1.KnownFile
-	114, // 99: blocktree.v1.ReadExtendedAttributesResponse.attributes:type_name -> blocktree.v1.ExtendedAttribute
-	3,   // 100: blocktree.v1.ChangeExtendedAttributeRequest.change:type_name -> blocktree.v1.ExtendedAttributeChange
-	114, // 101: blocktree.v1.ChangeExtendedAttributeRequest.attribute:type_name -> blocktree.v1.ExtendedAttribute
-	111, // 102: blocktree.v1.ChangeExtendedAttributeRequest.operation:type_name -> blocktree.v1.OperationId
-	9,   // 103: blocktree.v1.ChangeExtendedAttributeRequest.known:type_name -> blocktree.v1.KnownFile
-	8,   // 104: blocktree.v1.ChangeExtendedAttributeResponse.info:type_name -> blocktree.v1.FileInfo
-	9,   // 105: blocktree.v1.StatFilesystemRequest.known:type_name -> blocktree.v1.KnownFile
-	115, // 106: blocktree.v1.StatFilesystemResponse.limits:type_name -> blocktree.v1.SpaceLimit
-	70,  // 107: blocktree.v1.WatchResponse.events:type_name -> blocktree.v1.WatchEvent
-	4,   // 108: blocktree.v1.WatchEvent.kind:type_name -> blocktree.v1.WatchEventKind
-	104, // 109: blocktree.v1.WatchEvent.file_id:type_name -> blocktree.v1.FileId
-	105, // 110: blocktree.v1.WatchEvent.type:type_name -> blocktree.v1.FileType
-	111, // 111: blocktree.v1.CancelOperationRequest.cancelled:type_name -> blocktree.v1.OperationId
-	76,  // 112: blocktree.v1.FilesystemServiceSessionRequest.operations:type_name -> blocktree.v1.FilesystemOperation
-	116, // 113: blocktree.v1.FilesystemServiceSessionRequest.traces:type_name -> blocktree.v1.OperationTrace
-	10,  // 114: blocktree.v1.FilesystemOperation.stat:type_name -> blocktree.v1.StatRequest
-	15,  // 115: blocktree.v1.FilesystemOperation.list:type_name -> blocktree.v1.ListRequest
-	21,  // 116: blocktree.v1.FilesystemOperation.make_directory:type_name -> blocktree.v1.MakeDirectoryRequest
-	23,  // 117: blocktree.v1.FilesystemOperation.make_symbolic_link:type_name -> blocktree.v1.MakeSymbolicLinkRequest
-	25,  // 118: blocktree.v1.FilesystemOperation.read_symbolic_link:type_name -> blocktree.v1.ReadSymbolicLinkRequest
-	27,  // 119: blocktree.v1.FilesystemOperation.make_link:type_name -> blocktree.v1.MakeLinkRequest
-	29,  // 120: blocktree.v1.FilesystemOperation.read:type_name -> blocktree.v1.ReadRequest
-	33,  // 121: blocktree.v1.FilesystemOperation.write:type_name -> blocktree.v1.WriteRequest
-	42,  // 122: blocktree.v1.FilesystemOperation.truncate:type_name -> blocktree.v1.TruncateRequest
-	55,  // 123: blocktree.v1.FilesystemOperation.rename:type_name -> blocktree.v1.RenameRequest
-	58,  // 124: blocktree.v1.FilesystemOperation.remove:type_name -> blocktree.v1.RemoveRequest
-	60,  // 125: blocktree.v1.FilesystemOperation.set_attributes:type_name -> blocktree.v1.SetAttributesRequest
-	66,  // 126: blocktree.v1.FilesystemOperation.stat_filesystem:type_name -> blocktree.v1.StatFilesystemRequest
-	44,  // 127: blocktree.v1.FilesystemOperation.open_file:type_name -> blocktree.v1.OpenFileRequest
-	46,  // 128: blocktree.v1.FilesystemOperation.keep_files:type_name -> blocktree.v1.KeepFilesRequest
-	49,  // 129: blocktree.v1.FilesystemOperation.lock_file:type_name -> blocktree.v1.LockFileRequest
-	51,  // 130: blocktree.v1.FilesystemOperation.find_file_lock:type_name -> blocktree.v1.FindFileLockRequest
-	53,  // 131: blocktree.v1.FilesystemOperation.close_files:type_name -> blocktree.v1.CloseFilesRequest
-	62,  // 132: blocktree.v1.FilesystemOperation.read_extended_attributes:type_name -> blocktree.v1.ReadExtendedAttributesRequest
-	64,  // 133: blocktree.v1.FilesystemOperation.change_extended_attribute:type_name -> blocktree.v1.ChangeExtendedAttributeRequest
-	78,  // 134: blocktree.v1.FilesystemServiceSessionResponse.results:type_name -> blocktree.v1.FilesystemResult
-	117, // 135: blocktree.v1.FilesystemResult.failure:type_name -> blocktree.v1.Failure
-	8,   // 136: blocktree.v1.FilesystemResult.info:type_name -> blocktree.v1.FileInfo
-	18,  // 137: blocktree.v1.FilesystemResult.list:type_name -> blocktree.v1.ListResponse
-	26,  // 138: blocktree.v1.FilesystemResult.symbolic_link:type_name -> blocktree.v1.ReadSymbolicLinkResponse
-	30,  // 139: blocktree.v1.FilesystemResult.read:type_name -> blocktree.v1.ReadResponse
-	59,  // 140: blocktree.v1.FilesystemResult.remove:type_name -> blocktree.v1.RemoveResponse
-	67,  // 141: blocktree.v1.FilesystemResult.filesystem:type_name -> blocktree.v1.StatFilesystemResponse
-	45,  // 142: blocktree.v1.FilesystemResult.opened:type_name -> blocktree.v1.OpenFileResponse
-	47,  // 143: blocktree.v1.FilesystemResult.kept:type_name -> blocktree.v1.KeepFilesResponse
-	50,  // 144: blocktree.v1.FilesystemResult.locked:type_name -> blocktree.v1.LockFileResponse
-	52,  // 145: blocktree.v1.FilesystemResult.found_lock:type_name -> blocktree.v1.FindFileLockResponse
-	54,  // 146: blocktree.v1.FilesystemResult.closed:type_name -> blocktree.v1.CloseFilesResponse
-	63,  // 147: blocktree.v1.FilesystemResult.extended_attributes:type_name -> blocktree.v1.ReadExtendedAttributesResponse
-	111, // 148: blocktree.v1.AddCredentialRequest.operation:type_name -> blocktree.v1.OperationId
-	118, // 149: blocktree.v1.AddCredentialResponse.join_package:type_name -> blocktree.v1.JoinPackage
-	111, // 150: blocktree.v1.GrantRequest.operation:type_name -> blocktree.v1.OperationId
-	8,   // 151: blocktree.v1.GrantResponse.info:type_name -> blocktree.v1.FileInfo
-	111, // 152: blocktree.v1.RevokeRequest.operation:type_name -> blocktree.v1.OperationId
-	8,   // 153: blocktree.v1.RevokeResponse.info:type_name -> blocktree.v1.FileInfo
-	95,  // 154: blocktree.v1.RevokeResponse.task:type_name -> blocktree.v1.Task
-	111, // 155: blocktree.v1.RekeyRequest.operation:type_name -> blocktree.v1.OperationId
-	8,   // 156: blocktree.v1.RekeyResponse.info:type_name -> blocktree.v1.FileInfo
-	95,  // 157: blocktree.v1.RekeyResponse.task:type_name -> blocktree.v1.Task
-	111, // 158: blocktree.v1.CutOffRequest.operation:type_name -> blocktree.v1.OperationId
-	8,   // 159: blocktree.v1.CutOffResponse.info:type_name -> blocktree.v1.FileInfo
-	119, // 160: blocktree.v1.ChangeShareRequest.add:type_name -> blocktree.v1.ShareMember
-	111, // 161: blocktree.v1.ChangeShareRequest.operation:type_name -> blocktree.v1.OperationId
-	8,   // 162: blocktree.v1.ChangeShareResponse.info:type_name -> blocktree.v1.FileInfo
-	110, // 163: blocktree.v1.ChangeShareResponse.former:type_name -> blocktree.v1.Share
-	95,  // 164: blocktree.v1.DrainResponse.task:type_name -> blocktree.v1.Task
-	95,  // 165: blocktree.v1.ListTasksResponse.tasks:type_name -> blocktree.v1.Task
-	5,   // 166: blocktree.v1.Task.kind:type_name -> blocktree.v1.TaskKind
-	104, // 167: blocktree.v1.Task.file_id:type_name -> blocktree.v1.FileId
-	6,   // 168: blocktree.v1.Task.state:type_name -> blocktree.v1.TaskState
-	104, // 169: blocktree.v1.LeaseGrant.directory:type_name -> blocktree.v1.FileId
-	104, // 170: blocktree.v1.LeaseGrant.uncovered_names:type_name -> blocktree.v1.FileId
-	104, // 171: blocktree.v1.LeaseGrant.uncovered_descriptions:type_name -> blocktree.v1.FileId
-	104, // 172: blocktree.v1.HoldLeasesRequest.returned:type_name -> blocktree.v1.FileId
-	100, // 173: blocktree.v1.HoldLeasesResponse.recalls:type_name -> blocktree.v1.LeaseRecall
-	7,   // 174: blocktree.v1.LeaseRecall.kind:type_name -> blocktree.v1.LeaseRecallKind
-	104, // 175: blocktree.v1.LeaseRecall.file_id:type_name -> blocktree.v1.FileId
-	104, // 176: blocktree.v1.LeaseRecall.directories:type_name -> blocktree.v1.FileId
-	104, // 177: blocktree.v1.ListSharesRequest.after:type_name -> blocktree.v1.FileId
-	103, // 178: blocktree.v1.ListSharesResponse.folders:type_name -> blocktree.v1.SharedFolder
-	104, // 179: blocktree.v1.ListSharesResponse.next:type_name -> blocktree.v1.FileId
-	8,   // 180: blocktree.v1.SharedFolder.info:type_name -> blocktree.v1.FileInfo
-	10,  // 181: blocktree.v1.FilesystemService.Stat:input_type -> blocktree.v1.StatRequest
-	15,  // 182: blocktree.v1.FilesystemService.List:input_type -> blocktree.v1.ListRequest
-	21,  // 183: blocktree.v1.FilesystemService.MakeDirectory:input_type -> blocktree.v1.MakeDirectoryRequest
-	23,  // 184: blocktree.v1.FilesystemService.MakeSymbolicLink:input_type -> blocktree.v1.MakeSymbolicLinkRequest
-	25,  // 185: blocktree.v1.FilesystemService.ReadSymbolicLink:input_type -> blocktree.v1.ReadSymbolicLinkRequest
-	27,  // 186: blocktree.v1.FilesystemService.MakeLink:input_type -> blocktree.v1.MakeLinkRequest
-	29,  // 187: blocktree.v1.FilesystemService.Read:input_type -> blocktree.v1.ReadRequest
-	33,  // 188: blocktree.v1.FilesystemService.Write:input_type -> blocktree.v1.WriteRequest
-	38,  // 189: blocktree.v1.FilesystemService.Upload:input_type -> blocktree.v1.UploadRequest
-	40,  // 190: blocktree.v1.FilesystemService.CancelUpload:input_type -> blocktree.v1.CancelUploadRequest
-	42,  // 191: blocktree.v1.FilesystemService.Truncate:input_type -> blocktree.v1.TruncateRequest
-	55,  // 192: blocktree.v1.FilesystemService.Rename:input_type -> blocktree.v1.RenameRequest
-	58,  // 193: blocktree.v1.FilesystemService.Remove:input_type -> blocktree.v1.RemoveRequest
-	44,  // 194: blocktree.v1.FilesystemService.OpenFile:input_type -> blocktree.v1.OpenFileRequest
-	46,  // 195: blocktree.v1.FilesystemService.KeepFiles:input_type -> blocktree.v1.KeepFilesRequest
-	49,  // 196: blocktree.v1.FilesystemService.LockFile:input_type -> blocktree.v1.LockFileRequest
-	51,  // 197: blocktree.v1.FilesystemService.FindFileLock:input_type -> blocktree.v1.FindFileLockRequest
-	53,  // 198: blocktree.v1.FilesystemService.CloseFiles:input_type -> blocktree.v1.CloseFilesRequest
-	60,  // 199: blocktree.v1.FilesystemService.SetAttributes:input_type -> blocktree.v1.SetAttributesRequest
-	62,  // 200: blocktree.v1.FilesystemService.ReadExtendedAttributes:input_type -> blocktree.v1.ReadExtendedAttributesRequest
-	64,  // 201: blocktree.v1.FilesystemService.ChangeExtendedAttribute:input_type -> blocktree.v1.ChangeExtendedAttributeRequest
-	66,  // 202: blocktree.v1.FilesystemService.StatFilesystem:input_type -> blocktree.v1.StatFilesystemRequest
-	68,  // 203: blocktree.v1.FilesystemService.Watch:input_type -> blocktree.v1.WatchRequest
-	98,  // 204: blocktree.v1.FilesystemService.HoldLeases:input_type -> blocktree.v1.HoldLeasesRequest
-	71,  // 205: blocktree.v1.FilesystemService.OpenSession:input_type -> blocktree.v1.FilesystemServiceOpenSessionRequest
-	73,  // 206: blocktree.v1.FilesystemService.CancelOperation:input_type -> blocktree.v1.CancelOperationRequest
-	75,  // 207: blocktree.v1.FilesystemService.Session:input_type -> blocktree.v1.FilesystemServiceSessionRequest
-	81,  // 208: blocktree.v1.FilesystemService.Grant:input_type -> blocktree.v1.GrantRequest
-	83,  // 209: blocktree.v1.FilesystemService.Revoke:input_type -> blocktree.v1.RevokeRequest
-	85,  // 210: blocktree.v1.FilesystemService.Rekey:input_type -> blocktree.v1.RekeyRequest
-	87,  // 211: blocktree.v1.FilesystemService.CutOff:input_type -> blocktree.v1.CutOffRequest
-	89,  // 212: blocktree.v1.FilesystemService.ChangeShare:input_type -> blocktree.v1.ChangeShareRequest
-	91,  // 213: blocktree.v1.FilesystemService.Drain:input_type -> blocktree.v1.DrainRequest
-	93,  // 214: blocktree.v1.FilesystemService.ListTasks:input_type -> blocktree.v1.ListTasksRequest
-	101, // 215: blocktree.v1.FilesystemService.ListShares:input_type -> blocktree.v1.ListSharesRequest
-	79,  // 216: blocktree.v1.FilesystemService.AddCredential:input_type -> blocktree.v1.AddCredentialRequest
-	11,  // 217: blocktree.v1.FilesystemService.Stat:output_type -> blocktree.v1.StatResponse
-	18,  // 218: blocktree.v1.FilesystemService.List:output_type -> blocktree.v1.ListResponse
-	22,  // 219: blocktree.v1.FilesystemService.MakeDirectory:output_type -> blocktree.v1.MakeDirectoryResponse
-	24,  // 220: blocktree.v1.FilesystemService.MakeSymbolicLink:output_type -> blocktree.v1.MakeSymbolicLinkResponse
-	26,  // 221: blocktree.v1.FilesystemService.ReadSymbolicLink:output_type -> blocktree.v1.ReadSymbolicLinkResponse
-	28,  // 222: blocktree.v1.FilesystemService.MakeLink:output_type -> blocktree.v1.MakeLinkResponse
-	30,  // 223: blocktree.v1.FilesystemService.Read:output_type -> blocktree.v1.ReadResponse
-	37,  // 224: blocktree.v1.FilesystemService.Write:output_type -> blocktree.v1.WriteResponse
-	39,  // 225: blocktree.v1.FilesystemService.Upload:output_type -> blocktree.v1.UploadResponse
-	41,  // 226: blocktree.v1.FilesystemService.CancelUpload:output_type -> blocktree.v1.CancelUploadResponse
-	43,  // 227: blocktree.v1.FilesystemService.Truncate:output_type -> blocktree.v1.TruncateResponse
-	56,  // 228: blocktree.v1.FilesystemService.Rename:output_type -> blocktree.v1.RenameResponse
-	59,  // 229: blocktree.v1.FilesystemService.Remove:output_type -> blocktree.v1.RemoveResponse
-	45,  // 230: blocktree.v1.FilesystemService.OpenFile:output_type -> blocktree.v1.OpenFileResponse
-	47,  // 231: blocktree.v1.FilesystemService.KeepFiles:output_type -> blocktree.v1.KeepFilesResponse
-	50,  // 232: blocktree.v1.FilesystemService.LockFile:output_type -> blocktree.v1.LockFileResponse
-	52,  // 233: blocktree.v1.FilesystemService.FindFileLock:output_type -> blocktree.v1.FindFileLockResponse
-	54,  // 234: blocktree.v1.FilesystemService.CloseFiles:output_type -> blocktree.v1.CloseFilesResponse
-	61,  // 235: blocktree.v1.FilesystemService.SetAttributes:output_type -> blocktree.v1.SetAttributesResponse
-	63,  // 236: blocktree.v1.FilesystemService.ReadExtendedAttributes:output_type -> blocktree.v1.ReadExtendedAttributesResponse
-	65,  // 237: blocktree.v1.FilesystemService.ChangeExtendedAttribute:output_type -> blocktree.v1.ChangeExtendedAttributeResponse
-	67,  // 238: blocktree.v1.FilesystemService.StatFilesystem:output_type -> blocktree.v1.StatFilesystemResponse
-	69,  // 239: blocktree.v1.FilesystemService.Watch:output_type -> blocktree.v1.WatchResponse
-	99,  // 240: blocktree.v1.FilesystemService.HoldLeases:output_type -> blocktree.v1.HoldLeasesResponse
-	72,  // 241: blocktree.v1.FilesystemService.OpenSession:output_type -> blocktree.v1.FilesystemServiceOpenSessionResponse
-	74,  // 242: blocktree.v1.FilesystemService.CancelOperation:output_type -> blocktree.v1.CancelOperationResponse
-	77,  // 243: blocktree.v1.FilesystemService.Session:output_type -> blocktree.v1.FilesystemServiceSessionResponse
-	82,  // 244: blocktree.v1.FilesystemService.Grant:output_type -> blocktree.v1.GrantResponse
-	84,  // 245: blocktree.v1.FilesystemService.Revoke:output_type -> blocktree.v1.RevokeResponse
-	86,  // 246: blocktree.v1.FilesystemService.Rekey:output_type -> blocktree.v1.RekeyResponse
-	88,  // 247: blocktree.v1.FilesystemService.CutOff:output_type -> blocktree.v1.CutOffResponse
-	90,  // 248: blocktree.v1.FilesystemService.ChangeShare:output_type -> blocktree.v1.ChangeShareResponse
-	92,  // 249: blocktree.v1.FilesystemService.Drain:output_type -> blocktree.v1.DrainResponse
-	94,  // 250: blocktree.v1.FilesystemService.ListTasks:output_type -> blocktree.v1.ListTasksResponse
-	102, // 251: blocktree.v1.FilesystemService.ListShares:output_type -> blocktree.v1.ListSharesResponse
-	80,  // 252: blocktree.v1.FilesystemService.AddCredential:output_type -> blocktree.v1.AddCredentialResponse
-	217, // [217:253] is the sub-list for method output_type
-	181, // [181:217] is the sub-list for method input_type
-	181, // [181:181] is the sub-list for extension type_name
-	181, // [181:181] is the sub-list for extension extendee
-	0,   // [0:181] is the sub-list for field type_name
+	36,  // 60: blocktree.v1.WriteHeader.prepared:type_name -> blocktree.v1.PreparedFile
+	35,  // 61: blocktree.v1.WriteHeader.origin:type_name -> blocktree.v1.RequestOrigin
+	105, // 62: blocktree.v1.PreparedFile.file_id:type_name -> blocktree.v1.FileId
+	108, // 63: blocktree.v1.PreparedFile.accessed:type_name -> blocktree.v1.FileTime
+	108, // 64: blocktree.v1.WrittenAttributes.accessed:type_name -> blocktree.v1.FileTime
+	108, // 65: blocktree.v1.WrittenAttributes.modified:type_name -> blocktree.v1.FileTime
+	8,   // 66: blocktree.v1.WriteResponse.info:type_name -> blocktree.v1.FileInfo
+	34,  // 67: blocktree.v1.UploadRequest.header:type_name -> blocktree.v1.WriteHeader
+	8,   // 68: blocktree.v1.UploadResponse.info:type_name -> blocktree.v1.FileInfo
+	112, // 69: blocktree.v1.TruncateRequest.operation:type_name -> blocktree.v1.OperationId
+	9,   // 70: blocktree.v1.TruncateRequest.known:type_name -> blocktree.v1.KnownFile
+	35,  // 71: blocktree.v1.TruncateRequest.origin:type_name -> blocktree.v1.RequestOrigin
+	8,   // 72: blocktree.v1.TruncateResponse.info:type_name -> blocktree.v1.FileInfo
+	112, // 73: blocktree.v1.OpenFileRequest.operation:type_name -> blocktree.v1.OperationId
+	109, // 74: blocktree.v1.OpenFileRequest.unix:type_name -> blocktree.v1.UnixAttributes
+	9,   // 75: blocktree.v1.OpenFileRequest.known:type_name -> blocktree.v1.KnownFile
+	35,  // 76: blocktree.v1.OpenFileRequest.origin:type_name -> blocktree.v1.RequestOrigin
+	8,   // 77: blocktree.v1.OpenFileResponse.info:type_name -> blocktree.v1.FileInfo
+	105, // 78: blocktree.v1.OpenFileResponse.first_reserved_id:type_name -> blocktree.v1.FileId
+	49,  // 79: blocktree.v1.KeepFilesResponse.files:type_name -> blocktree.v1.KeptFile
+	113, // 80: blocktree.v1.LockFileRequest.kind:type_name -> blocktree.v1.LockKind
+	113, // 81: blocktree.v1.FindFileLockRequest.kind:type_name -> blocktree.v1.LockKind
+	114, // 82: blocktree.v1.FindFileLockResponse.lock:type_name -> blocktree.v1.FileLock
+	112, // 83: blocktree.v1.RenameRequest.operation:type_name -> blocktree.v1.OperationId
+	9,   // 84: blocktree.v1.RenameRequest.known_from:type_name -> blocktree.v1.KnownFile
+	9,   // 85: blocktree.v1.RenameRequest.known_to:type_name -> blocktree.v1.KnownFile
+	35,  // 86: blocktree.v1.RenameRequest.origin:type_name -> blocktree.v1.RequestOrigin
+	8,   // 87: blocktree.v1.RenameResponse.info:type_name -> blocktree.v1.FileInfo
+	105, // 88: blocktree.v1.RemovedFile.file_id:type_name -> blocktree.v1.FileId
+	2,   // 89: blocktree.v1.RemoveRequest.kind:type_name -> blocktree.v1.RemoveKind
+	112, // 90: blocktree.v1.RemoveRequest.operation:type_name -> blocktree.v1.OperationId
+	9,   // 91: blocktree.v1.RemoveRequest.known:type_name -> blocktree.v1.KnownFile
+	58,  // 92: blocktree.v1.RemoveRequest.expected:type_name -> blocktree.v1.RemovedFile
+	35,  // 93: blocktree.v1.RemoveRequest.origin:type_name -> blocktree.v1.RequestOrigin
+	20,  // 94: blocktree.v1.RemoveResponse.trash:type_name -> blocktree.v1.TrashItem
+	107, // 95: blocktree.v1.SetAttributesRequest.access:type_name -> blocktree.v1.AccessEntry
+	112, // 96: blocktree.v1.SetAttributesRequest.operation:type_name -> blocktree.v1.OperationId
+	108, // 97: blocktree.v1.SetAttributesRequest.accessed:type_name -> blocktree.v1.FileTime
+	108, // 98: blocktree.v1.SetAttributesRequest.modified:type_name -> blocktree.v1.FileTime
+	109, // 99: blocktree.v1.SetAttributesRequest.unix:type_name -> blocktree.v1.UnixAttributes
+	9,   // 100: blocktree.v1.SetAttributesRequest.known:type_name -> blocktree.v1.KnownFile
+	110, // 101: blocktree.v1.SetAttributesRequest.trash:type_name -> blocktree.v1.TrashRule
+	8,   // 102: blocktree.v1.SetAttributesResponse.info:type_name -> blocktree.v1.FileInfo
+	9,   // 103: blocktree.v1.ReadExtendedAttributesRequest.known:type_name -> blocktree.v1.KnownFile
+	115, // 104: blocktree.v1.ReadExtendedAttributesResponse.attributes:type_name -> blocktree.v1.ExtendedAttribute
+	3,   // 105: blocktree.v1.ChangeExtendedAttributeRequest.change:type_name -> blocktree.v1.ExtendedAttributeChange
+	115, // 106: blocktree.v1.ChangeExtendedAttributeRequest.attribute:type_name -> blocktree.v1.ExtendedAttribute
+	112, // 107: blocktree.v1.ChangeExtendedAttributeRequest.operation:type_name -> blocktree.v1.OperationId
+	9,   // 108: blocktree.v1.ChangeExtendedAttributeRequest.known:type_name -> blocktree.v1.KnownFile
+	8,   // 109: blocktree.v1.ChangeExtendedAttributeResponse.info:type_name -> blocktree.v1.FileInfo
+	9,   // 110: blocktree.v1.StatFilesystemRequest.known:type_name -> blocktree.v1.KnownFile
+	116, // 111: blocktree.v1.StatFilesystemResponse.limits:type_name -> blocktree.v1.SpaceLimit
+	71,  // 112: blocktree.v1.WatchResponse.events:type_name -> blocktree.v1.WatchEvent
+	4,   // 113: blocktree.v1.WatchEvent.kind:type_name -> blocktree.v1.WatchEventKind
+	105, // 114: blocktree.v1.WatchEvent.file_id:type_name -> blocktree.v1.FileId
+	106, // 115: blocktree.v1.WatchEvent.type:type_name -> blocktree.v1.FileType
+	112, // 116: blocktree.v1.CancelOperationRequest.cancelled:type_name -> blocktree.v1.OperationId
+	77,  // 117: blocktree.v1.FilesystemServiceSessionRequest.operations:type_name -> blocktree.v1.FilesystemOperation
+	117, // 118: blocktree.v1.FilesystemServiceSessionRequest.traces:type_name -> blocktree.v1.OperationTrace
+	10,  // 119: blocktree.v1.FilesystemOperation.stat:type_name -> blocktree.v1.StatRequest
+	15,  // 120: blocktree.v1.FilesystemOperation.list:type_name -> blocktree.v1.ListRequest
+	21,  // 121: blocktree.v1.FilesystemOperation.make_directory:type_name -> blocktree.v1.MakeDirectoryRequest
+	23,  // 122: blocktree.v1.FilesystemOperation.make_symbolic_link:type_name -> blocktree.v1.MakeSymbolicLinkRequest
+	25,  // 123: blocktree.v1.FilesystemOperation.read_symbolic_link:type_name -> blocktree.v1.ReadSymbolicLinkRequest
+	27,  // 124: blocktree.v1.FilesystemOperation.make_link:type_name -> blocktree.v1.MakeLinkRequest
+	29,  // 125: blocktree.v1.FilesystemOperation.read:type_name -> blocktree.v1.ReadRequest
+	33,  // 126: blocktree.v1.FilesystemOperation.write:type_name -> blocktree.v1.WriteRequest
+	43,  // 127: blocktree.v1.FilesystemOperation.truncate:type_name -> blocktree.v1.TruncateRequest
+	56,  // 128: blocktree.v1.FilesystemOperation.rename:type_name -> blocktree.v1.RenameRequest
+	59,  // 129: blocktree.v1.FilesystemOperation.remove:type_name -> blocktree.v1.RemoveRequest
+	61,  // 130: blocktree.v1.FilesystemOperation.set_attributes:type_name -> blocktree.v1.SetAttributesRequest
+	67,  // 131: blocktree.v1.FilesystemOperation.stat_filesystem:type_name -> blocktree.v1.StatFilesystemRequest
+	45,  // 132: blocktree.v1.FilesystemOperation.open_file:type_name -> blocktree.v1.OpenFileRequest
+	47,  // 133: blocktree.v1.FilesystemOperation.keep_files:type_name -> blocktree.v1.KeepFilesRequest
+	50,  // 134: blocktree.v1.FilesystemOperation.lock_file:type_name -> blocktree.v1.LockFileRequest
+	52,  // 135: blocktree.v1.FilesystemOperation.find_file_lock:type_name -> blocktree.v1.FindFileLockRequest
+	54,  // 136: blocktree.v1.FilesystemOperation.close_files:type_name -> blocktree.v1.CloseFilesRequest
+	63,  // 137: blocktree.v1.FilesystemOperation.read_extended_attributes:type_name -> blocktree.v1.ReadExtendedAttributesRequest
+	65,  // 138: blocktree.v1.FilesystemOperation.change_extended_attribute:type_name -> blocktree.v1.ChangeExtendedAttributeRequest
+	79,  // 139: blocktree.v1.FilesystemServiceSessionResponse.results:type_name -> blocktree.v1.FilesystemResult
+	118, // 140: blocktree.v1.FilesystemResult.failure:type_name -> blocktree.v1.Failure
+	8,   // 141: blocktree.v1.FilesystemResult.info:type_name -> blocktree.v1.FileInfo
+	18,  // 142: blocktree.v1.FilesystemResult.list:type_name -> blocktree.v1.ListResponse
+	26,  // 143: blocktree.v1.FilesystemResult.symbolic_link:type_name -> blocktree.v1.ReadSymbolicLinkResponse
+	30,  // 144: blocktree.v1.FilesystemResult.read:type_name -> blocktree.v1.ReadResponse
+	60,  // 145: blocktree.v1.FilesystemResult.remove:type_name -> blocktree.v1.RemoveResponse
+	68,  // 146: blocktree.v1.FilesystemResult.filesystem:type_name -> blocktree.v1.StatFilesystemResponse
+	46,  // 147: blocktree.v1.FilesystemResult.opened:type_name -> blocktree.v1.OpenFileResponse
+	48,  // 148: blocktree.v1.FilesystemResult.kept:type_name -> blocktree.v1.KeepFilesResponse
+	51,  // 149: blocktree.v1.FilesystemResult.locked:type_name -> blocktree.v1.LockFileResponse
+	53,  // 150: blocktree.v1.FilesystemResult.found_lock:type_name -> blocktree.v1.FindFileLockResponse
+	55,  // 151: blocktree.v1.FilesystemResult.closed:type_name -> blocktree.v1.CloseFilesResponse
+	64,  // 152: blocktree.v1.FilesystemResult.extended_attributes:type_name -> blocktree.v1.ReadExtendedAttributesResponse
+	112, // 153: blocktree.v1.AddCredentialRequest.operation:type_name -> blocktree.v1.OperationId
+	119, // 154: blocktree.v1.AddCredentialResponse.join_package:type_name -> blocktree.v1.JoinPackage
+	112, // 155: blocktree.v1.GrantRequest.operation:type_name -> blocktree.v1.OperationId
+	8,   // 156: blocktree.v1.GrantResponse.info:type_name -> blocktree.v1.FileInfo
+	112, // 157: blocktree.v1.RevokeRequest.operation:type_name -> blocktree.v1.OperationId
+	8,   // 158: blocktree.v1.RevokeResponse.info:type_name -> blocktree.v1.FileInfo
+	96,  // 159: blocktree.v1.RevokeResponse.task:type_name -> blocktree.v1.Task
+	112, // 160: blocktree.v1.RekeyRequest.operation:type_name -> blocktree.v1.OperationId
+	8,   // 161: blocktree.v1.RekeyResponse.info:type_name -> blocktree.v1.FileInfo
+	96,  // 162: blocktree.v1.RekeyResponse.task:type_name -> blocktree.v1.Task
+	112, // 163: blocktree.v1.CutOffRequest.operation:type_name -> blocktree.v1.OperationId
+	8,   // 164: blocktree.v1.CutOffResponse.info:type_name -> blocktree.v1.FileInfo
+	120, // 165: blocktree.v1.ChangeShareRequest.add:type_name -> blocktree.v1.ShareMember
+	112, // 166: blocktree.v1.ChangeShareRequest.operation:type_name -> blocktree.v1.OperationId
+	8,   // 167: blocktree.v1.ChangeShareResponse.info:type_name -> blocktree.v1.FileInfo
+	111, // 168: blocktree.v1.ChangeShareResponse.former:type_name -> blocktree.v1.Share
+	96,  // 169: blocktree.v1.DrainResponse.task:type_name -> blocktree.v1.Task
+	96,  // 170: blocktree.v1.ListTasksResponse.tasks:type_name -> blocktree.v1.Task
+	5,   // 171: blocktree.v1.Task.kind:type_name -> blocktree.v1.TaskKind
+	105, // 172: blocktree.v1.Task.file_id:type_name -> blocktree.v1.FileId
+	6,   // 173: blocktree.v1.Task.state:type_name -> blocktree.v1.TaskState
+	105, // 174: blocktree.v1.LeaseGrant.directory:type_name -> blocktree.v1.FileId
+	105, // 175: blocktree.v1.LeaseGrant.uncovered_names:type_name -> blocktree.v1.FileId
+	105, // 176: blocktree.v1.LeaseGrant.uncovered_descriptions:type_name -> blocktree.v1.FileId
+	105, // 177: blocktree.v1.HoldLeasesRequest.returned:type_name -> blocktree.v1.FileId
+	101, // 178: blocktree.v1.HoldLeasesResponse.recalls:type_name -> blocktree.v1.LeaseRecall
+	7,   // 179: blocktree.v1.LeaseRecall.kind:type_name -> blocktree.v1.LeaseRecallKind
+	105, // 180: blocktree.v1.LeaseRecall.file_id:type_name -> blocktree.v1.FileId
+	105, // 181: blocktree.v1.LeaseRecall.directories:type_name -> blocktree.v1.FileId
+	105, // 182: blocktree.v1.ListSharesRequest.after:type_name -> blocktree.v1.FileId
+	104, // 183: blocktree.v1.ListSharesResponse.folders:type_name -> blocktree.v1.SharedFolder
+	105, // 184: blocktree.v1.ListSharesResponse.next:type_name -> blocktree.v1.FileId
+	8,   // 185: blocktree.v1.SharedFolder.info:type_name -> blocktree.v1.FileInfo
+	10,  // 186: blocktree.v1.FilesystemService.Stat:input_type -> blocktree.v1.StatRequest
+	15,  // 187: blocktree.v1.FilesystemService.List:input_type -> blocktree.v1.ListRequest
+	21,  // 188: blocktree.v1.FilesystemService.MakeDirectory:input_type -> blocktree.v1.MakeDirectoryRequest
+	23,  // 189: blocktree.v1.FilesystemService.MakeSymbolicLink:input_type -> blocktree.v1.MakeSymbolicLinkRequest
+	25,  // 190: blocktree.v1.FilesystemService.ReadSymbolicLink:input_type -> blocktree.v1.ReadSymbolicLinkRequest
+	27,  // 191: blocktree.v1.FilesystemService.MakeLink:input_type -> blocktree.v1.MakeLinkRequest
+	29,  // 192: blocktree.v1.FilesystemService.Read:input_type -> blocktree.v1.ReadRequest
+	33,  // 193: blocktree.v1.FilesystemService.Write:input_type -> blocktree.v1.WriteRequest
+	39,  // 194: blocktree.v1.FilesystemService.Upload:input_type -> blocktree.v1.UploadRequest
+	41,  // 195: blocktree.v1.FilesystemService.CancelUpload:input_type -> blocktree.v1.CancelUploadRequest
+	43,  // 196: blocktree.v1.FilesystemService.Truncate:input_type -> blocktree.v1.TruncateRequest
+	56,  // 197: blocktree.v1.FilesystemService.Rename:input_type -> blocktree.v1.RenameRequest
+	59,  // 198: blocktree.v1.FilesystemService.Remove:input_type -> blocktree.v1.RemoveRequest
+	45,  // 199: blocktree.v1.FilesystemService.OpenFile:input_type -> blocktree.v1.OpenFileRequest
+	47,  // 200: blocktree.v1.FilesystemService.KeepFiles:input_type -> blocktree.v1.KeepFilesRequest
+	50,  // 201: blocktree.v1.FilesystemService.LockFile:input_type -> blocktree.v1.LockFileRequest
+	52,  // 202: blocktree.v1.FilesystemService.FindFileLock:input_type -> blocktree.v1.FindFileLockRequest
+	54,  // 203: blocktree.v1.FilesystemService.CloseFiles:input_type -> blocktree.v1.CloseFilesRequest
+	61,  // 204: blocktree.v1.FilesystemService.SetAttributes:input_type -> blocktree.v1.SetAttributesRequest
+	63,  // 205: blocktree.v1.FilesystemService.ReadExtendedAttributes:input_type -> blocktree.v1.ReadExtendedAttributesRequest
+	65,  // 206: blocktree.v1.FilesystemService.ChangeExtendedAttribute:input_type -> blocktree.v1.ChangeExtendedAttributeRequest
+	67,  // 207: blocktree.v1.FilesystemService.StatFilesystem:input_type -> blocktree.v1.StatFilesystemRequest
+	69,  // 208: blocktree.v1.FilesystemService.Watch:input_type -> blocktree.v1.WatchRequest
+	99,  // 209: blocktree.v1.FilesystemService.HoldLeases:input_type -> blocktree.v1.HoldLeasesRequest
+	72,  // 210: blocktree.v1.FilesystemService.OpenSession:input_type -> blocktree.v1.FilesystemServiceOpenSessionRequest
+	74,  // 211: blocktree.v1.FilesystemService.CancelOperation:input_type -> blocktree.v1.CancelOperationRequest
+	76,  // 212: blocktree.v1.FilesystemService.Session:input_type -> blocktree.v1.FilesystemServiceSessionRequest
+	82,  // 213: blocktree.v1.FilesystemService.Grant:input_type -> blocktree.v1.GrantRequest
+	84,  // 214: blocktree.v1.FilesystemService.Revoke:input_type -> blocktree.v1.RevokeRequest
+	86,  // 215: blocktree.v1.FilesystemService.Rekey:input_type -> blocktree.v1.RekeyRequest
+	88,  // 216: blocktree.v1.FilesystemService.CutOff:input_type -> blocktree.v1.CutOffRequest
+	90,  // 217: blocktree.v1.FilesystemService.ChangeShare:input_type -> blocktree.v1.ChangeShareRequest
+	92,  // 218: blocktree.v1.FilesystemService.Drain:input_type -> blocktree.v1.DrainRequest
+	94,  // 219: blocktree.v1.FilesystemService.ListTasks:input_type -> blocktree.v1.ListTasksRequest
+	102, // 220: blocktree.v1.FilesystemService.ListShares:input_type -> blocktree.v1.ListSharesRequest
+	80,  // 221: blocktree.v1.FilesystemService.AddCredential:input_type -> blocktree.v1.AddCredentialRequest
+	11,  // 222: blocktree.v1.FilesystemService.Stat:output_type -> blocktree.v1.StatResponse
+	18,  // 223: blocktree.v1.FilesystemService.List:output_type -> blocktree.v1.ListResponse
+	22,  // 224: blocktree.v1.FilesystemService.MakeDirectory:output_type -> blocktree.v1.MakeDirectoryResponse
+	24,  // 225: blocktree.v1.FilesystemService.MakeSymbolicLink:output_type -> blocktree.v1.MakeSymbolicLinkResponse
+	26,  // 226: blocktree.v1.FilesystemService.ReadSymbolicLink:output_type -> blocktree.v1.ReadSymbolicLinkResponse
+	28,  // 227: blocktree.v1.FilesystemService.MakeLink:output_type -> blocktree.v1.MakeLinkResponse
+	30,  // 228: blocktree.v1.FilesystemService.Read:output_type -> blocktree.v1.ReadResponse
+	38,  // 229: blocktree.v1.FilesystemService.Write:output_type -> blocktree.v1.WriteResponse
+	40,  // 230: blocktree.v1.FilesystemService.Upload:output_type -> blocktree.v1.UploadResponse
+	42,  // 231: blocktree.v1.FilesystemService.CancelUpload:output_type -> blocktree.v1.CancelUploadResponse
+	44,  // 232: blocktree.v1.FilesystemService.Truncate:output_type -> blocktree.v1.TruncateResponse
+	57,  // 233: blocktree.v1.FilesystemService.Rename:output_type -> blocktree.v1.RenameResponse
+	60,  // 234: blocktree.v1.FilesystemService.Remove:output_type -> blocktree.v1.RemoveResponse
+	46,  // 235: blocktree.v1.FilesystemService.OpenFile:output_type -> blocktree.v1.OpenFileResponse
+	48,  // 236: blocktree.v1.FilesystemService.KeepFiles:output_type -> blocktree.v1.KeepFilesResponse
+	51,  // 237: blocktree.v1.FilesystemService.LockFile:output_type -> blocktree.v1.LockFileResponse
+	53,  // 238: blocktree.v1.FilesystemService.FindFileLock:output_type -> blocktree.v1.FindFileLockResponse
+	55,  // 239: blocktree.v1.FilesystemService.CloseFiles:output_type -> blocktree.v1.CloseFilesResponse
+	62,  // 240: blocktree.v1.FilesystemService.SetAttributes:output_type -> blocktree.v1.SetAttributesResponse
+	64,  // 241: blocktree.v1.FilesystemService.ReadExtendedAttributes:output_type -> blocktree.v1.ReadExtendedAttributesResponse
+	66,  // 242: blocktree.v1.FilesystemService.ChangeExtendedAttribute:output_type -> blocktree.v1.ChangeExtendedAttributeResponse
+	68,  // 243: blocktree.v1.FilesystemService.StatFilesystem:output_type -> blocktree.v1.StatFilesystemResponse
+	70,  // 244: blocktree.v1.FilesystemService.Watch:output_type -> blocktree.v1.WatchResponse
+	100, // 245: blocktree.v1.FilesystemService.HoldLeases:output_type -> blocktree.v1.HoldLeasesResponse
+	73,  // 246: blocktree.v1.FilesystemService.OpenSession:output_type -> blocktree.v1.FilesystemServiceOpenSessionResponse
+	75,  // 247: blocktree.v1.FilesystemService.CancelOperation:output_type -> blocktree.v1.CancelOperationResponse
+	78,  // 248: blocktree.v1.FilesystemService.Session:output_type -> blocktree.v1.FilesystemServiceSessionResponse
+	83,  // 249: blocktree.v1.FilesystemService.Grant:output_type -> blocktree.v1.GrantResponse
+	85,  // 250: blocktree.v1.FilesystemService.Revoke:output_type -> blocktree.v1.RevokeResponse
+	87,  // 251: blocktree.v1.FilesystemService.Rekey:output_type -> blocktree.v1.RekeyResponse
+	89,  // 252: blocktree.v1.FilesystemService.CutOff:output_type -> blocktree.v1.CutOffResponse
+	91,  // 253: blocktree.v1.FilesystemService.ChangeShare:output_type -> blocktree.v1.ChangeShareResponse
+	93,  // 254: blocktree.v1.FilesystemService.Drain:output_type -> blocktree.v1.DrainResponse
+	95,  // 255: blocktree.v1.FilesystemService.ListTasks:output_type -> blocktree.v1.ListTasksResponse
+	103, // 256: blocktree.v1.FilesystemService.ListShares:output_type -> blocktree.v1.ListSharesResponse
+	81,  // 257: blocktree.v1.FilesystemService.AddCredential:output_type -> blocktree.v1.AddCredentialResponse
+	222, // [222:258] is the sub-list for method output_type
+	186, // [186:222] is the sub-list for method input_type
+	186, // [186:186] is the sub-list for extension type_name
+	186, // [186:186] is the sub-list for extension extendee
+	0,   // [0:186] is the sub-list for field type_name
 }
 
 func init() { file_blocktree_v1_filesystem_proto_init() }
@@ -11104,7 +11239,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[27].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*PreparedFile); i {
+			switch v := v.(*RequestOrigin); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11116,7 +11251,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[28].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*WrittenAttributes); i {
+			switch v := v.(*PreparedFile); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11128,7 +11263,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[29].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*WriteResponse); i {
+			switch v := v.(*WrittenAttributes); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11140,7 +11275,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[30].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*UploadRequest); i {
+			switch v := v.(*WriteResponse); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11152,7 +11287,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[31].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*UploadResponse); i {
+			switch v := v.(*UploadRequest); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11164,7 +11299,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[32].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*CancelUploadRequest); i {
+			switch v := v.(*UploadResponse); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11176,7 +11311,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[33].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*CancelUploadResponse); i {
+			switch v := v.(*CancelUploadRequest); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11188,7 +11323,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[34].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*TruncateRequest); i {
+			switch v := v.(*CancelUploadResponse); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11200,7 +11335,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[35].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*TruncateResponse); i {
+			switch v := v.(*TruncateRequest); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11212,7 +11347,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[36].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*OpenFileRequest); i {
+			switch v := v.(*TruncateResponse); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11224,7 +11359,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[37].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*OpenFileResponse); i {
+			switch v := v.(*OpenFileRequest); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11236,7 +11371,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[38].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*KeepFilesRequest); i {
+			switch v := v.(*OpenFileResponse); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11248,7 +11383,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[39].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*KeepFilesResponse); i {
+			switch v := v.(*KeepFilesRequest); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11260,7 +11395,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[40].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*KeptFile); i {
+			switch v := v.(*KeepFilesResponse); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11272,7 +11407,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[41].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*LockFileRequest); i {
+			switch v := v.(*KeptFile); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11284,7 +11419,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[42].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*LockFileResponse); i {
+			switch v := v.(*LockFileRequest); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11296,7 +11431,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[43].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*FindFileLockRequest); i {
+			switch v := v.(*LockFileResponse); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11308,7 +11443,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[44].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*FindFileLockResponse); i {
+			switch v := v.(*FindFileLockRequest); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11320,7 +11455,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[45].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*CloseFilesRequest); i {
+			switch v := v.(*FindFileLockResponse); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11332,7 +11467,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[46].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*CloseFilesResponse); i {
+			switch v := v.(*CloseFilesRequest); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11344,7 +11479,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[47].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*RenameRequest); i {
+			switch v := v.(*CloseFilesResponse); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11356,7 +11491,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[48].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*RenameResponse); i {
+			switch v := v.(*RenameRequest); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11368,7 +11503,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[49].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*RemovedFile); i {
+			switch v := v.(*RenameResponse); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11380,7 +11515,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[50].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*RemoveRequest); i {
+			switch v := v.(*RemovedFile); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11392,7 +11527,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[51].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*RemoveResponse); i {
+			switch v := v.(*RemoveRequest); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11404,7 +11539,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[52].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*SetAttributesRequest); i {
+			switch v := v.(*RemoveResponse); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11416,7 +11551,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[53].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*SetAttributesResponse); i {
+			switch v := v.(*SetAttributesRequest); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11428,7 +11563,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[54].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*ReadExtendedAttributesRequest); i {
+			switch v := v.(*SetAttributesResponse); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11440,7 +11575,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[55].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*ReadExtendedAttributesResponse); i {
+			switch v := v.(*ReadExtendedAttributesRequest); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11452,7 +11587,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[56].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*ChangeExtendedAttributeRequest); i {
+			switch v := v.(*ReadExtendedAttributesResponse); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11464,7 +11599,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[57].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*ChangeExtendedAttributeResponse); i {
+			switch v := v.(*ChangeExtendedAttributeRequest); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11476,7 +11611,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[58].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*StatFilesystemRequest); i {
+			switch v := v.(*ChangeExtendedAttributeResponse); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11488,7 +11623,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[59].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*StatFilesystemResponse); i {
+			switch v := v.(*StatFilesystemRequest); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11500,7 +11635,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[60].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*WatchRequest); i {
+			switch v := v.(*StatFilesystemResponse); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11512,7 +11647,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[61].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*WatchResponse); i {
+			switch v := v.(*WatchRequest); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11524,7 +11659,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[62].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*WatchEvent); i {
+			switch v := v.(*WatchResponse); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11536,7 +11671,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[63].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*FilesystemServiceOpenSessionRequest); i {
+			switch v := v.(*WatchEvent); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11548,7 +11683,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[64].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*FilesystemServiceOpenSessionResponse); i {
+			switch v := v.(*FilesystemServiceOpenSessionRequest); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11560,7 +11695,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[65].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*CancelOperationRequest); i {
+			switch v := v.(*FilesystemServiceOpenSessionResponse); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11572,7 +11707,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[66].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*CancelOperationResponse); i {
+			switch v := v.(*CancelOperationRequest); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11584,7 +11719,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[67].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*FilesystemServiceSessionRequest); i {
+			switch v := v.(*CancelOperationResponse); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11596,7 +11731,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[68].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*FilesystemOperation); i {
+			switch v := v.(*FilesystemServiceSessionRequest); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11608,7 +11743,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[69].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*FilesystemServiceSessionResponse); i {
+			switch v := v.(*FilesystemOperation); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11620,7 +11755,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[70].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*FilesystemResult); i {
+			switch v := v.(*FilesystemServiceSessionResponse); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11632,7 +11767,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[71].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*AddCredentialRequest); i {
+			switch v := v.(*FilesystemResult); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11644,7 +11779,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[72].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*AddCredentialResponse); i {
+			switch v := v.(*AddCredentialRequest); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11656,7 +11791,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[73].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*GrantRequest); i {
+			switch v := v.(*AddCredentialResponse); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11668,7 +11803,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[74].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*GrantResponse); i {
+			switch v := v.(*GrantRequest); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11680,7 +11815,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[75].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*RevokeRequest); i {
+			switch v := v.(*GrantResponse); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11692,7 +11827,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[76].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*RevokeResponse); i {
+			switch v := v.(*RevokeRequest); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11704,7 +11839,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[77].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*RekeyRequest); i {
+			switch v := v.(*RevokeResponse); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11716,7 +11851,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[78].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*RekeyResponse); i {
+			switch v := v.(*RekeyRequest); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11728,7 +11863,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[79].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*CutOffRequest); i {
+			switch v := v.(*RekeyResponse); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11740,7 +11875,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[80].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*CutOffResponse); i {
+			switch v := v.(*CutOffRequest); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11752,7 +11887,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[81].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*ChangeShareRequest); i {
+			switch v := v.(*CutOffResponse); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11764,7 +11899,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[82].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*ChangeShareResponse); i {
+			switch v := v.(*ChangeShareRequest); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11776,7 +11911,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[83].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*DrainRequest); i {
+			switch v := v.(*ChangeShareResponse); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11788,7 +11923,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[84].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*DrainResponse); i {
+			switch v := v.(*DrainRequest); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11800,7 +11935,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[85].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*ListTasksRequest); i {
+			switch v := v.(*DrainResponse); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11812,7 +11947,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[86].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*ListTasksResponse); i {
+			switch v := v.(*ListTasksRequest); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11824,7 +11959,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[87].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*Task); i {
+			switch v := v.(*ListTasksResponse); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11836,7 +11971,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[88].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*LeaseRequest); i {
+			switch v := v.(*Task); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11848,7 +11983,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[89].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*LeaseGrant); i {
+			switch v := v.(*LeaseRequest); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11860,7 +11995,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[90].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*HoldLeasesRequest); i {
+			switch v := v.(*LeaseGrant); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11872,7 +12007,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[91].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*HoldLeasesResponse); i {
+			switch v := v.(*HoldLeasesRequest); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11884,7 +12019,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[92].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*LeaseRecall); i {
+			switch v := v.(*HoldLeasesResponse); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11896,7 +12031,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[93].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*ListSharesRequest); i {
+			switch v := v.(*LeaseRecall); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11908,7 +12043,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[94].Exporter = func(v interface{}, i int) interface{} {
-			switch v := v.(*ListSharesResponse); i {
+			switch v := v.(*ListSharesRequest); i {
 			case 0:
 				return &v.state
 			case 1:
@@ -11920,6 +12055,18 @@ func file_blocktree_v1_filesystem_proto_init() {
 			}
 		}
 		file_blocktree_v1_filesystem_proto_msgTypes[95].Exporter = func(v interface{}, i int) interface{} {
+			switch v := v.(*ListSharesResponse); i {
+			case 0:
+				return &v.state
+			case 1:
+				return &v.sizeCache
+			case 2:
+				return &v.unknownFields
+			default:
+				return nil
+			}
+		}
+		file_blocktree_v1_filesystem_proto_msgTypes[96].Exporter = func(v interface{}, i int) interface{} {
 			switch v := v.(*SharedFolder); i {
 			case 0:
 				return &v.state
@@ -11936,12 +12083,12 @@ func file_blocktree_v1_filesystem_proto_init() {
 	file_blocktree_v1_filesystem_proto_msgTypes[13].OneofWrappers = []interface{}{}
 	file_blocktree_v1_filesystem_proto_msgTypes[25].OneofWrappers = []interface{}{}
 	file_blocktree_v1_filesystem_proto_msgTypes[26].OneofWrappers = []interface{}{}
-	file_blocktree_v1_filesystem_proto_msgTypes[27].OneofWrappers = []interface{}{}
 	file_blocktree_v1_filesystem_proto_msgTypes[28].OneofWrappers = []interface{}{}
-	file_blocktree_v1_filesystem_proto_msgTypes[30].OneofWrappers = []interface{}{}
-	file_blocktree_v1_filesystem_proto_msgTypes[36].OneofWrappers = []interface{}{}
-	file_blocktree_v1_filesystem_proto_msgTypes[52].OneofWrappers = []interface{}{}
-	file_blocktree_v1_filesystem_proto_msgTypes[68].OneofWrappers = []interface{}{
+	file_blocktree_v1_filesystem_proto_msgTypes[29].OneofWrappers = []interface{}{}
+	file_blocktree_v1_filesystem_proto_msgTypes[31].OneofWrappers = []interface{}{}
+	file_blocktree_v1_filesystem_proto_msgTypes[37].OneofWrappers = []interface{}{}
+	file_blocktree_v1_filesystem_proto_msgTypes[53].OneofWrappers = []interface{}{}
+	file_blocktree_v1_filesystem_proto_msgTypes[69].OneofWrappers = []interface{}{
 		(*FilesystemOperation_Stat)(nil),
 		(*FilesystemOperation_List)(nil),
 		(*FilesystemOperation_MakeDirectory)(nil),
@@ -11963,7 +12110,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 		(*FilesystemOperation_ReadExtendedAttributes)(nil),
 		(*FilesystemOperation_ChangeExtendedAttribute)(nil),
 	}
-	file_blocktree_v1_filesystem_proto_msgTypes[70].OneofWrappers = []interface{}{
+	file_blocktree_v1_filesystem_proto_msgTypes[71].OneofWrappers = []interface{}{
 		(*FilesystemResult_Failure)(nil),
 		(*FilesystemResult_Info)(nil),
 		(*FilesystemResult_List)(nil),
@@ -11984,7 +12131,7 @@ func file_blocktree_v1_filesystem_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: file_blocktree_v1_filesystem_proto_rawDesc,
 			NumEnums:      8,
-			NumMessages:   96,
+			NumMessages:   97,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -47,9 +47,17 @@ extension OperationContext {
     if header.replacedToTrash { self.replacementTrashPolicy = .filesAndEmptyDirectories }
     self.defaultSecondsInTrash = header.keptSeconds
     self.isFirstAttempt = header.isFirstAttempt
+    if header.hasOrigin { self.origin = try RequestOrigin(header.origin) }
     guard header.hasPrepared else { return }
     guard header.writeMode == .create else { throw .invalid(field: "prepared") }
     self.preparedFile = try PreparedFile(header.prepared)
+  }
+}
+
+extension RequestOrigin {
+  init(_ message: Blocktree_V1_RequestOrigin) throws(FilesystemError) {
+    guard message.ownContentToken.utf8.count <= ContentToken.textByteCountMax else { throw .invalid(field: "origin") }
+    self.init(process: message.process == 0 ? nil : message.process, ownContentToken: message.ownContentToken)
   }
 }
 

@@ -34,6 +34,7 @@ extension FilesystemServiceHandler {
       creation?.leaseHolder = context.leaseHolder
       creation?.forgottenFiles = context.forgottenFiles
       creation?.fingerprint = context.fingerprint
+      if request.hasOrigin { creation?.origin = try RequestOrigin(request.origin) }
     }
     let opened = try await self.openFiles.open(
       path, writes: request.writes, creation: creation, owner: owner, after: Array(request.proof), for: caller,

@@ -122,6 +122,7 @@ extension FilesystemServiceHandler {
     var asked = try OperationContext(caller, request)
     if request.toTrash { asked.replacementTrashPolicy = .filesAndEmptyDirectories }
     asked.minimumAgeForTrash = request.minimumAgeSeconds
+    if request.hasOrigin { asked.origin = try RequestOrigin(request.origin) }
     if let file = try Self.openFileAddress(request.openFile, insteadOf: request.path) {
       return try await self.openFiles.truncate(file, to: request.size, asked)
     }
@@ -146,6 +147,7 @@ extension FilesystemServiceHandler {
       request.replacesContents ? .withContents : request.replacedToTrash ? .filesAndEmptyDirectories : .nothing
     asked.defaultSecondsInTrash = request.keptSeconds
     asked.minimumAgeForTrash = request.minimumAgeSeconds
+    if request.hasOrigin { asked.origin = try RequestOrigin(request.origin) }
     return try await self.parts.renames.rename(
       FileReference(request.from, request.hasKnownFrom ? request.knownFrom : nil),
       to: FileReference(request.to, request.hasKnownTo ? request.knownTo : nil), noReplace: request.noReplace,
@@ -180,6 +182,7 @@ extension FilesystemServiceHandler {
     var asked = try OperationContext(caller, request)
     asked.defaultSecondsInTrash = request.keptSeconds
     asked.minimumAgeForTrash = request.minimumAgeSeconds
+    if request.hasOrigin { asked.origin = try RequestOrigin(request.origin) }
     asked.prefersTrash = request.prefersTrash && !request.toTrash
     asked.deletesVersions = request.withVersions
     let file: FileReference = try FileReference(request)

@@ -60,6 +60,7 @@ package struct Removals: Sendable {
       ) {
         edit throws(FilesystemError) in
         edit.caller = request.caller
+        edit.origin = request.origin
         try edit.requirePermission([.write, .execute], in: parent, place.access)
         guard let entry = try await edit.entry(name, in: parent) else { throw .notFound }
         // Another file has this name now. Resolve the path again, because that file may have to go to the trash.

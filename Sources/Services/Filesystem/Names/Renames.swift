@@ -121,6 +121,7 @@ package struct Renames: Sendable {
       leaseHolder: request.leaseHolder
     ) { edit throws(FilesystemError) in
       edit.caller = request.caller
+      edit.origin = request.origin
       return try await self.performRename(rename, displacement, scan, &edit)
     }
     return try await displacement.run { () throws(FilesystemError) in

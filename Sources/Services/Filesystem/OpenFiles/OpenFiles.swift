@@ -121,6 +121,7 @@ package final class OpenFiles: Sendable {
     var leaseHolder: LeaseHolderID?
     var forgottenFiles: ForgottenFiles?
     var fingerprint: RequestFingerprint?
+    var origin: RequestOrigin?
 
     package init(
       mode: Mode, unix: UnixAttributes? = nil, isExclusive: Bool = false, operation: OperationID? = nil
@@ -205,7 +206,7 @@ package final class OpenFiles: Sendable {
     guard let creation else { return try await self.findExistingFile(path, writes: writes, for: caller) }
     var context = OperationContext(caller: caller, operation: creation.operation)
     (context.leaseHolder, context.fingerprint) = (creation.leaseHolder, creation.fingerprint)
-    context.forgottenFiles = creation.forgottenFiles
+    (context.forgottenFiles, context.origin) = (creation.forgottenFiles, creation.origin)
     let request = context
     return try await Retry.whileNil { () throws(FilesystemError) -> ClusterRegisteredFile? in
       if let made = try await self.findCreatedEarlier(path, creation, by: request) { return made }

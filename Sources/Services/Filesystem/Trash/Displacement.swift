@@ -147,7 +147,7 @@ final class Displacement: Sendable {
   func remove(_ entry: DirectoryEntry, in directory: InodeState, _ edit: inout Edit) async throws(FilesystemError) {
     if !self.request.deletesVersions,
       let saved = try await SavedFiles.successor(
-        ofRemoved: entry, in: directory, isForMount: self.retention.isForMount, &edit)
+        ofRemoved: entry, in: directory, isFromMount: self.retention.isForMount, &edit)
     {
       var history = try await FileHistory(of: saved, in: directory, &edit)
       let successor = Successor(name: saved.name, attributes: try await edit.attributes(of: saved.fileID))
@@ -161,21 +161,27 @@ final class Displacement: Sendable {
   func versions(
     forNew file: DirectoryEntry, in directory: InodeState, _ edit: inout Edit
   ) async throws(FilesystemError) -> [FileHistory.Item] {
-    guard file.type == .file, self.state.withLock({ $0.mayMoveVersions }) else { return [] }
-    var aside: DirectoryEntry? = try await SavedFiles.removedPredecessor(of: file, in: directory, &edit)
-    if aside == nil { aside = try await SavedFiles.backup(of: file.name, in: directory, &edit) }
-    guard let aside else { return [] }
+    guard file.type == .file, self.state.withLock({ $0.mayMoveVersions }),
+      let (aside, isWorthAVersion) = try await SavedFiles.predecessor(of: file, in: directory, &edit)
+    else { return [] }
     let (former, next) = (try await edit.attributes(of: aside.fileID), try await edit.attributes(of: file.fileID))
     guard FileHistory.continues(from: former, to: next, self.access, by: edit.caller) else { return [] }
     var history = try await FileHistory(of: aside, in: directory, &edit)
-    try await history.detach(from: aside, &edit)
+    // An edit cannot change an inode and then delete it.
+    if isWorthAVersion { try await history.detach(from: aside, &edit) }
     guard let removed = TrashName(aside.name) else {
       try await history.pass(from: former, to: next, self.access, &edit)
       try await self.move(&history, of: former, .init(aside.name, to: file.name, in: directory), &edit)
       return history.versions
     }
-    // The removed file becomes the newest version.
     self.state.withLock { $0.hasMovedVersions = true }
+    guard isWorthAVersion else {
+      // A linker removes and creates its output in each build.
+      try await history.pass(from: former, to: next, self.access, &edit)
+      try await EntryRemoval.deleteEntries([aside], from: directory, &edit)
+      return history.versions
+    }
+    // The removed file becomes the newest version.
     let name: TrashName = self.newName(.version, of: file.name, for: removed.keptSeconds, after: history.versions)
     try await history.thinBurst(at: name.removalTimeMilliseconds, self.access, &edit)
     try await history.pass(from: former, to: next, self.access, &edit)
@@ -210,9 +216,8 @@ final class Displacement: Sendable {
       try await self.endHistory(history, of: entry, in: directory, &edit)
       return []
     }
-    var retention = self.retention
     // An editor removes the file that it has renamed aside.
-    if retention.cause == .removal { retention.cause = .rename }
+    let retention: Retention = self.retention.asReplacement
     var plan: Plan?
     if try await !self.isDuplicate(entry, of: successor, &edit) {
       plan = try await self.plan(for: entry, as: .version, of: successor.name, history, in: directory, retention, &edit)
@@ -293,7 +298,13 @@ final class Displacement: Sendable {
       }
     }
     if let plan {
+      let file: Retention.File = try await self.describe(entry, history, &edit)
       let kept = try await self.keep(entry, plan, history, in: directory, &edit)
+      if self.request.origin != nil, self.retention.minimumAge > 0,
+        self.retention.asReplacement.fate(of: file) == .delete
+      {
+        self.filesystem.savesInProgress.markTemporary(at: .init(directory: directory.fileID, name: entry.name))
+      }
       try await history.pass(from: former, to: former, self.access, &edit)
       return try await history.store(in: kept, &edit)
     }
@@ -323,7 +334,7 @@ final class Displacement: Sendable {
     in directory: InodeState, _ retention: Retention, _ edit: inout Edit
   ) async throws(FilesystemError) -> Plan? {
     let draft = try await edit.draft(entry.fileID)
-    let file = self.trash.describe(draft, newestVersion: history.versions.last?.name)
+    let file: Retention.File = try await self.describe(entry, history, &edit)
     let (fate, state) = (retention.fate(of: file), self.state.withLock { $0 })
     guard fate != .delete, state.mayKeepFile, let seconds = try self.keptSeconds.get() else { return nil }
     let name = self.newName(kind, of: original, for: seconds, after: history.versions)
@@ -354,6 +365,12 @@ final class Displacement: Sendable {
       return Plan(name: name)
     }
     throw state.copyFailure ?? .keyOutdated(entry.fileID)
+  }
+
+  private func describe(
+    _ entry: DirectoryEntry, _ history: FileHistory, _ edit: inout Edit
+  ) async throws(FilesystemError) -> Retention.File {
+    self.trash.describe(try await edit.draft(entry.fileID), newestVersion: history.versions.last?.name)
   }
 
   private func newName(

@@ -29,6 +29,8 @@ struct Retention: Sendable {
     var mayBeOpen: Bool = false
     /// Seconds since the newest version was kept; nil without versions.
     var newestVersionAge: Int64?
+    /// Nil if the content is not stored yet.
+    var contentToken: ContentToken?
   }
 
   /// The largest file that is copied. A larger one would delay the operation for too long.
@@ -40,8 +42,11 @@ struct Retention: Sendable {
 
   var cause: Cause
   let policy: TrashPolicy
-  /// Younger files are temporary, in seconds. 0 unless a program that does not know about the trash sent the request.
+  /// The caller's own content is temporary in files that are younger than this, in seconds. 0 unless a program that
+  /// does not know about the trash sent the request.
   let minimumAge: Int64
+  /// The only content that is the caller's own. Nil for mounts of earlier releases, where all content counts as that.
+  private let ownContentToken: String?
   /// Whether the caller needs the trash to prevent a loss, even in a directory without a rule.
   let reliesOnTrash: Bool
   /// Whether a removal must succeed even if the trash cannot take the file.
@@ -51,12 +56,20 @@ struct Retention: Sendable {
     self.cause = cause
     self.policy = cause == .restoration ? .filesAndEmptyDirectories : policy
     self.minimumAge = Int64(request.minimumAgeForTrash)
+    self.ownContentToken = request.origin?.ownContentToken
     self.reliesOnTrash = request.defaultSecondsInTrash > 0
     self.prefersTrash = request.prefersTrash
   }
 
   /// Whether the request comes from a mounted folder, where programs cannot choose to skip the trash.
   var isForMount: Bool { self.minimumAge > 0 || self.reliesOnTrash }
+
+  /// The decision for a removal that turns out to be a step of a save.
+  var asReplacement: Retention {
+    var retention: Retention = self
+    if self.cause == .removal { retention.cause = .rename }
+    return retention
+  }
 
   /// Whether to delete a file that cannot be kept, instead of refusing the operation. At a limit, users must still be
   /// able to save files.
@@ -81,7 +94,9 @@ struct Retention: Sendable {
   }
 
   private func isWorthKeeping(_ file: File) -> Bool {
-    let isTemporary = self.minimumAge > 0 && file.age < self.minimumAge
+    let isOwn: Bool =
+      self.ownContentToken.map { file.type == .directory || $0 == file.contentToken?.description } ?? true
+    let isTemporary = self.minimumAge > 0 && file.age < self.minimumAge && isOwn
     let isShort = self.isForMount && file.type == .file && file.size <= Self.lockFileByteCountMax
     let isDocument = file.age >= Self.closedLockFileAgeMax || file.size > 0 && file.newestVersionAge != nil
     let isLock = isShort && (file.mayBeOpen || !isDocument)
@@ -92,8 +107,9 @@ struct Retention: Sendable {
       if isLock || self.minimumAge > 0 && file.hasOtherNames { return false }
       return !isTemporary || file.newestVersionAge != nil
     case .truncation:
-      // Truncating a file does not change when it was created.
-      return file.size > 0 && !isTemporary && !isShort && file.newestVersionAge ?? .max >= max(self.minimumAge, 1)
+      // Truncating a file does not change when it was created, so the newest version limits the number of copies.
+      let isRepeated: Bool = isOwn && file.newestVersionAge ?? .max < max(self.minimumAge, 1)
+      return file.size > 0 && !isTemporary && !isShort && !isRepeated
     case .upload: return file.size > 0
     case .rename:
       return self.policy == .withContents || file.type != .directory && file.size > 0 && !isTemporary && !isLock

@@ -5,51 +5,42 @@ internal import Trust
 
 /// Finds the other file of one of the caller's ``SavesInProgress``, so that its versions continue.
 enum SavedFiles {
-  /// The new file that the caller has saved in place of a file that it now removes; nil if this is no save.
-  ///
-  /// - Parameter isForMount: whether any name can be an editor's temporary one.
+  /// The file that the caller has saved in place of a file that it now removes; nil if this is no save. Gives it the
+  /// removed file's links, if they continue.
   static func successor(
-    ofRemoved entry: DirectoryEntry, in directory: InodeState, isForMount: Bool, _ edit: inout Edit
+    ofRemoved entry: DirectoryEntry, in directory: InodeState, isFromMount: Bool, _ edit: inout Edit
   ) async throws(FilesystemError) -> DirectoryEntry? {
-    guard let save = Self.save(renamingTo: entry.name, in: directory, edit), save.vacated.file == entry.fileID,
-      isForMount || EditorSave.isTemporary(entry.name.description),
+    guard let step = edit.saveStep,
+      let save = edit.filesystem.savesInProgress.save(renamingTo: .init(directory: directory.fileID, name: entry.name)),
+      save.vacated.file == entry.fileID,
       let successor = try await edit.entry(save.vacated.location.name, in: directory), successor.type == .file,
-      successor.fileID != entry.fileID, try await edit.intactDraft(successor.fileID) != nil
+      successor.fileID != entry.fileID, let draft = try await edit.intactDraft(successor.fileID),
+      let attributes = draft.currentAttributes
     else { return nil }
-    return successor
+    let next: Continuation.NextFile = .init(owner: attributes.rules.owner, created: attributes.created)
+    let continuation: Continuation = Continuation(of: save, by: next, at: .cleanup(isFromMount: isFromMount), step)
+    if continuation == .versionsAndLinks, let links = draft.currentLinks, links.count == 1,
+      links.lineage != save.vacated.lineage.rawValue
+    {
+      edit.setLineage(save.vacated.lineage, of: draft)
+    }
+    return continuation == .unrelated ? nil : successor
   }
 
-  /// The file that the caller has just renamed from `NAME` to `NAME~`.
-  static func backup(
-    of name: PathComponent, in directory: InodeState, _ edit: inout Edit
-  ) async throws(FilesystemError) -> DirectoryEntry? {
-    guard let backupName = try? PathComponent(bytes: name.bytes + EditorSave.backupSuffix.utf8),
-      let save = Self.save(renamingTo: backupName, in: directory, edit), save.vacated.location.name == name,
-      let backup = try await edit.entry(backupName, in: directory), backup.fileID == save.vacated.file
-    else { return nil }
-    return backup
-  }
-
-  /// The item that the caller has just removed, to make way for the temporary file that the edit renames.
-  static func removedPredecessor(
+  /// The file that the caller has renamed aside or moved to the trash, to make way for a file that takes its name now.
+  static func predecessor(
     of file: DirectoryEntry, in directory: InodeState, _ edit: inout Edit
-  ) async throws(FilesystemError) -> DirectoryEntry? {
-    guard let save = edit.filesystem.savesInProgress.save(at: .init(directory: directory.fileID, name: file.name)),
-      save.isContinued(by: edit), let kept = save.nameInTrash, TrashName(kept)?.kind == .removed,
-      let source = edit.vacatedNames.first(where: { $0.file == file.fileID }),
-      EditorSave.isTemporary(source.location.name.description),
-      try await edit.attributes(of: file.fileID).created <= save.time,
-      let item = try await edit.entry(kept, in: directory), item.fileID == save.vacated.file,
-      item.fileID.generation == directory.fileID.generation,
-      try await edit.intactDraft(item.fileID)?.currentLinks?.count == 1
+  ) async throws(FilesystemError) -> (entry: DirectoryEntry, isWorthAVersion: Bool)? {
+    guard let draft = edit.knownDraft(file.fileID),
+      let (save, continuation) = try await edit.save(completedBy: draft, named: file.name, in: directory),
+      continuation != .unrelated, let name = save.temporaryName ?? save.nameInTrash,
+      let entry = try await edit.entry(name, in: directory), entry.fileID == save.vacated.file,
+      let links = try await edit.intactDraft(entry.fileID)?.currentLinks
     else { return nil }
-    return item
-  }
-
-  private static func save(renamingTo name: PathComponent, in directory: InodeState, _ edit: Edit)
-    -> SavesInProgress.Save?
-  {
-    edit.filesystem.savesInProgress.save(renamingTo: .init(directory: directory.fileID, name: name))
-      .flatMap { $0.isContinued(by: edit) ? $0 : nil }
+    guard let item = TrashName(name) else { return (entry, true) }
+    guard item.kind == .removed, entry.fileID.generation == directory.fileID.generation, links.count == 1 else {
+      return nil
+    }
+    return (entry, save.isWorthAVersion)
   }
 }

@@ -76,7 +76,9 @@ struct Trash: Sendable {
       mayBeOpen: draft.old != nil && self.filesystem.member?.openFiles.mayBeOpen(draft.fileID) ?? true,
       newestVersionAge: newestVersion.map {
         (self.ledger.timestamp - $0.removalTimeMilliseconds) / 1_000
-      })
+      },
+      contentToken: draft.currentContent?.plainVersion == draft.old?.content.part.plainVersion
+        ? draft.old?.contentToken : nil)
   }
 
   // MARK: Items

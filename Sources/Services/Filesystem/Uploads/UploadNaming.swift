@@ -11,6 +11,7 @@ enum UploadNaming {
   static func nameUpload(
     _ upload: Upload, change: FileContentIO.ChangedContent, _ edit: inout Edit
   ) async throws(FilesystemError) {
+    edit.origin = upload.request.origin
     try await edit.requireSameName(upload.parent, upload.parentName)
     let owner = try upload.request.writingPrincipal()
     let parentRules = try edit.originalRecord(of: upload.parent).attributes.part.rules

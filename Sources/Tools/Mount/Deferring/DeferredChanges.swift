@@ -59,6 +59,7 @@ package final class DeferredChanges: Sendable {
 
   let lostWrites: SharedLostWrites = SharedLostWrites()
   let outageRetry: OutageRetry = OutageRetry()
+  let freeSpace: FreeSpaceMonitor
   private let tree: any PreparedFileTree
   private let root: TreePath
   private let byteCountMax: Int
@@ -73,6 +74,7 @@ package final class DeferredChanges: Sendable {
     log: @escaping @Sendable (String) -> Void
   ) {
     self.tree = tree
+    self.freeSpace = FreeSpaceMonitor(tree, options.cacheSize, backgroundWork)
     self.root = options.mountedDirectory
     self.byteCountMax = options.cacheSize.pendingWriteByteCountMax / 4
     self.backgroundWork = backgroundWork
@@ -319,7 +321,7 @@ package final class DeferredChanges: Sendable {
     self.log("\(effect): \(String(cString: strerror(failure.errorNumber))) (\(error))")
     let writers: Set<CallingProgram> = self.state.withLock { $0.files[id]?.writers }?.programs ?? []
     self.lostWrites.with { $0.record(MountErrno(late: error), of: id, at: path, leaving: remains, writers: writers) }
-    self.withIDs { $0.pause(at: .now) }
+    self.freeSpace.recordFailure()
   }
 
   private func updateAndWake(_ change: (inout State) -> Void) {

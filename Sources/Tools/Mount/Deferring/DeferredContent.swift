@@ -19,6 +19,7 @@ struct DeferredContent: Sendable {
       id: id, type: .file, size: 0, version: 0, linkCount: 1, mode: creation.mode, owner: owner, group: group,
       access: [], modified: now, changed: now, accessed: now, created: now, storedByteCount: 0, unix: creation.unix)
     self.prepared = PreparedFile(id: id, mode: creation.mode)
+    self.prepared.process = creation.process
     self.isExclusive = creation.isExclusive
   }
 

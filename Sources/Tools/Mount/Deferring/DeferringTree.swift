@@ -30,6 +30,7 @@ final class DeferringTree<Base: PreparedFileTree>: DomainTree {
   }
 
   var leases: MountLeases? { self.base.leases }
+  var ownContent: SharedOwnContent? { self.base.ownContent }
   var deferredChanges: DeferredChanges? { self.changes }
 
   /// Stores the changes that an operation on a path depends on, and returns the path for the domain.
@@ -72,14 +73,16 @@ final class DeferringTree<Base: PreparedFileTree>: DomainTree {
   private func directoryIfDeferring(
     _ reference: DirectoryReference, containing path: PathAndFileID
   ) async throws -> FileInfo? {
-    guard !self.changes.withIDs({ $0.isPaused(at: .now) }), !path.hasStalePath, let parent = path.path.parent else {
+    guard !self.changes.withIDs({ $0.isExhausted }), !path.hasStalePath, let parent = path.path.parent else {
       return nil
     }
+    let place: PathAndFileID = PathAndFileID(parent, path.knownFile.map { .init($0.file) })
+    guard try await self.changes.freeSpace.admit(byteCount: 0, in: reference, at: { place }) else { return nil }
     let info: FileInfo
     if let known = self.directories.withLock({ $0[reference] }), .now < known.expiry {
       info = known.info
     } else {
-      info = try await self.base.describe(PathAndFileID(parent, path.knownFile.map { .init($0.file) }))
+      info = try await self.base.describe(place)
       self.remember(info, as: reference)
     }
     return self.ownership.permitsProfile([.write, .execute], of: info) && info.unix?.mode?.hasSetIDBit != true
@@ -111,7 +114,7 @@ final class DeferringTree<Base: PreparedFileTree>: DomainTree {
   /// permissions away is never deferred.
   private func deferIfDirectory(_ changes: AttributeChanges, at path: PathAndFileID) async throws -> FileInfo? {
     guard let known = path.knownFile, known.name == nil, changes.canBeDeferred,
-      self.directories.withLock({ $0[.id(known.file)] }) != nil, !self.changes.withIDs({ $0.isPaused(at: .now) })
+      self.directories.withLock({ $0[.id(known.file)] }) != nil, self.changes.freeSpace.wasAmple(in: .id(known.file))
     else { return nil }
     var info: FileInfo = try await self.describe(path)
     guard self.ownership.isOwnedByProfile(info), info.mode.rawValue & 0o700 == 0o700, !changes.restricts(info),
@@ -126,8 +129,9 @@ final class DeferringTree<Base: PreparedFileTree>: DomainTree {
   func makeDirectory(_ path: PathAndFileID, mode: FileMode, unix: UnixAttributes?) async throws -> FileInfo {
     let info: FileInfo = try await self.base.makeDirectory(self.stored(path), mode: mode, unix: unix)
     self.remember(info, as: .id(info.id))
-    // With a leased listing, the lookup before each creation needs no request.
     let made = PathAndFileID(path.path, .init(info.id), isLost: path.hasStalePath)
+    self.changes.freeSpace.refresh(.id(info.id)) { made }
+    // With a leased listing, the lookup before each creation needs no request.
     _ = try? await self.leases?.leasedPage(of: made, after: nil, includesInfo: false, waits: true)
     return info
   }
@@ -175,16 +179,18 @@ final class DeferringTree<Base: PreparedFileTree>: DomainTree {
     self.changes.shown(try await self.base.makeLink(self.stored(path), to: self.stored(existing)))
   }
 
-  func rename(_ path: PathAndFileID, to newPath: PathAndFileID, replaces: Bool) async throws {
-    try await self.base.rename(self.stored(path), to: self.stored(newPath), replaces: replaces)
+  func rename(_ path: PathAndFileID, to newPath: PathAndFileID, replaces: Bool, for request: ProgramRequest)
+    async throws
+  {
+    try await self.base.rename(self.stored(path), to: self.stored(newPath), replaces: replaces, for: request)
   }
 
   func exchange(_ path: PathAndFileID, with other: PathAndFileID) async throws {
     try await self.base.exchange(self.stored(path), with: self.stored(other))
   }
 
-  func remove(_ path: PathAndFileID, _ kind: RemovalKind) async throws {
-    try await self.base.remove(self.stored(path), kind)
+  func remove(_ path: PathAndFileID, _ kind: RemovalKind, for request: ProgramRequest) async throws {
+    try await self.base.remove(self.stored(path), kind, for: request)
   }
 
   func truncate(_ path: PathAndFileID, to size: UInt64) async throws -> FileInfo {

@@ -9,21 +9,14 @@ struct ReservedFileIDs: Sendable {
 
   /// Old reservations are probably forgotten by the process.
   static let lifetime: Duration = .seconds(30)
-  static let pauseTime: Duration = .seconds(10)
   /// With this many translated ids, the mount stops deferring.
   private static let translatedCountMax: Int = 65_536
 
   private var unused: [UInt64: (ids: ArraySlice<FileID>, expiry: Instant)] = [:]
-  private var pauseEnd: Instant?
   private var shownByStored: [FileID: FileID] = [:]
   private var storedByShown: [FileID: FileID] = [:]
 
-  func isPaused(at now: Instant) -> Bool {
-    self.storedByShown.count >= Self.translatedCountMax || self.pauseEnd.map { now < $0 } ?? false
-  }
-
-  /// Stops deferring for a while, so that programs get errors directly.
-  mutating func pause(at now: Instant) { (self.unused, self.pauseEnd) = ([:], now + Self.pauseTime) }
+  var isExhausted: Bool { self.storedByShown.count >= Self.translatedCountMax }
 
   mutating func add(_ ids: [FileID], at now: Instant) {
     if let first = ids.first { self.unused[first.generation] = (ids[...], now + Self.lifetime) }

@@ -11,6 +11,9 @@ package struct ClientTree: DomainTree, PreparedFileTree {
   private var client: Client
   private let backgroundWork: BackgroundWork
   package let leases: MountLeases?
+  private let content: SharedOwnContent = SharedOwnContent()
+
+  package var ownContent: SharedOwnContent? { self.content }
 
   /// - Parameter leases: nil to ask the domain each time.
   package init(_ client: Client, _ backgroundWork: BackgroundWork, leases: MountLeases? = nil) {
@@ -41,7 +44,16 @@ package struct ClientTree: DomainTree, PreparedFileTree {
   private func addName(_ path: PathAndFileID, of file: FileID? = nil, _ change: () async throws -> FileInfo)
     async throws -> FileInfo
   {
-    try await self.changes.changeNames(path, linking: file, results: { [.named($0)] }, change: change)
+    let info: FileInfo = try await self.changes.changeNames(
+      path, linking: file, results: { [.named($0)] }, change: change)
+    self.content.with { file == nil && info.type != .directory ? $0.recordCreation(info) : $0.recordState(info) }
+    return info
+  }
+
+  private func client(for request: ProgramRequest) -> Client {
+    var client: Client = self.client
+    client.origin = self.content.origin(of: request)
+    return client
   }
 
   package func makeDirectory(_ path: PathAndFileID, mode: FileMode, unix: UnixAttributes?) async throws -> FileInfo {
@@ -87,14 +99,17 @@ package struct ClientTree: DomainTree, PreparedFileTree {
   // Programs save a new version of a file beside the old one, and then rename it. The new file must get the old one's
   // group and access list.
 
-  package func rename(_ path: PathAndFileID, to newPath: PathAndFileID, replaces: Bool) async throws {
+  package func rename(_ path: PathAndFileID, to newPath: PathAndFileID, replaces: Bool, for request: ProgramRequest)
+    async throws
+  {
     do {
-      _ = try await self.changes.changeNames(path, newPath) {
+      let info: FileInfo = try await self.changes.changeNames(path, newPath) {
         [.movedAway($0), .named($0)]
       } change: {
-        try await self.client.at(path, newPath)
+        try await self.client(for: request).at(path, newPath)
           .rename(path.description, to: newPath.description, replaces: replaces, inheriting: .groupAndAccessList)
       }
+      self.content.with { $0.recordState(info) }
     } catch let error as BlocktreeError where MountErrno(error).errorNumber == EXDEV {
       try await MoveByCopy(client: self.client, source: path, target: newPath.path).requireHarmless()
       throw error
@@ -113,16 +128,19 @@ package struct ClientTree: DomainTree, PreparedFileTree {
     }
   }
 
-  package func remove(_ path: PathAndFileID, _ kind: RemovalKind) async throws {
+  package func remove(_ path: PathAndFileID, _ kind: RemovalKind, for request: ProgramRequest) async throws {
     try await self.changes.changeNames(path) {
       [.removed]
     } change: {
-      try await self.client.at(path).remove(path.description, kind)
+      try await self.client(for: request).at(path).remove(path.description, kind)
     }
   }
 
   package func truncate(_ path: PathAndFileID, to size: UInt64) async throws -> FileInfo {
-    try await self.client.at(path).truncate(path.description, to: size)
+    let client: Client = self.client(for: ProgramRequest(displaced: path.knownFile?.file))
+    let info: FileInfo = try await client.at(path).truncate(path.description, to: size)
+    self.content.with { $0.recordChange(info) }
+    return info
   }
 
   package func replaceByEmpty(_ path: PathAndFileID) async throws {
@@ -137,9 +155,11 @@ package struct ClientTree: DomainTree, PreparedFileTree {
   }
 
   package func setAttributes(_ path: PathAndFileID, _ changes: AttributeChanges) async throws -> FileInfo {
-    try await self.changes.changeFile(at: path) {
+    let info: FileInfo = try await self.changes.changeFile(at: path) {
       try await self.client.at(path).setAttributes(path.description, changes, followsLink: false)
     }
+    self.content.with { $0.recordState(info) }
+    return info
   }
 
   // Extended attributes have separate calls. Processes of earlier releases refuse these as unsupported.
@@ -160,21 +180,23 @@ package struct ClientTree: DomainTree, PreparedFileTree {
 
   package func open(_ path: PathAndFileID, writes: Bool, creation: FileCreation?) async throws -> ClientFile {
     func open() async throws -> OpenFile {
-      try await self.client.open(
+      try await self.client(for: ProgramRequest(process: creation?.process)).open(
         path, writes: writes, creating: creation?.mode, unix: creation?.unix,
         isExclusive: creation?.isExclusive ?? false, reservesIDs: creation?.reservesIDs ?? false)
     }
-    guard let creation else { return ClientFile(try await open(), self.changes, self.backgroundWork) }
+    guard let creation else { return ClientFile(try await open(), self.changes, self.content, self.backgroundWork) }
     let file = try await self.changes.changeNames(
       path, results: { [creation.isExclusive ? .named($0.info) : .opened($0.info)] },
       created: { creation.unix == nil || $0.info.unix != nil ? $0.info : nil }, change: open)
-    return ClientFile(file, self.changes, self.backgroundWork)
+    return ClientFile(file, self.changes, self.content, self.backgroundWork)
   }
 
   package func reopenWithoutLocks(_ path: PathAndFileID, writes: Bool, after former: ClientFile) async throws
     -> ClientFile
   {
-    ClientFile(try await self.client.open(path, writes: writes, after: former.file), self.changes, self.backgroundWork)
+    ClientFile(
+      try await self.client.open(path, writes: writes, after: former.file), self.changes, self.content,
+      self.backgroundWork)
   }
 }
 
@@ -182,19 +204,29 @@ package struct ClientTree: DomainTree, PreparedFileTree {
 package final class ClientFile: DomainFile {
   fileprivate let file: OpenFile
   private let changes: OwnChanges
+  private let content: SharedOwnContent
   private let backgroundWork: BackgroundWork
 
-  fileprivate init(_ file: OpenFile, _ changes: OwnChanges, _ backgroundWork: BackgroundWork) {
+  fileprivate init(
+    _ file: OpenFile, _ changes: OwnChanges, _ content: SharedOwnContent, _ backgroundWork: BackgroundWork
+  ) {
     self.file = file
     self.changes = changes
+    self.content = content
     self.backgroundWork = backgroundWork
+    content.with { $0.recordState(file.info) }
   }
 
   package var infoAtOpening: FileInfo { self.file.info }
   package var isLost: Bool { self.file.isOver }
 
   private func change(_ body: () async throws -> FileInfo) async throws -> FileInfo {
-    try await self.changes.changeOpenFile(self.file.info.id, body)
+    self.noteChange(try await self.changes.changeOpenFile(self.file.info.id, body))
+  }
+
+  private func noteChange(_ info: FileInfo) -> FileInfo {
+    self.content.with { $0.recordChange(info) }
+    return info
   }
 
   package func describe() async throws -> FileInfo { try await self.file.stat() }
@@ -214,7 +246,8 @@ package final class ClientFile: DomainFile {
     let limit = self.file.atomicWriteByteCountMax
     // Such writes can fail as out of order, which must not end the leases. They share one recall.
     if former != nil {
-      return try await self.file.write(bytes, at: offset, setting: attributes, as: change, after: former)
+      return self.noteChange(
+        try await self.file.write(bytes, at: offset, setting: attributes, as: change, after: former))
     }
     guard bytes.count > limit, let offset else {
       return try await self.change { try await self.file.write(bytes, at: offset, setting: attributes, as: change) }
@@ -230,7 +263,8 @@ package final class ClientFile: DomainFile {
   }
 
   package func truncate(to size: UInt64, as change: OpenFileChange) async throws -> FileInfo {
-    try await self.change { try await self.file.truncate(to: size, as: change) }
+    let origin: RequestOrigin = self.content.origin(of: ProgramRequest(displaced: self.file.info.id))
+    return try await self.change { try await self.file.truncate(to: size, as: change, for: origin) }
   }
 
   package func enlarge(to size: UInt64, as change: OpenFileChange) async throws -> FileInfo {
@@ -246,7 +280,7 @@ package final class ClientFile: DomainFile {
   package func changeExtendedAttribute(
     _ name: String, _ attribute: ExtendedAttributeChange, as change: OpenFileChange
   ) async throws -> FileInfo {
-    try await self.file.changeExtendedAttribute(name, attribute, as: change)
+    self.noteChange(try await self.file.changeExtendedAttribute(name, attribute, as: change))
   }
 
   package func lock(_ kind: FileLockKind, _ range: Range<UInt64>, waits: Bool) async throws {

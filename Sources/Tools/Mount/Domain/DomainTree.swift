@@ -24,10 +24,11 @@ package protocol DomainTree: Sendable {
   func makeSymbolicLink(_ path: PathAndFileID, to target: String, unix: UnixAttributes?) async throws -> FileInfo
   func readSymbolicLink(_ path: PathAndFileID) async throws -> String
   func makeLink(_ path: PathAndFileID, to existing: PathAndFileID) async throws -> FileInfo
-  func rename(_ path: PathAndFileID, to newPath: PathAndFileID, replaces: Bool) async throws
+  func rename(_ path: PathAndFileID, to newPath: PathAndFileID, replaces: Bool, for request: ProgramRequest)
+    async throws
   /// Exchanges the files of two names, atomically. Both names must exist.
   func exchange(_ path: PathAndFileID, with other: PathAndFileID) async throws
-  func remove(_ path: PathAndFileID, _ kind: RemovalKind) async throws
+  func remove(_ path: PathAndFileID, _ kind: RemovalKind, for request: ProgramRequest) async throws
   func truncate(_ path: PathAndFileID, to size: UInt64) async throws -> FileInfo
   /// Replaces a file by an empty one with the same attributes. The former file goes to the trash if replaced files do.
   func replaceByEmpty(_ path: PathAndFileID) async throws
@@ -43,6 +44,8 @@ package protocol DomainTree: Sendable {
   var leases: MountLeases? { get }
   /// The changes that the tree has accepted but not stored; nil if it stores each one at once.
   var deferredChanges: DeferredChanges? { get }
+  /// The content that was written through this tree; nil if the tree does not track it.
+  var ownContent: SharedOwnContent? { get }
   /// The free space where a path is stored.
   func filesystemStatus(_ path: PathAndFileID) async throws -> FilesystemStatus
 
@@ -76,10 +79,19 @@ extension DomainTree {
   package var guaranteedUnchangedDuration: Duration { .zero }
   package var leases: MountLeases? { nil }
   package var deferredChanges: DeferredChanges? { nil }
+  package var ownContent: SharedOwnContent? { nil }
 
   package func reopenWithoutLocks(_ path: PathAndFileID, writes: Bool, after former: File) async throws -> File {
     try await self.open(path, writes: writes, creation: nil)
   }
+}
+
+/// The local facts about a program's removal or rename.
+package struct ProgramRequest: Sendable {
+  /// See ``CallingProgram/id(ofThread:)``.
+  var process: UInt64?
+  /// The file that loses its name or content.
+  var displaced: FileID?
 }
 
 /// How to create a file on opening it.
@@ -93,6 +105,8 @@ package struct FileCreation: Hashable, Sendable {
   var mayBeDeferred: Bool = false
   /// Whether the process should reserve ids for further files.
   var reservesIDs: Bool = false
+  /// See ``CallingProgram/id(ofThread:)``.
+  var process: UInt64?
 
   package init(mode: FileMode, unix: UnixAttributes? = nil, isExclusive: Bool) {
     self.mode = mode

@@ -71,13 +71,17 @@ package struct ReadOnlySealedTree: DomainTree {
     throw MountErrno.readOnly
   }
 
-  package func rename(_ path: PathAndFileID, to newPath: PathAndFileID, replaces: Bool) async throws {
+  package func rename(_ path: PathAndFileID, to newPath: PathAndFileID, replaces: Bool, for request: ProgramRequest)
+    async throws
+  {
     throw MountErrno.readOnly
   }
 
   package func exchange(_ path: PathAndFileID, with other: PathAndFileID) async throws { throw MountErrno.readOnly }
 
-  package func remove(_ path: PathAndFileID, _ kind: RemovalKind) async throws { throw MountErrno.readOnly }
+  package func remove(_ path: PathAndFileID, _ kind: RemovalKind, for request: ProgramRequest) async throws {
+    throw MountErrno.readOnly
+  }
 
   package func truncate(_ path: PathAndFileID, to size: UInt64) async throws -> FileInfo { throw MountErrno.readOnly }
   package func replaceByEmpty(_ path: PathAndFileID) async throws { throw MountErrno.readOnly }

@@ -8,6 +8,8 @@ struct PendingWrite: Hashable, Sendable {
   let offset: UInt64?
   private(set) var bytes: [UInt8]
   private(set) var attributes: WrittenAttributes
+  /// Whether the program's `write` returns only when these bytes are stored.
+  var isAwaited: Bool = false
 
   init(_ bytes: [UInt8], at offset: UInt64?, clearsSetID: Bool) {
     self.offset = offset

@@ -40,6 +40,8 @@ actor WriteQueue {
   private var mustFailNextWrite = false
   /// When a write threw `failure`; nil if a later write was accepted.
   private var writeFailedAt: ContinuousClock.Instant?
+  /// The errors of awaited steps by their numbers, until their writers have thrown them.
+  private var awaitedFailures: [Int: any Error] = [:]
   /// Number of steps that have begun.
   private var startedStepCount = 0
   /// Number of steps that have ended. Steps end in the order in which they began.
@@ -69,10 +71,17 @@ actor WriteQueue {
   /// - Parameters:
   ///   - offset: nil for the end of the file.
   ///   - isPastEnd: whether the offset is greater than the stored size.
+  ///   - waits: whether to store the bytes before returning. Their error then concerns no other call.
   /// - Throws: the error of an earlier write, once, and again for a prompt retry that would leave zeros in place of the
   ///   lost bytes. These bytes are not written then.
-  func write(_ bytes: [UInt8], at offset: UInt64?, clearsSetID: Bool = false, isPastEnd: Bool = false) async throws {
+  func write(
+    _ bytes: [UInt8], at offset: UInt64?, clearsSetID: Bool = false, isPastEnd: Bool = false, waits: Bool = false
+  ) async throws {
     while true {
+      if waits, self.bufferedWrite != nil || self.startedStepCount != self.endedStepCount {
+        await self.waitForWrites()
+        continue
+      }
       if self.isDrainingAfterFailure {
         await self.waitForStepEnd()
         continue
@@ -102,7 +111,12 @@ actor WriteQueue {
       await self.startStepsThrough(self.startedStepCount + 1)
     }
     self.updatePendingFlag()
-    if self.bufferedByteCount.isFull {
+    if waits {
+      self.bufferedWrite?.isAwaited = true
+      let number: Int = self.startedStepCount + 1
+      await self.waitForWrites()
+      if let failure = self.awaitedFailures.removeValue(forKey: number) { throw failure }
+    } else if self.bufferedByteCount.isFull {
       await self.waitForWrites()
     } else if self.bufferedWrite?.isFull == true {
       await self.startStepsThrough(self.startedStepCount + 1)
@@ -195,8 +209,10 @@ actor WriteQueue {
       do { try await self.store(bytes, change, nil) } catch { failure = error }
     }
     self.pacer.end(transfer, wasDelivered: failure == nil)
-    // Failures of steps that depend on a failed one are not reported.
-    if let failure, !self.isDrainingAfterFailure {
+    if bytes.isAwaited {
+      self.awaitedFailures[number] = failure
+    } else if let failure, !self.isDrainingAfterFailure {
+      // Failures of steps that depend on a failed one are not reported.
       (self.failure, self.mustFailNextWrite) = (self.failure ?? failure, true)
       self.unreportedFailure = failure
       self.bufferedByteCount.add(-(self.bufferedWrite?.bytes.count ?? 0))

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 private import Glibc
+internal import Support
 
 /// A process of this machine, with all its threads. Threads that the mount cannot see count as one program.
 struct CallingProgram: Hashable, Sendable {
@@ -35,8 +36,18 @@ struct CallingProgram: Hashable, Sendable {
 
   var hasEnded: Bool { self.process != 0 && kill(pid_t(clamping: self.process), 0) != 0 && errno == ESRCH }
 
-  var command: KnownCommand? {
-    KnownCommand(name: self.name) {
+  /// An id for a thread's process that differs from all others, also in other mounts. Nil for a thread that the mount
+  /// cannot see. Throws if the thread no longer waits.
+  static func id(ofThread thread: UInt32) throws -> UInt64? {
+    try Task.checkCancellation()
+    let program: CallingProgram = CallingProgram(thread: thread)
+    guard program.startTime != 0 else { return nil }
+    // Each mount's hashes have a random seed.
+    return UInt64(truncatingIfNeeded: [UInt64(program.process), program.startTime].hashValue)
+  }
+
+  var role: KnownNames.CommandRole? {
+    KnownNames.role(ofCommand: self.name) {
       let bytes: [UInt8] = Self.read("cmdline", of: self.process)
       guard !bytes.isEmpty, bytes.count < Self.readByteCountMax else { return nil }
       return bytes.split(separator: 0).map { String(decoding: $0, as: UTF8.self) }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+private import Support
 private import Synchronization
 
 /// The programs that rely on the writes through one opening: the one that has opened the file, and those that write.
@@ -22,7 +23,7 @@ final class FileWriters: Sendable {
   func add(thread: UInt32) -> CallingProgram {
     if let last = self.state.withLock({ $0.last }), last.thread == thread { return last.program }
     let program: CallingProgram = CallingProgram(thread: thread)
-    let moves: Bool = program.command == .move
+    let moves: Bool = program.role == .mover
     let original: CallingProgram? = moves ? program.forkedFrom : nil
     self.state.withLock { state in
       state.programs.add(program)

@@ -9,7 +9,7 @@ internal import Trust
 struct LostWrites: Sendable {
   enum Remains: Sendable {
     /// The file has not got its name, which may belong to another client's file. Unless it is stored under another
-    /// name, it has a placeholder: an empty file that only its writers and `rm` see, so that they can remove it.
+    /// name, it has a placeholder: an empty file that only its writers see, so that they can remove it.
     case nameless(placeholder: FileInfo?)
     /// The file lacks at least these bytes; nil if their place is unknown.
     case incomplete(Range<UInt64>?)
@@ -65,10 +65,8 @@ struct LostWrites: Sendable {
 
   func placeholder(of file: FileID) -> FileInfo? { self.losses[file]?.placeholder }
 
-  /// - Parameter writer: nil for any program.
-  func placeholder(at path: TreePath, writtenBy writer: CallingProgram?) -> FileInfo? {
-    self.losses.values.first { $0.isNameless && $0.path == path && writer.map($0.writers.contains) != false }?
-      .placeholder
+  func placeholder(at path: TreePath, writtenBy writer: CallingProgram) -> FileInfo? {
+    self.losses.values.first { $0.isNameless && $0.path == path && $0.writers.contains(writer) }?.placeholder
   }
 
   // MARK: Recording

@@ -39,7 +39,7 @@ struct RemovalBarrier<Tree: DomainTree> {
       try await self.wait(toDiscard: target.file)
       return try await self.discarding(target, perform)
     case .setattr(let change):
-      if let size = change.size { return try await self.truncate(node, to: size, perform) }
+      if let size = change.size { return try await self.truncate(node, change.handle, to: size, perform) }
     case .create(let name, _, let flags, _)
     where flags & (O_EXCL | O_TRUNC) != 0 && !self.mount.lostWrites.with({ $0.isEmpty }):
       let place: PathAndFileID = try self.mount.path(of: self.mount.entryName(name, in: node))
@@ -102,15 +102,16 @@ struct RemovalBarrier<Tree: DomainTree> {
     return try await self.mount.describe(node).size == 0
   }
 
-  private func truncate(_ node: FUSENode, to size: UInt64, _ perform: () async throws -> FUSEReply) async throws
-    -> FUSEReply
-  {
+  private func truncate(
+    _ node: FUSENode, _ handle: FUSEHandle?, to size: UInt64, _ perform: () async throws -> FUSEReply
+  ) async throws -> FUSEReply {
     let target: Target = try self.target(node)
     await self.mount.waitForWrites(node)
     let present: UInt64 = self.mount.state.withLock { $0.files.latestInfo(node)?.size } ?? .max
     if size < present {
       do { try await self.wait(toDiscard: target.file) } catch let refusal as MountErrno {
-        guard CallingProgram(thread: self.thread).command == .vim else { throw refusal }
+        if size == 0, let handle { try self.mount.opening(handle).formerContent?.refuseSave(refusal) }
+        throw refusal
       }
     }
     if size == 0 { return try await self.discarding(target, perform) }

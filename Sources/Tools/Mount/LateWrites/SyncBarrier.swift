@@ -3,6 +3,7 @@
 internal import BlocktreeClient
 internal import FUSE
 private import Glibc
+private import Support
 private import Synchronization
 internal import Trust
 
@@ -23,9 +24,9 @@ struct SyncBarrier<Tree: DomainTree> {
     case .fsyncdir: try await self.syncDirectory(node, by: thread)
     // Linux does not pass `syncfs` on, but `sync -f` opens its argument first.
     case .opendir(let flags)
-    where flags & O_DIRECTORY == 0 && CallingProgram(thread: thread).command == .syncFilesystem:
+    where flags & O_DIRECTORY == 0 && CallingProgram(thread: thread).role == .flusher:
       try await self.syncDirectory(.root, by: thread)
-    case .open(let flags, _) where flags & O_NONBLOCK != 0 && CallingProgram(thread: thread).command == .syncFilesystem:
+    case .open(let flags, _) where flags & O_NONBLOCK != 0 && CallingProgram(thread: thread).role == .flusher:
       // After an error, `sync` opens a file again for writing, which must fail, too.
       try await self.syncDirectory(.root, by: thread, countsAsReport: flags & O_ACCMODE != O_RDONLY)
     default: break

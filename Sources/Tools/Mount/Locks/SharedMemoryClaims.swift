@@ -3,6 +3,7 @@
 internal import BlocktreeClient
 internal import FUSE
 private import Glibc
+private import Support
 private import Synchronization
 internal import Trust
 
@@ -16,7 +17,6 @@ internal import Trust
 /// that byte, and then looks for locks on the bytes of other mounts. Two mounts that try at once may both be refused,
 /// but never both succeed.
 final class SharedMemoryClaims: Sendable {
-  private static let fileNameSuffix: String = "-shm"
   private static let allBytes: Range<UInt64> = (3 << 62)..<(7 << 61)
   private static let retryInterval: Duration = .milliseconds(200)
 
@@ -32,7 +32,7 @@ final class SharedMemoryClaims: Sendable {
 
   /// The names of the database and its log; nil unless the name is that of shared memory.
   static func filesProtected(by name: PathComponent) -> [[UInt8]]? {
-    let suffix: [UInt8] = Array(self.fileNameSuffix.utf8)
+    let suffix: [UInt8] = Array(KnownNames.sharedMemorySuffix.utf8)
     guard name.bytes.suffix(suffix.count).elementsEqual(suffix) else { return nil }
     let database: [UInt8] = Array(name.bytes.dropLast(suffix.count))
     return [database, database + Array("-wal".utf8)]

@@ -23,6 +23,8 @@ package struct OfflineTree<Live: DomainTree>: DomainTree {
     self.reachability = reachability
   }
 
+  package var ownContent: SharedOwnContent? { self.live.ownContent }
+
   /// Asks the domain, or the copy if no process can be reached.
   private func answer<Result: Sendable>(
     _ ask: @escaping @Sendable (Live) async throws -> Result, offline: () async throws -> Result
@@ -174,16 +176,18 @@ package struct OfflineTree<Live: DomainTree>: DomainTree {
     try await self.change { try await $0.makeLink(path, to: existing) }
   }
 
-  package func rename(_ path: PathAndFileID, to newPath: PathAndFileID, replaces: Bool) async throws {
-    try await self.change { try await $0.rename(path, to: newPath, replaces: replaces) }
+  package func rename(_ path: PathAndFileID, to newPath: PathAndFileID, replaces: Bool, for request: ProgramRequest)
+    async throws
+  {
+    try await self.change { try await $0.rename(path, to: newPath, replaces: replaces, for: request) }
   }
 
   package func exchange(_ path: PathAndFileID, with other: PathAndFileID) async throws {
     try await self.change { try await $0.exchange(path, with: other) }
   }
 
-  package func remove(_ path: PathAndFileID, _ kind: RemovalKind) async throws {
-    try await self.change { try await $0.remove(path, kind) }
+  package func remove(_ path: PathAndFileID, _ kind: RemovalKind, for request: ProgramRequest) async throws {
+    try await self.change { try await $0.remove(path, kind, for: request) }
   }
 
   package func truncate(_ path: PathAndFileID, to size: UInt64) async throws -> FileInfo {

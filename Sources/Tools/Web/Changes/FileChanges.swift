@@ -211,8 +211,11 @@ extension WebSite {
   }
 
   func changes(lockTokens: [String], formerFiles: FormerFiles?) -> FileChanges {
-    FileChanges(
-      trees: self.trees, names: self.names,
+    var client: Client = self.client
+    // Only programs save a file by removing it, and renaming another one to its name.
+    if formerFiles != nil { client.origin = RequestOrigin() }
+    return FileChanges(
+      trees: WebTrees(client: client, note: self.trees.note), names: self.names,
       locks: LockCheck(table: self.locks, tokens: lockTokens, client: self.client),
       saves: ProgramSaves(client: self.client, names: self.names, formerFiles: formerFiles), freeSpace: self.freeSpace)
   }

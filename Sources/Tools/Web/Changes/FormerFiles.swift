@@ -19,8 +19,15 @@ final class FormerFiles: Sendable {
     let original: WebPath
     let path: WebPath
     var info: FileInfo
+    let moved: ContinuousClock.Instant = .now
+
+    /// The rules for the next file of the original name. After a long pause, that file may be unrelated.
+    var inheritedRules: FileInfo? {
+      .now - self.moved <= FormerFiles.asidePauseMax ? self.info : self.info.privacyAlone
+    }
   }
 
+  fileprivate static let asidePauseMax: Duration = .seconds(60)
   private static let asideCountMax: Int = 256
   private static let draftCountMax: Int = 4_096
 
@@ -46,10 +53,11 @@ final class FormerFiles: Sendable {
     let isByMacOS: Bool = [path, path.parent ?? .root].contains {
       $0.macOSDocument.map { Location($0) } == Location(original)
     }
-    let isByWindows: Bool = path.name?.lowercased().hasSuffix(".tmp") == true
-    let isByRclone: Bool = InheritedAccess.document(ofConflictCopy: path.name ?? "") == original.name
-    let isSiblingFile: Bool = path.parent == original.parent && info.type == .file
-    guard isByMacOS || isSiblingFile && (isByWindows || isByRclone) else { return }
+    let name: String = path.name ?? ""
+    let isBackup: Bool =
+      KnownNames.name(name, is: .draft) && KnownNames.isWorkingName(name, of: original.name ?? "")
+      || KnownNames.document(ofConflictCopy: name) == original.name
+    guard isByMacOS || isBackup && path.parent == original.parent && info.type == .file else { return }
     let aside: Aside = Aside(original: original, path: path, info: info)
     self.asides.withLock { $0.insert(aside, for: Location(original), byteCount: 1) }
   }
@@ -74,7 +82,18 @@ final class FormerFiles: Sendable {
 extension WebPath {
   /// The document beside this temporary file or folder of macOS; nil for other names.
   var macOSDocument: WebPath? {
-    guard let name = InheritedAccess.document(ofMacOSTemporary: self.name ?? ""), !name.isEmpty else { return nil }
-    return self.parent?.appending(name)
+    guard let name = KnownNames.document(ofMacOSTemporary: self.name ?? ""), !name.isEmpty else { return nil }
+    return self.parent?.appending(String(name))
+  }
+}
+
+extension FileInfo {
+  /// The rules that an old note passes on. A private name stays private, but gives no other user access, because the
+  /// next file may be unrelated. Nil if this file was not private.
+  var privacyAlone: FileInfo? {
+    guard self.sharePermission == nil, self.initialCopyMode.rawValue & 0o004 == 0 else { return nil }
+    var info: FileInfo = self
+    (info.mode, info.access) = (FileMode(rawValue: self.mode.rawValue & 0o700), [])
+    return info
   }
 }

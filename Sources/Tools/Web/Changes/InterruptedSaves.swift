@@ -9,7 +9,7 @@ private import Synchronization
 private import Trees
 private import Trust
 
-/// Keeps the rules of private files that programs remove or rename, for a save that continues after a restart.
+/// Keeps the rules of private files that programs remove or rename, for a save that is slow or spans a restart.
 ///
 /// Each note is an encrypted file in the profile's folder `web-saves`, named by a keyed hash of the path. Failures of
 /// the disk are ignored, because a server must also work with a read-only profile.
@@ -17,7 +17,8 @@ final class InterruptedSaves: Sendable {
   private struct Note: Sendable {
     /// Seconds since 1970 UTC.
     let time: Int64
-    let isFromFormerServer: Bool
+    /// Nil if the file must be read, because a previous server wrote the note.
+    var info: FileInfo?
 
     var hasExpired: Bool { self.time < Timestamp.now.seconds - InterruptedSaves.ageSecondsMax }
   }
@@ -44,17 +45,17 @@ final class InterruptedSaves: Sendable {
       let file: String = "\(self.directory)/\(name)"
       var status: stat = stat()
       guard stat(file, &status) == 0 else { continue }
-      let note: Note = Note(time: Int64(status.st_mtim.tv_sec), isFromFormerServer: true)
+      let note: Note = Note(time: Int64(status.st_mtim.tv_sec))
       if note.hasExpired { unlink(file) } else { self.notes.withLock { $0[file] = note } }
     }
   }
 
   /// Call this before a file loses its name.
   func begin(_ info: FileInfo, at path: WebPath) async {
-    guard info.type == .file, info.sharePermission == nil, info.initialCopyMode.rawValue & 0o004 == 0,
+    guard info.type == .file, info.privacyAlone != nil,
       let sealed = try? AES.GCM.seal(info.encoded(), using: self.contentKey).combined
     else { return await self.end(at: path) }
-    await WorkerThread.run { () -> Void in try? self.store(sealed, in: self.file(for: path)) }
+    await WorkerThread.run { () -> Void in try? self.store(info, sealed, in: self.file(for: path)) }
   }
 
   /// Call this after another file has got the name.
@@ -64,17 +65,23 @@ final class InterruptedSaves: Sendable {
     _ = await WorkerThread.run { unlink(file) }
   }
 
-  /// The private file that left a path before this server started. ``FormerFiles`` knows the later ones.
+  /// The rules for the next file of a path that a private file has left.
   func formerVersion(of path: WebPath) async -> FileInfo? {
     let file: String = self.file(for: path)
-    guard let note = self.notes.withLock({ $0[file] }), note.isFromFormerServer, !note.hasExpired else { return nil }
-    return await WorkerThread.run { () -> FileInfo? in
+    guard let note = self.notes.withLock({ $0[file] }), !note.hasExpired else { return nil }
+    let info: FileInfo? = if let known = note.info { known } else { await self.read(file) }
+    let age: Duration = .seconds(Timestamp.now.seconds - note.time)
+    return (.zero..<ReplacedFileCandidates<String>.replacementWindow).contains(age) ? info : info?.privacyAlone
+  }
+
+  private func read(_ file: String) async -> FileInfo? {
+    await WorkerThread.run { () -> FileInfo? in
       guard let box = try? AES.GCM.SealedBox(combined: ServerFiles.read(file)) else { return nil }
       return try? FileInfo(encoded: Array(AES.GCM.open(box, using: self.contentKey)))
     }
   }
 
-  private func store(_ sealed: Data, in file: String) throws {
+  private func store(_ info: FileInfo, _ sealed: Data, in file: String) throws {
     let now: Int64 = Timestamp.now.seconds
     var dropped: [String] = []
     let recentCount: Int = self.notes.withLock { notes in
@@ -83,7 +90,7 @@ final class InterruptedSaves: Sendable {
         dropped.append(oldest.key)
       }
       for old in dropped { notes[old] = nil }
-      notes[file] = Note(time: now, isFromFormerServer: false)
+      notes[file] = Note(time: now, info: info)
       return notes.values.count(where: { $0.time > now - 60 })
     }
     for old in dropped { unlink(old) }

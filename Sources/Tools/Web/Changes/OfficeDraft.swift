@@ -1,22 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
+private import Support
 
 /// Office writes the next version of a document under a random name, which does not tell the document.
 enum OfficeDraft {
-  private static let documentExtensionPrefixes: [String] = ["do", "xl", "pp", "pot", "od", "rtf", "csv", "txt"]
-
-  /// Matches names such as Word's `~WRD0001.tmp`, and Excel's `5F3A1000`.
-  static func isName(_ name: String) -> Bool {
-    name.lowercased().hasSuffix(".tmp") || name.hasPrefix(".~WRD")
-      || name.count == 8 && name.allSatisfy { $0.isHexDigit && !$0.isLowercase }
-  }
-
-  static func isNumberedByWord(_ name: String) -> Bool { name.hasPrefix("~WR") || name.hasPrefix(".~WR") }
-
   /// Whether a new file may be the next version of a document that not everyone may read.
   static func mayBePrivate(_ path: WebPath, _ client: Client) async throws -> Bool {
-    guard self.isName(path.name ?? ""), let folder = path.parent?.text else { return false }
+    guard KnownNames.name(path.name ?? "", is: .draft), let folder = path.parent?.text else { return false }
     do {
       // Names are cheaper to list, which matters in a folder with thousands of numbered files.
       guard try await client.stat(folder).sharePermission == nil,
@@ -32,8 +23,6 @@ enum OfficeDraft {
   }
 
   private static func isDocument(_ entry: DirectoryEntry) -> Bool {
-    guard entry.type == .file, let dot = entry.name.lastIndex(of: ".") else { return false }
-    let suffix: String = entry.name[dot...].dropFirst().lowercased()
-    return self.documentExtensionPrefixes.contains { suffix.hasPrefix($0) }
+    entry.type == .file && KnownNames.name(entry.name, is: .document)
   }
 }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
+private import Support
 internal import Trees
 internal import Trust
 
@@ -58,7 +59,7 @@ struct ProgramSaves: Sendable {
   /// Call this before removing or renaming a file.
   func prepareToVacate(_ path: WebPath, by info: FileInfo) async {
     // Office reuses the names of its drafts and backups for other documents.
-    guard !self.isDraft(info, at: path), !OfficeDraft.isNumberedByWord(path.name ?? "") else { return }
+    guard !self.isDraft(info, at: path), !KnownNames.name(path.name ?? "", is: .numbered) else { return }
     await self.formerFiles?.interrupted?.begin(info, at: path)
   }
 
@@ -67,7 +68,7 @@ struct ProgramSaves: Sendable {
     _ info: FileInfo, from source: WebPath, to path: WebPath, over present: FileInfo?,
     _ move: () async throws -> FileInfo
   ) async throws -> FileInfo {
-    if OfficeDraft.isName(path.name ?? "") { return try await move() }
+    if KnownNames.name(path.name ?? "", is: .draft) { return try await move() }
     return try await self.withFormerVersion(of: info.type, at: path, present) { vacated in
       var access: InheritedAccess? = vacated
       // The domain would take the draft for a file that was closed on purpose.
@@ -83,7 +84,7 @@ struct ProgramSaves: Sendable {
 
   /// False for a file that has got its name in another way, such as on the page.
   private func isDraft(_ info: FileInfo, at path: WebPath) -> Bool {
-    self.formerFiles?.isDraft(info) == true && (info.type == .directory || OfficeDraft.isName(path.name ?? ""))
+    self.formerFiles?.isDraft(info) == true && (info.type == .directory || KnownNames.name(path.name ?? "", is: .draft))
   }
 
   func copy(_ info: FileInfo, to path: WebPath, over present: FileInfo?, _ copy: () async throws -> Void) async throws {
@@ -114,7 +115,7 @@ struct ProgramSaves: Sendable {
   ) async throws -> Result {
     guard present == nil || type == .directory else { return try await body(nil) }
     var found: FileInfo? = present ?? self.formerFiles?.take(path)
-    if found == nil { found = try await self.aside(of: path)?.info }
+    if found == nil { found = try await self.aside(of: path)?.inheritedRules }
     if found == nil, type == .file, let noted = await self.formerFiles?.interrupted?.formerVersion(of: path) {
       // The rules of a document may have changed since its temporary file last had this name.
       found = try await self.access(ofTemporary: path)?.former ?? noted
@@ -148,7 +149,7 @@ struct ProgramSaves: Sendable {
       do {
         let stored: WebPath = try await self.names.stored(parent.appending(original))
         var info: FileInfo? = try await self.client.statIfExists(stored, followsLink: false)
-        if info == nil { info = try await self.aside(of: stored)?.info }
+        if info == nil { info = try await self.aside(of: stored)?.inheritedRules }
         if info == nil { info = await self.formerFiles?.interrupted?.formerVersion(of: stored) }
         return info.map { self.listingOwner(of: $0) }
       } catch let error where LookupFailure(error) != .unknown {

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+private import Support
+
 /// The media types of files, by the ends of their names.
 package enum MediaType {
   /// Pictures that browsers display. SVG can contain scripts, so an SVG file is displayed only within a page and saved
@@ -33,7 +35,7 @@ package enum MediaType {
 
   private static func fileExtension(_ name: String) -> String {
     // Finder stores the attributes of `a.jpg` in `._a.jpg`.
-    if name.hasPrefix("._") { return "" }
+    if KnownNames.name(name, is: .finderData) { return "" }
     return name.utf8.lastIndex(of: UInt8(ascii: ".")).map { String(name[$0...].dropFirst()).lowercased() } ?? ""
   }
 

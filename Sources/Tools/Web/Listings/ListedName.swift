@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
+private import Support
 
 /// The part of an entry that decides its position in a listing.
 struct ListedName: Sendable {
@@ -15,7 +16,7 @@ struct ListedName: Sendable {
   init(_ entry: DirectoryEntry, order: ListingQuery.Order) {
     (self.name, self.id, self.type) = (entry.name, entry.id, entry.type)
     self.naturalKey = Self.naturalKey(entry.name)
-    self.isFromFinder = entry.name.hasPrefix("._") || entry.name == ".DS_Store"
+    self.isFromFinder = KnownNames.name(entry.name, is: .finderData)
     self.measure =
       switch order {
       case .name: 0

@@ -56,7 +56,8 @@ struct DAVSite: Sendable {
     if self.site.isReadOnly, !Self.readMethods.contains(request.method) {
       return .response(.plain(.forbidden, "Nothing can be changed here."))
     }
-    return await self.site.rcloneGuard.answer(request, on: path, self)
+    if RcloneGuard.applies(to: request) { return await self.site.rcloneGuard.answer(request, on: path, self) }
+    return await self.site.failedUploadGuard.answer(request, on: path, self)
   }
 
   func answer(_ request: RequestHead, on path: WebPath) async -> RequestHeadResult {

@@ -6,9 +6,7 @@ internal import HummingbirdCore
 private import Support
 private import Synchronization
 
-/// Applies ``RcloneUploads``, ``RcloneAnnouncements``, ``RcloneRuns`` and ``RcloneSpellings`` to requests.
-///
-/// Other programs mean their DELETE: Finder removes its own empty file.
+/// Applies ``UnconfirmedUploads``, ``RcloneAnnouncements``, ``RcloneRuns`` and ``RcloneSpellings`` to requests.
 final class RcloneGuard: Sendable {
   /// Has nil for a free name.
   private typealias Lookup = Result<FileInfo?, any Error>
@@ -17,7 +15,7 @@ final class RcloneGuard: Sendable {
   private static let emptyFolderCountMax: Int = 4_096
   private static let emptyFolderLifetime: Duration = .seconds(300)
 
-  private let uploads: Mutex<RcloneUploads> = Mutex(RcloneUploads(now: .now))
+  private let uploads: Mutex<UnconfirmedUploads> = Mutex(UnconfirmedUploads(startedAt: .now))
   private let announcements: Mutex<RcloneAnnouncements> = Mutex(RcloneAnnouncements())
   private let runs: Mutex<RcloneRuns> = Mutex(RcloneRuns())
   private let spellings: Mutex<RcloneSpellings> = Mutex(RcloneSpellings())
@@ -25,10 +23,12 @@ final class RcloneGuard: Sendable {
   private let emptyFolders: Mutex<ApproximateLRUCache<[String], ContinuousClock.Instant>> = Mutex(
     .init(bytesMax: RcloneGuard.emptyFolderCountMax))
 
+  static func applies(to request: RequestHead) -> Bool {
+    request.headers["user-agent"]?.hasPrefix(KnownNames.rcloneUserAgent) == true
+      || request.headers[RcloneRuns.header] != nil
+  }
+
   func answer(_ request: RequestHead, on path: WebPath, _ dav: DAVSite) async -> RequestHeadResult {
-    guard request.headers["user-agent"]?.hasPrefix("rclone/") == true else {
-      return await dav.answer(request, on: path)
-    }
     let runStart: Timestamp? = request.headers[RcloneRuns.header].map { name in
       self.runs.withLock { $0.start(of: name, now: .now) }
     }
@@ -70,8 +70,7 @@ final class RcloneGuard: Sendable {
     if self.uploads.withLock({ $0.takeCleanup(of: path, now: .now) })
       || self.announcements.withLock({ $0.takeCleanup(of: path, now: .now) })
     {
-      // rclone does not repeat the request after this status.
-      return .response(.plain(.conflict, "Not removed: a failed upload needs no cleanup. To remove it, try again."))
+      return .response(FailedUploadGuard.refusal)
     }
     if await self.mayBeMoveOntoItself(path, dav.site) {
       return .response(
@@ -149,11 +148,11 @@ final class RcloneGuard: Sendable {
       self.uploads.withLock { $0.noteRefusal(of: path, now: .now) }
       return .response(refusal)
     }
-    var present: RcloneUploads.Version?
+    var present: UnconfirmedUploads.Version?
     if case .success(let info) = file { present = info.map { .tagged($0.entityTag) } ?? .absent }
     let begun: ContinuousClock.Instant = .now
     // A first attempt must not replace a save that arrives during the upload.
-    let required: RcloneUploads.Version? =
+    let required: UnconfirmedUploads.Version? =
       self.uploads.withLock { $0.begin(path, over: present, now: begun) } ?? present
     var request: RequestHead = request
     let addsCondition: Bool = required != nil && ChangeCondition(putting: request) == .none

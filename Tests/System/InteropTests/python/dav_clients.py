@@ -14,6 +14,7 @@ import re
 import socket
 import subprocess
 import sys
+import time
 
 ORIGIN = "https://files.example"
 LOCK = '<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope><locktype><write/></locktype></lockinfo>'
@@ -327,6 +328,36 @@ SEQUENCES = {
         DELETE a/b 204
         PUT a/b 201 | {rclone} | body three
     """,
+    "any-client-cleans-up": """
+        MKCOL a 201
+        $ quota set {dir}/a 1M
+        PUT a/b 201 | body one
+        PUT a/b 507 | body {film}{film}
+        DELETE a/b 409
+        GET a/b 200 | has one$
+        DELETE a/b 204
+        PUT a/empty 201
+        PUT a/empty 507 | body {film}{film}
+        DELETE a/empty 204
+    """,
+    "unshared-pauses-in-a-save": """
+        $ chmod 777 {dir}
+        PUT a 201 | body one
+        $ chmod 600 {dir}/a
+        $ grant {dir}/a /bob --permission rw
+        DELETE a 204
+        sleep 16
+        PUT a 201 | body two
+        bob GET a 403
+        bob PUT a 403 | body bob
+    """,
+    "moves-to-a-removed-name": """
+        PUT a 201 | body one
+        PUT b 201 | body two
+        DELETE a 204
+        MOVE b 201 | to a
+        $ versions {dir}/a --show last | one
+    """,
     "one-entry": """
         PUT {mixed} 201 | body one
         PUT {nfc} 412 | If-None-Match: *
@@ -396,6 +427,9 @@ def log_in():
 def replay(line, folder, tokens, senders):
     first, *options = line.format(*tokens, dir=folder, **WORDS).split(" | ")
     words = first.split()
+    if words[0] == "sleep":
+        time.sleep(int(words[1]))
+        return
     if words[0] == "$":
         output = subprocess.check_output(["btrpc", *words[1:]]).decode().strip()
         assert options in ([], [output]), (folder, line, output)

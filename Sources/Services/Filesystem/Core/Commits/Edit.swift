@@ -80,9 +80,11 @@ struct Edit: Sendable {
   var caller: CallerIdentity {
     didSet {
       self.callers.insert(self.caller)
-      self.vacatedNames = []
+      (self.vacatedNames, self.origin) = ([], nil)
     }
   }
+  /// The program that has sent the present request. Set it after the caller.
+  var origin: RequestOrigin?
   /// The names that the present request has taken from files.
   var vacatedNames: [VacatedName] = []
   /// All callers that the edit has acted for.

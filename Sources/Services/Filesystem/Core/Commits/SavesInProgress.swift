@@ -25,15 +25,11 @@ final class SavesInProgress: Sendable {
     let vacated: VacatedName
     /// Nil if the file was removed.
     let temporaryName: PathComponent?
-    let caller: TreePath
-    /// Nanoseconds since 1970 UTC.
-    let time: Int64
+    let step: Continuation.Step
     /// Nil unless the trash has taken the file.
     var nameInTrash: PathComponent?
-
-    func isContinued(by edit: Edit) -> Bool {
-      self.caller == edit.actingFor && EditorSave.areClose(self.time, edit.time)
-    }
+    /// False if the trash has taken the file only for the sake of its versions.
+    var isWorthAVersion: Bool = true
   }
 
   /// At least half as many saves are remembered.
@@ -49,9 +45,15 @@ final class SavesInProgress: Sendable {
   func note(_ save: Save) {
     if let name = save.temporaryName, case let former = save.vacated.location {
       self.renames.withLock { $0.insert(save, for: .init(directory: former.directory, name: name), byteCount: 1) }
-      guard EditorSave.isWorkingName(name.description, of: former.name.description) else { return }
     }
     self.saves.withLock { $0.insert(save, for: save.vacated.location, byteCount: 1) }
+  }
+
+  /// Notes that the removed file of a name must not become a version of the next one.
+  func markTemporary(at location: VacatedName.Location) {
+    guard var save = self.save(at: location) else { return }
+    save.isWorthAVersion = false
+    self.note(save)
   }
 
   func forget(_ location: VacatedName.Location) { self.saves.withLock { $0.remove(location) } }

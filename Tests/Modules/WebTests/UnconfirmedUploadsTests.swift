@@ -3,14 +3,14 @@
 import Testing
 import Web
 
-@Suite("Failed uploads of rclone")
-final class RcloneUploadsTests {
+@Suite("Uploads whose success a client has not seen")
+final class UnconfirmedUploadsTests {
   private let path = WebPath(names: ["a"])
-  private var uploads = RcloneUploads(now: .now)
+  private var uploads = UnconfirmedUploads(startedAt: .now)
   private var now = ContinuousClock.now + .seconds(60)
 
   @discardableResult
-  private func put(over tag: String, isStored: Bool = false) -> RcloneUploads.Version? {
+  private func put(over tag: String, isStored: Bool = false) -> UnconfirmedUploads.Version? {
     defer { self.uploads.end(self.path, begun: self.now, storedTag: isStored ? "own" : nil, now: self.now) }
     return self.uploads.begin(self.path, over: .tagged(tag), now: self.now)
   }
@@ -68,8 +68,9 @@ final class RcloneUploadsTests {
 
   @Test("Just after a restart, only listed files are removed")
   func restart() {
-    self.uploads = RcloneUploads(now: self.now)
-    #expect(self.refusesRemoval())
+    self.uploads = UnconfirmedUploads(startedAt: self.now)
+    #expect([self.refusesRemoval(), self.refusesRemoval()] == [true, false])
+    self.uploads = UnconfirmedUploads(startedAt: self.now)
     self.uploads.noteListing(of: .root, now: self.now)
     #expect(!self.refusesRemoval())
   }
@@ -77,7 +78,7 @@ final class RcloneUploadsTests {
   @Test("A full table forgets the oldest upload")
   func limit() {
     self.put(over: "1")
-    for number in 0..<RcloneUploads.countMax {
+    for number in 0..<UnconfirmedUploads.countMax {
       _ = self.uploads.begin(WebPath(names: ["\(number)"]), over: nil, now: self.now + .seconds(1))
     }
     #expect(!self.refusesRemoval())

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/// The uploads of one login whose success rclone has not seen.
+/// The uploads of one login whose success its client has not seen.
 ///
 /// rclone follows a successful PUT with PROPFIND. After any failure, it sends DELETE to remove a partial file, and may
 /// repeat the PUT without a condition. This server leaves no partial files, so the DELETE would remove an intact one.
-package struct RcloneUploads: Sendable {
+package struct UnconfirmedUploads: Sendable {
   package typealias Instant = ContinuousClock.Instant
 
   package enum Version: Hashable, Sendable {
@@ -27,7 +27,7 @@ package struct RcloneUploads: Sendable {
   /// For this long after the start, a DELETE may belong to an upload to the previous process.
   private static let restartWindow: Duration = .seconds(60)
 
-  private let started: Instant
+  private let started: Instant?
   /// By the names of the path, which are equal in any Unicode form. A retry uses the form that rclone has listed.
   private var uploads: [[String]: Upload] = [:]
   /// Refused uploads whose DELETE is outstanding, oldest first. Overlapping runs send one each for the same path.
@@ -35,7 +35,10 @@ package struct RcloneUploads: Sendable {
   /// Nil once the restart no longer matters.
   private var listedSinceStart: Set<WebPath>? = []
 
-  package init(now: Instant) { self.started = now }
+  /// - Parameter startedAt: when the server started; nil to refuse no removal because of that.
+  package init(startedAt: Instant?) { self.started = startedAt }
+
+  private func isSoonAfterStart(_ now: Instant) -> Bool { self.started.map { now - $0 < Self.restartWindow } ?? false }
 
   /// - Parameter present: nil if it is unknown.
   /// - Returns: the only version that a retry may replace; nil for a first attempt.
@@ -66,6 +69,8 @@ package struct RcloneUploads: Sendable {
     self.uploads[path.names] = upload
   }
 
+  package mutating func forget(_ path: WebPath) { self.uploads[path.names] = nil }
+
   package mutating func noteRefusal(of path: WebPath, now: Instant) {
     if self.refusals.count >= Self.countMax { self.refusals.removeFirst() }
     self.refusals.append((names: path.names, time: now))
@@ -83,7 +88,7 @@ package struct RcloneUploads: Sendable {
   package mutating func noteListing(of path: WebPath, mayShowLaterSave: Bool = false, now: Instant) {
     if !mayShowLaterSave, self.uploads[path.names]?.state == .stored { self.uploads[path.names] = nil }
     self.listedSinceStart?.insert(path)
-    if now - self.started >= Self.restartWindow || self.listedSinceStart?.count == Self.countMax {
+    if !self.isSoonAfterStart(now) || self.listedSinceStart?.count == Self.countMax {
       self.listedSinceStart = nil
     }
   }
@@ -102,7 +107,8 @@ package struct RcloneUploads: Sendable {
     }
     guard let upload = self.uploads[path.names] else {
       // rclone looks at a file before it removes it on purpose.
-      guard now - self.started < Self.restartWindow, let listed = self.listedSinceStart else { return false }
+      guard self.isSoonAfterStart(now), let listed = self.listedSinceStart else { return false }
+      defer { self.noteListing(of: path, now: now) }
       return listed.isDisjoint(with: [path, path.parent ?? .root])
     }
     self.uploads[path.names]?.state = .cleanupRefused
