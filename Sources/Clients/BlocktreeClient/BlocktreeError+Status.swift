@@ -32,7 +32,6 @@ extension BlocktreeError {
   }
 
   init(_ error: ConnectionError) {
-    // If all addresses of a process failed, `reason` lists the failure of each, so a refusal is found there, too.
     if error.isOwnCertificateRejected {
       self.init(
         code: .unauthenticated, reason: .credentialRefused,
@@ -42,9 +41,11 @@ extension BlocktreeError {
     let details = StatusDetails(RPCError(error))
     let message =
       switch error {
-      // Text after the semicolon is about attempts through helper processes; it belongs in the log.
-      case .unreachable(let address, let reason): "cannot reach \(address): \(reason.prefix { $0 != ";" })"
-      case .backingOff(_, let reason): String(reason.prefix { $0 != ";" })
+      // The attempts through other nodes belong in the log.
+      case .unreachable(let address, let failure),
+        .backingOff(_, ConnectionError.unreachable(let address, let failure)):
+        "cannot reach \(address): \(failure.text)"
+      case .backingOff(_, let cause): ReadableErrorText.of(cause)
       case .handshakeFailed(let reason): reason
       case .untrustedPeer(let error) where [.expired, .notYetValid].contains(error):
         "the certificate of the process is not valid by the clock of this machine: \(error.sentence)"
@@ -98,11 +99,8 @@ extension BlocktreeError {
 extension ConnectionError {
   /// Whether the other side rejected this client's certificate in the TLS handshake.
   package var isOwnCertificateRejected: Bool {
-    let reason: String
-    switch self {
-    case .handshakeFailed(let why), .unreachable(_, let why), .backingOff(_, let why): reason = why
-    default: return false
-    }
+    // BoringSSL reports an alert only by its name in a text.
+    guard case .handshakeFailed(let reason) = self.directError else { return false }
     return ["CERTIFICATE_UNKNOWN", "BAD_CERTIFICATE", "CERTIFICATE_EXPIRED", "CERTIFICATE_REVOKED", "UNKNOWN_CA"]
       .contains { reason.contains("ALERT_\($0)") }
   }

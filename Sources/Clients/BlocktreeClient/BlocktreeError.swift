@@ -131,6 +131,8 @@ public struct BlocktreeError: Error, Hashable, Sendable, CustomStringConvertible
   public let reason: Reason?
   /// A text for people.
   public let message: String
+  /// The message in its parts, if this program has made the error and it advises a command.
+  package var explanation: Explanation?
   /// Details for programs, as the schema lists them for each reason.
   public let metadata: [String: String]
   public let retry: Retry

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import BlocktreeClient
 private import Synchronization
 internal import Trees
 
@@ -10,7 +11,7 @@ final class Jobs: Sendable {
     private let value = Atomic(0)
     private let byteCount: Atomic<UInt64> = Atomic(0)
     private let recordedFailures: Mutex<(first: [any Error], count: Int)> = Mutex(([], 0))
-    private let recordedNotes: Mutex<[String]> = Mutex([])
+    private let recordedNotes: Mutex<[Explanation]> = Mutex([])
 
     /// Number of files and directories that are done.
     var count: Int { self.value.load(ordering: .relaxed) }
@@ -27,9 +28,9 @@ final class Jobs: Sendable {
     }
 
     /// The first ten sentences that the user must see at the end.
-    var notes: [String] { self.recordedNotes.withLock { $0 } }
+    var notes: [Explanation] { self.recordedNotes.withLock { $0 } }
 
-    func add(note: String) { self.recordedNotes.withLock { $0 = Array(($0 + [note]).prefix(10)) } }
+    func add(note: Explanation) { self.recordedNotes.withLock { $0 = Array(($0 + [note]).prefix(10)) } }
 
     var text: String {
       let (byteCount, failureCount): (UInt64, Int) = (self.byteCount.load(ordering: .relaxed), self.failures.count)

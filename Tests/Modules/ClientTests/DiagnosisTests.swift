@@ -287,14 +287,16 @@ struct DiagnosisTests {
   @Test("The causes of failed connections are recognized")
   func faults() throws {
     let address = try NetworkAddress(parsing: "10.0.0.1:7777")
-    func fault(_ reason: String) -> ConnectionFault { ConnectionFault(.unreachable(address, reason)) }
-    #expect(fault(String(cString: strerror(ECONNREFUSED))) == .refused)
-    #expect(fault(ReadableErrorText.of(ChannelError.connectTimeout(.seconds(2)))) == .timedOut)
+    func dial(_ error: any Error) -> ConnectionError { .unreachable(address, DialFailure(error)) }
+    func fault(_ number: Int32) -> ConnectionFault { ConnectionFault(dial(IOError(errnoCode: number, reason: ""))) }
+    #expect(fault(ECONNREFUSED) == .refused)
+    #expect(ConnectionFault(dial(ChannelError.connectTimeout(.seconds(2)))) == .timedOut)
     // The error for a machine in the same network that is off.
-    #expect(fault(String(cString: strerror(EHOSTUNREACH))) == .timedOut)
-    #expect(fault(String(cString: strerror(ENETUNREACH)) + ", " + String(cString: strerror(ECONNREFUSED))) == .noRoute)
-    #expect(fault("the host nas.example is not known") == .unknownHost)
-    #expect(fault("something else; and what came of asking others") == .other("something else"))
+    #expect(fault(EHOSTUNREACH) == .timedOut)
+    #expect(fault(ENETUNREACH) == .noRoute)
+    #expect(fault(EMFILE) == .other(String(cString: strerror(EMFILE))))
+    let repeated = ConnectionError.backingOff(retryAfter: .zero, dial(IOError(errnoCode: ECONNREFUSED, reason: "")))
+    #expect(ConnectionFault(repeated) == .refused)
     #expect(ConnectionFault(.handshakeTimedOut) == .timedOut)
     #expect(ConnectionFault(.untrustedPeer(.expired)) == .expired)
     #expect(ConnectionFault(.untrustedPeer(.notYetValid)) == .notYetValid)

@@ -2,6 +2,8 @@
 
 import BlocktreeSchema
 import GRPCCore
+import Glibc
+import NIOCore
 import SwiftProtobuf
 import Synchronization
 import TestDomains
@@ -78,16 +80,22 @@ struct DistanceTests {
   @Test("The cause of a failed dial survives the pool and the broker")
   func causes() throws {
     let address = try NetworkAddress(parsing: "127.0.0.1:1")
-    func error(_ own: String, helper: any Error = ConnectionError.closed) -> ConnectionError {
-      let text = "\(own); through other processes: \(StatusDetails(describing: helper).message)"
-      return .backingOff(retryAfter: .zero, "\(ConnectionError.unreachable(address, text))")
+    func error(_ own: any Error, helper: any Error = ConnectionError.closed) -> ConnectionError {
+      var failure = DialFailure(own)
+      failure.brokerError = StatusDetails(describing: helper)
+      return .backingOff(retryAfter: .zero, ConnectionError.unreachable(address, failure))
     }
-    #expect(error("no answer in time").isTimeout && !error("no answer in time").showsRunningProcess)
-    #expect(error("Network is unreachable").isNetworkDown)
-    #expect(error("\(ConnectionError.handshakeTimedOut)").showsRunningProcess)
-    let notMade = RPCError(code: .unavailable, message: "The connection could not be made.")
-    #expect(error("Connection refused", helper: notMade).showsRunningProcess)
-    let refused = error("Connection refused", helper: ConnectionError.handshakeTimedOut)
+    let (timeout, refusal) = (ChannelError.connectTimeout(.seconds(2)), IOError(errnoCode: ECONNREFUSED, reason: ""))
+    #expect(error(timeout).isTimeout && !error(timeout).showsRunningProcess)
+    #expect(error(IOError(errnoCode: ENETUNREACH, reason: "")).isNetworkDown)
+    #expect(error(ConnectionError.handshakeTimedOut).showsRunningProcess)
+    #expect(error(ConnectionError.handshakeFailed("SSLV3_ALERT_BAD_CERTIFICATE")).isOwnCertificateRejected)
+    let notMade = StatusDetails(code: .unavailable, message: "", reason: "CONNECTION_NOT_MADE")
+    #expect(error(refusal, helper: notMade).showsRunningProcess)
+    // A helper's refusal says nothing about the dialled node.
+    let alert = ConnectionError.handshakeFailed("SSLV3_ALERT_BAD_CERTIFICATE")
+    #expect(!error(refusal, helper: alert).isOwnCertificateRejected)
+    let refused = error(refusal, helper: ConnectionError.handshakeTimedOut)
     #expect(!refused.isTimeout && !refused.isNetworkDown && !refused.showsRunningProcess)
   }
 

@@ -14,6 +14,6 @@ struct InvitationErrorTests {
     #expect(text(.notYetValid).contains("set the clock if it is behind"))
     #expect(text(.expired).contains("the clock of this machine is ahead"))
     #expect(text(.foreignDomain).contains("the connection may be intercepted"))
-    #expect("\(InvitationError(.unreachable(address, "refused"), at: address))".contains("does its firewall"))
+    #expect("\(InvitationError(.unreachable(address, .timeout), at: address))".contains("does its firewall"))
   }
 }

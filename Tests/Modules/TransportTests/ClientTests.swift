@@ -214,7 +214,7 @@ struct PoolTests {
         switch machine.requestConnection(peer, machine.nextWaiterID(), continuation, now: now) {
         case .result(let result): continuation.resume(with: result)
         case .dial:
-          let error = ConnectionError.unreachable(address, "nobody is there")
+          let error = ConnectionError.unreachable(address, .timeout)
           for waiter in machine.beginBackoff(peer, error, now: now, using: &random) { waiter.resume(throwing: error) }
         case .wait: continuation.resume(throwing: CancellationError())
         }

@@ -36,11 +36,13 @@ struct AudienceTests {
     let (path, error) = ("/a; use 'btrpc ls'", BlocktreeError(code: .notFound, reason: .notFound, message: ""))
     #expect(Web.Audience.login.sentence(for: error, about: path) == "\(path): the file does not exist")
     let notes = [
-      "a link opens /with --x; to withdraw it: btrpc share unlink 1", "'btrpc share remove' removes a person",
-      "/a is a directory (add --group); the grant has no effect",
+      Explanation("a link opens /a; with --x", remedy: "run 'btrpc share unlink 1'"),
+      Explanation("", remedy: "see --help"),
     ]
+    #expect(Web.Audience.login.notes(notes) == ["a link opens /a; with --x"])
     #expect(
-      Web.Audience.login.notes(notes) == ["a link opens /with --x", "/a is a directory; the grant has no effect"])
-    #expect(Web.Audience.localUser.notes(notes) == notes)
+      Web.Audience.localUser.notes(notes) == ["a link opens /a; with --x; run 'btrpc share unlink 1'", "see --help"])
+    let name = "/b; use --force"
+    #expect(Web.Audience.login.sentence(for: CommandFailure("\(name): no", remedy: "use -r")) == "\(name): no")
   }
 }

@@ -32,8 +32,11 @@ package struct CredentialHolder: Sendable {
   }
 
   package var removalRefusal: BlocktreeError {
-    BlocktreeError(
-      code: .permissionDenied, message: "\(self.fact), not an ordinary file; only \(self.removalCommand) removes it")
+    let text: Explanation = .init(
+      "\(self.fact), not an ordinary file", remedy: "only \(self.removalCommand) removes it")
+    var error: BlocktreeError = BlocktreeError(code: .permissionDenied, message: text.description)
+    error.explanation = text
+    return error
   }
 
   /// The error for a move or a write. It does not suggest a removal, which would lock the holder out for good.

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Glibc
 package import Transport
 internal import Trust
 
@@ -34,8 +33,8 @@ package enum ConnectionFault: Error, Hashable, Sendable {
       self = .callerRefused
       return
     }
-    switch error {
-    case .unreachable(_, let reason), .backingOff(_, let reason): self.init(reason: reason)
+    switch error.directError {
+    case .unreachable(_, let failure): self.init(failure)
     case .handshakeTimedOut: self = .timedOut
     case .untrustedPeer(.expired): self = .expired
     case .untrustedPeer(.notYetValid): self = .notYetValid
@@ -46,28 +45,15 @@ package enum ConnectionFault: Error, Hashable, Sendable {
     }
   }
 
-  /// Recognises the fault from its text. If the text lists several reasons, only the first one counts.
-  ///
-  /// - Parameter reason: a text from `ReadableErrorText`, which uses the system's own texts for system errors.
-  private init(reason: String) {
-    let reason = reason.prefix { $0 != "," && $0 != ";" }
-    func isSystemError(_ numbers: Int32...) -> Bool {
-      numbers.contains { reason.hasPrefix(String(cString: strerror($0))) }
-    }
+  /// If the host has several addresses, only the first one counts.
+  private init(_ failure: DialFailure) {
     self =
-      if isSystemError(ECONNREFUSED) {
-        .refused
-      } else if isSystemError(ETIMEDOUT, EHOSTUNREACH) || reason.hasPrefix("no answer in time")
-        || reason.hasPrefix("there is no route to the host")
-      {
-        // Despite the text of EHOSTUNREACH, there is a route: the machine at its end is off, or a firewall refuses.
-        .timedOut
-      } else if isSystemError(ENETUNREACH, EADDRNOTAVAIL) {
-        .noRoute
-      } else if reason.hasPrefix("the host ") && reason.hasSuffix(" is not known") {
-        .unknownHost
-      } else {
-        .other(String(reason))
+      switch failure.causes.first {
+      case .refused: .refused
+      case .timedOut, .hostUnreachable: .timedOut
+      case .noRoute: .noRoute
+      case .unknownHost: .unknownHost
+      case .other, nil: .other(failure.text)
       }
   }
 

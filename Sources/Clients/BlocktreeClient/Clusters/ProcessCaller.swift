@@ -165,7 +165,7 @@ package final class ProcessCaller: Sendable {
         if limit.marksUnresponsive { self.noteSlowDial(place) }
         _ = call.search.connectionFailed(place, in: registry)
       }
-      throw ConnectionError.unreachable(first.address, "no answer in time")
+      throw ConnectionError.unreachable(first.address, .timeout)
     }
     call.attempt.endpoint = place
     self.state.withLock { $0.lastAskedEndpoint = place }

@@ -48,10 +48,11 @@ public struct FolderShare: Hashable, Sendable {
 
 extension FileInfo {
   /// A clause for the user if this folder is an automatic share.
-  package var automaticShareNote: String? {
+  package var automaticShareNote: Explanation? {
     guard let share = self.share, share.isAutomatic else { return nil }
-    return "this folder may contain other people's files, so it is an automatic share for \(share.manager) alone; "
-      + "to open it, use 'btrpc share add', or move it into a shared folder"
+    return Explanation(
+      "this folder may contain other people's files, so it is an automatic share for \(share.manager) alone",
+      remedy: "to open it, use 'btrpc share add', or move it into a shared folder")
   }
 }
 

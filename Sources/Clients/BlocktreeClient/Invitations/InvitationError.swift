@@ -77,7 +77,7 @@ extension InvitationError {
   package init(_ error: ConnectionError, at address: NetworkAddress) {
     self =
       switch error {
-      case .unreachable(_, let reason): .unreachable(address, reason)
+      case .unreachable(_, let failure): .unreachable(address, failure.text)
       // A wrong clock is enough to cause this. It does not prove an attack.
       case .untrustedPeer(.notYetValid): .wrongClock(address, TrustError.notYetValid.sentence)
       case .untrustedPeer(.expired):

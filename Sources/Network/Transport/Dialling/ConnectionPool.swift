@@ -225,7 +225,7 @@ struct PoolStateMachine {
     case .backingOff(let until, _, let error, let wasUsedEarly) where now < until:
       // Users of the early connection have not seen the error yet.
       if wasUsedEarly, !early { return .result(.failure(error)) }
-      return .result(.failure(ConnectionError.backingOff(retryAfter: until - now, ReadableErrorText.of(error))))
+      return .result(.failure(ConnectionError.backingOff(retryAfter: until - now, error)))
     case .backingOff(_, let count, _, _):
       failureCount = count
     case nil:

@@ -75,9 +75,9 @@ struct DialOrBrokerRace {
     if let winner { return .success(winner) }
     guard let dialled = failures.dialled else { return .failure(.closed) }
     guard !isFull, let brokered = failures.brokered, !(brokered is CancellationError) else { return .failure(dialled) }
-    let reason = if case .unreachable(_, let reason) = dialled { reason } else { "\(dialled)" }
-    return .failure(
-      .unreachable(self.address, "\(reason); through other processes: \(StatusDetails(describing: brokered).message)"))
+    var failure: DialFailure = DialFailure(dialled)
+    failure.brokerError = StatusDetails(describing: brokered)
+    return .failure(.unreachable(self.address, failure))
   }
 
   /// Keeps the first connection, and closes the second.

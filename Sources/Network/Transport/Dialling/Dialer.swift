@@ -122,7 +122,7 @@ package struct Dialer: Sendable {
       }
       return channel
     } catch {
-      throw .unreachable(address, Task.isCancelled ? "cancelled" : ReadableErrorText.of(error))
+      throw .unreachable(address, DialFailure(Task.isCancelled ? CancellationError() : error))
     }
   }
 

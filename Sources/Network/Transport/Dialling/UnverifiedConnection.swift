@@ -55,7 +55,7 @@ package enum UnverifiedConnection {
         .connect(host: address.host, port: Int(address.port)).get()
       return try await transport.value
     } catch {
-      throw .unreachable(address, ReadableErrorText.of(error))
+      throw .unreachable(address, DialFailure(error))
     }
   }
 }

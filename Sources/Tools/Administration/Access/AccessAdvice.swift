@@ -19,12 +19,13 @@ package struct AccessAdvice: Sendable {
   }
 
   /// - Parameter permission: 4 read, 2 write, 1 execute.
-  package func afterGrant(_ path: String, to name: String, isGroup: Bool, permission: UInt8) async -> [String] {
+  package func afterGrant(_ path: String, to name: String, isGroup: Bool, permission: UInt8) async -> [Explanation] {
     await self.checking(path) { report in
       let name: String = RemotePath(text: name).pathInDomain
       let hasKey: Bool = !isGroup && report.info.readcaps.contains { $0.utf8.elementsEqual(name.utf8) }
       if !hasKey, let problem = await self.problem(withName: name, isGroup: isGroup) {
-        return ["\(problem); the grant has no effect now, but stays in the access list until you revoke it"]
+        let effect: String = "the grant has no effect now, but stays in the access list until you revoke it"
+        return [Explanation("\(problem.fact); \(effect)", remedy: problem.remedy)]
       }
       guard let holder = report.holder(at: name, isGroup: isGroup) else { return [] }
       let (reads, writes): (Bool, Bool) = (permission & 4 != 0, permission & 2 != 0)
@@ -32,7 +33,9 @@ package struct AccessAdvice: Sendable {
       if holder.mayWrite, !writes { return [Self.stillCan(holder)] }
       if !isGroup, report.info.owner.utf8.elementsEqual(name.utf8) {
         return [
-          "the grant has no effect, as \(name) is the owner; use 'btrpc \(report.isShared ? "share add" : "chmod")'"
+          Explanation(
+            "the grant has no effect, as \(name) is the owner",
+            remedy: "use 'btrpc \(report.isShared ? "share add" : "chmod")'")
         ]
       }
       let isDirectory: Bool = report.info.type == .directory
@@ -45,7 +48,11 @@ package struct AccessAdvice: Sendable {
         return ["the grant has no effect inside a shared or closed directory; grant to single people instead"]
       }
       guard isDirectory, !holder.mayEnter, report.coversDirectories else { return [] }
-      return ["\(holder.who) cannot open or add files here, as a directory above is closed; use 'btrpc share add'"]
+      return [
+        Explanation(
+          "\(holder.who) cannot open or add files here, as a directory above is closed", remedy: "use 'btrpc share add'"
+        )
+      ]
     }
   }
 
@@ -53,16 +60,17 @@ package struct AccessAdvice: Sendable {
   package func beforeRevoke(_ path: String) async -> FileInfo? { try? await self.client.stat(path) }
 
   /// - Parameter before: the file before the change, if known.
-  package func afterRevoke(_ path: String, from name: String, isGroup: Bool, before: FileInfo?) async -> [String] {
+  package func afterRevoke(_ path: String, from name: String, isGroup: Bool, before: FileInfo?) async -> [Explanation] {
     await self.checking(path) { report in
       let name: String = RemotePath(text: name).pathInDomain
-      let problem: String? = await self.problem(withName: name, isGroup: isGroup)
-      var warnings: [String] = []
+      let problem: Explanation? = await self.problem(withName: name, isGroup: isGroup)
+      var warnings: [Explanation] = []
       if let before, before.access == report.info.access, Set(before.readcaps) == Set(report.info.readcaps) {
         let listed: [String] = before.access.map { ($0.isGroup ? "the group " : "") + $0.path }
-        warnings.append(
-          "nothing was revoked, as \(problem ?? "\(name) has no grant here")"
-            + (listed.isEmpty ? "" : "; the access list has \(Diagnosis.list(listed))"))
+        let fact: String =
+          "nothing was revoked, as \(problem?.fact ?? "\(name) has no grant here")"
+          + (listed.isEmpty ? "" : "; the access list has \(Diagnosis.list(listed))")
+        warnings.append(Explanation(fact, remedy: problem?.remedy))
       }
       if let person = await self.person(ofDevice: name) {
         return await warnings + self.remainingAccess(of: [person], isGroup: false, report)
@@ -77,12 +85,16 @@ package struct AccessAdvice: Sendable {
     return "the new owner \(name) is not a person or program of the domain; see 'btrpc user list'"
   }
 
-  package func afterModeChange(_ path: String) async -> [String] {
+  package func afterModeChange(_ path: String) async -> [Explanation] {
     await self.checking(path) { report in
       if report.isShared, report.holders.contains(where: { $0.has(.otherName) }) {
-        return ["the mode counts for this file's names outside shared folders; see 'btrpc access'"]
+        return [
+          Explanation("the mode counts for this file's names outside shared folders", remedy: "see 'btrpc access'")
+        ]
       }
-      if report.isShared { return ["modes do not change access in a shared folder; see 'btrpc access'"] }
+      if report.isShared {
+        return [Explanation("modes do not change access in a shared folder", remedy: "see 'btrpc access'")]
+      }
       if report.path == "/", report.anonymous.mayEnter {
         return ["anonymous callers can read every file that its mode and its directories leave open to others"]
       }
@@ -95,27 +107,27 @@ package struct AccessAdvice: Sendable {
   }
 
   /// The people that a new share locks out of the share around it, and the access that the share does not give.
-  package func afterSharing(_ path: String, _ result: ShareResult) async -> [String] {
+  package func afterSharing(_ path: String, _ result: ShareResult) async -> [Explanation] {
     await self.checking(path, otherwise: result.keyHolders.map { "\($0) has a key that opens this folder" }) { report in
-      let excluded: [String] = result.former == nil ? await self.excludedMembers(report) : []
-      let keys: [String] = report.holders.filter { $0.has(.key) && !$0.has(.share) && !$0.isSystem }
+      let excluded: [Explanation] = result.former == nil ? await self.excludedMembers(report) : []
+      let keys: [Explanation] = report.holders.filter { $0.has(.key) && !$0.has(.share) && !$0.isSystem }
         .map { "\($0.who) can also read everything here, by the \($0.why)" }
       let search: AccessSearch.Result = await AccessSearch(self.client).exceptions(in: report)
       return await excluded + keys + Self.lines(search, "also") + self.links(at: report)
     }
   }
 
-  package func afterUnsharing(_ path: String, people: [String]) async -> [String] {
+  package func afterUnsharing(_ path: String, people: [String]) async -> [Explanation] {
     await self.checking(path) {
       await self.remainingAccess(of: people.map { RemotePath(text: $0).pathInDomain }, isGroup: false, $0)
     }
   }
 
-  package func afterEndingShare(_ path: String, _ result: ShareResult) async -> [String] {
-    let note: String? = result.info.automaticShareNote
+  package func afterEndingShare(_ path: String, _ result: ShareResult) async -> [Explanation] {
+    let note: Explanation? = result.info.automaticShareNote
     let people: [String] = (result.former?.members.map(\.person) ?? []).filter { $0 != result.info.share?.manager }
     return await self.checking(path, otherwise: note.map { [$0] } ?? []) { report in
-      let rule: String =
+      let rule: Explanation =
         report.isShared
         ? "the share above decides from now on; its readers are \(report.readersText)" : "owners and modes decide again"
       return await [note ?? rule] + self.remainingAccess(of: people, isGroup: false, report)
@@ -123,7 +135,7 @@ package struct AccessAdvice: Sendable {
   }
 
   /// The people of the share around a shared folder who do not belong to it, with the commands that add them.
-  private func excludedMembers(_ report: AccessReport) async -> [String] {
+  private func excludedMembers(_ report: AccessReport) async -> [Explanation] {
     guard let inner = report.sharedFolder, let parent = RemotePath(text: report.path).parent else { return [] }
     do {
       guard let outer = try await self.client.access(to: parent.text).sharedFolder else { return [] }
@@ -133,8 +145,9 @@ package struct AccessAdvice: Sendable {
         let people: [String] = members.filter { !present.contains($0) }
         if people.isEmpty { return nil }
         let words: String = ([report.path] + people + flags).map(ShellWord.quoted).joined(separator: " ")
-        return "the share \(outer.path) no longer gives \(Diagnosis.list(people)) access here; "
-          + "to keep it: btrpc share add \(words)"
+        return Explanation(
+          "the share \(outer.path) no longer gives \(Diagnosis.list(people)) access here",
+          remedy: "to keep it: btrpc share add \(words)")
       }
     } catch let error as BlocktreeError where error.reason == .permissionDenied {
       // Any other caller would be the manager of the share around the folder, and could see it.
@@ -143,15 +156,18 @@ package struct AccessAdvice: Sendable {
     return ["the directory above could not be checked; if it is shared, its members have no access here unless added"]
   }
 
-  private func checking(_ path: String, otherwise: [String] = [], _ check: (AccessReport) async -> [String]) async
-    -> [String]
+  private func checking(_ path: String, otherwise: [Explanation] = [], _ check: (AccessReport) async -> [Explanation])
+    async
+    -> [Explanation]
   {
     do { return await check(try await self.client.access(to: path)) } catch {
-      return otherwise + ["the change was made, but its effect could not be checked: \(ErrorText.sentence(for: error))"]
+      return otherwise + [
+        ErrorText.explanation(of: error).about("the change was made, but its effect could not be checked")
+      ]
     }
   }
 
-  private func remainingAccess(of names: [String], isGroup: Bool, _ report: AccessReport) async -> [String] {
+  private func remainingAccess(of names: [String], isGroup: Bool, _ report: AccessReport) async -> [Explanation] {
     let holders: [AccessHolder] = names.compactMap { report.holder(at: $0, isGroup: isGroup) }
     // The members of a group, or the devices of a person.
     let related: [AccessHolder] = report.holders.filter { holder in
@@ -161,28 +177,32 @@ package struct AccessAdvice: Sendable {
     }
     var remaining: [AccessHolder] = (holders + related).filter { !$0.reasons.isEmpty }
     if remaining.isEmpty, report.anonymous.mayRead { remaining = [report.anonymous] }
-    var warnings: [String] = Self.shortened(remaining.map(Self.stillCan))
+    var warnings: [Explanation] = Self.shortened(remaining.map(Self.stillCan))
     if remaining.contains(where: { $0.has(.share) }) {
-      warnings.append("'btrpc share remove' removes a person from a share")
+      warnings.append(Explanation("", remedy: "'btrpc share remove' removes a person from a share"))
     }
-    if report.omitsNames || !report.coversDirectories { warnings.append("more access may remain; see 'btrpc access'") }
+    if report.omitsNames || !report.coversDirectories {
+      warnings.append(Explanation("more access may remain", remedy: "see 'btrpc access'"))
+    }
     let search: AccessSearch.Result = await AccessSearch(self.client).remainingAccess(of: holders, below: report)
     warnings += Self.lines(search, "still")
     if search.findings.contains(where: { $0.holder.has(.ownership) }) {
-      warnings.append("owners reach their files in closed directories; 'btrpc share add' or 'btrpc chown -R' ends that")
+      warnings.append(
+        Explanation(
+          "owners reach their files in closed directories", remedy: "'btrpc share add' or 'btrpc chown -R' ends that"))
     }
     return await warnings + self.links(at: report)
   }
 
   /// The reason why an entry of an access list applies to no caller; nil if it applies, or if that is unknown.
-  private func problem(withName name: String, isGroup: Bool) async -> String? {
+  private func problem(withName name: String, isGroup: Bool) async -> Explanation? {
     do {
       switch (try await self.client.stat(name, followsLink: false).type, isGroup) {
       case (.directory, true): return nil
       case (.credential, false):
         return await self.person(ofDevice: name).map { "\(name) is a device, and acts as \($0)" }
-      case (.credential, true): return "\(name) is not a group (leave out --group)"
-      case (.directory, false): return "\(name) is a directory (add --group)"
+      case (.credential, true): return Explanation("\(name) is not a group", remedy: "leave out --group")
+      case (.directory, false): return Explanation("\(name) is a directory", remedy: "to name its group, add --group")
       default: return "\(name) is neither a person nor a group"
       }
     } catch let error as BlocktreeError where error.reason == .notFound || error.reason == .notDirectory {
@@ -197,34 +217,34 @@ package struct AccessAdvice: Sendable {
     return try? await CredentialListing(self.client, .user).rows([(RemotePath(text: name), info.id)]).first?.person
   }
 
-  private func links(at report: AccessReport) async -> [String] {
+  private func links(at report: AccessReport) async -> [Explanation] {
     do {
       return Self.shortened(
         try await self.client.webLinks(around: report.path).filter(\.isUsable).map {
-          "a link by \($0.maker) opens \($0.path); to withdraw it: btrpc share unlink \($0.id)"
+          Explanation("a link by \($0.maker) opens \($0.path)", remedy: "to withdraw it: btrpc share unlink \($0.id)")
         })
     } catch {
-      return ["links were not checked: \(ErrorText.sentence(for: error))"]
+      return [ErrorText.explanation(of: error).about("links were not checked")]
     }
   }
 
-  private static func stillCan(_ holder: AccessHolder) -> String {
+  private static func stillCan(_ holder: AccessHolder) -> Explanation {
     "\(holder.who) can still \(self.action(holder)) it (\(holder.why))"
   }
 
   private static func action(_ holder: AccessHolder) -> String { holder.hasAccess ? holder.rights : "set the mode of" }
 
   /// One line for each holder and kind of access, with some of the files.
-  private static func lines(_ search: AccessSearch.Result, _ adverb: String) -> [String] {
+  private static func lines(_ search: AccessSearch.Result, _ adverb: String) -> [Explanation] {
     let groups: [[String]: [AccessSearch.Finding]] = Dictionary(grouping: search.findings) {
       ["\($0.holder.who) can \(adverb) \(self.action($0.holder))", "(\($0.holder.why))"]
     }
     let lines: [String] = groups.map { $0.key.joined(separator: " \(Diagnosis.list($0.value.map(\.path))) ") }
-    return self.shortened(lines.sorted())
+    return self.shortened(lines.sorted().map { Explanation($0) })
       + (search.isComplete ? [] : ["not all files inside were checked, so more access may remain"])
   }
 
-  private static func shortened(_ lines: [String]) -> [String] {
+  private static func shortened(_ lines: [Explanation]) -> [Explanation] {
     lines.count <= self.linesMax
       ? lines : lines.prefix(self.linesMax) + ["and \(lines.count - self.linesMax) more like these"]
   }

@@ -67,8 +67,8 @@ struct CopiedShares: Sendable {
         try self.requireManager(of: info, at: path)
         guard acceptsReaders || !info.isCutOff else {
           throw CommandFailure(
-            "\(path): this move needs a copy, which would not be cut off, so keys above would open it; "
-              + "to allow that, use 'btrpc mv --accept-readers'")
+            "\(path): this move needs a copy, which would not be cut off, so keys above would open it",
+            remedy: "to allow that, use 'btrpc mv --accept-readers'")
         }
         if info.share?.isAutomatic == false { try await self.requireMayShare(path, at: destination) }
         var directories: [RemotePath] = []

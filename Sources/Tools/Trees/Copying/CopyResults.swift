@@ -112,7 +112,7 @@ package final class CopyResults: Sendable {
     guard let client else { return try await copy() }
     if try await self.outages.run(copy, isReachable: { await OutageWatch.canReach(anyOf: tops, client) }) { return }
     try self.reportError(
-      CommandFailure("the copy is incomplete, as the cluster does not answer; continue with --update"))
+      CommandFailure("the copy is incomplete, as the cluster does not answer", remedy: "continue with --update"))
   }
 
   /// Records a property that a copy does not preserve. Each kind is printed in one line at the end.

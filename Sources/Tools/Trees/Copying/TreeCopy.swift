@@ -155,7 +155,9 @@ package struct TreeCopy: Sendable {
     let original: RemotePath = self.isRecursive && !source.endsWithSlash ? source : try await self.followed(source)
     let info: FileInfo = try await self.stat(original)
     if info.type == .directory {
-      guard self.isRecursive else { throw CommandFailure("\(source): this is a directory; use -r to copy it") }
+      guard self.isRecursive else {
+        throw CommandFailure("\(source): this is a directory", remedy: "use -r to copy it")
+      }
       let above: [FileInfo] = await self.client.ancestors(of: destination)
       if original.isSameOrAncestor(of: destination) || above.contains(where: { $0.id == info.id }) {
         throw Self.intoItselfError(source)

@@ -27,11 +27,12 @@ package struct PathFailure: Error {
 
 /// An error that this program itself has detected.
 package struct CommandFailure: Error {
-  package let message: String
+  package let explanation: Explanation
 
-  package init(_ message: String) {
-    self.message = message
-  }
+  /// - Parameter remedy: advice that needs the command line, for an error that the web page can show, too.
+  package init(_ fact: String, remedy: String? = nil) { self.explanation = Explanation(fact, remedy: remedy) }
+
+  package var message: String { self.explanation.description }
 }
 
 /// Runs `body`, and adds the path to its errors.
@@ -56,26 +57,50 @@ package enum ErrorText {
     Terminal.escaped(self.text(for: PathFailure.naming(path, in: error, isNew: isNew)))
   }
 
-  package static func text(for error: any Error) -> String {
+  package static func text(for error: any Error) -> String { self.explanation(of: error).description }
+
+  package static func explanation(of error: any Error) -> Explanation {
     switch error {
     case let failure as PathFailure
     where failure.concernsNewPath && (failure.error as? BlocktreeError)?.reason == .notFound:
-      "\(failure.path): its parent directory does not exist; 'btrpc mkdir -p' creates it"
-    case let failure as PathFailure: "\(failure.path): \(self.text(for: failure.error))"
-    case let failure as CommandFailure: failure.message
-    case let error as BlocktreeError: self.text(for: error)
-    case let error as TrashError: TrashText.text(for: error)
-    case is TreeRemoval.DelegatedDirectory: "it has a cluster of its own; run 'btrpc process drain' first"
+      Explanation("\(failure.path): its parent directory does not exist", remedy: "'btrpc mkdir -p' creates it")
+    case let failure as PathFailure: self.explanation(of: failure.error).about(failure.path)
+    case let failure as CommandFailure: failure.explanation
+    case let error as BlocktreeError: error.explanation ?? self.withRemedy(error) ?? Explanation(self.text(for: error))
+    case let error as TrashError: TrashText.explanation(of: error)
+    case is TreeRemoval.DelegatedDirectory:
+      Explanation("it has a cluster of its own", remedy: "run 'btrpc process drain' first")
     case is CancellationError: "interrupted"
     default: "\(error)"
     }
   }
 
-  private static func text(for error: BlocktreeError) -> String {
+  /// The errors with a remedy that the web page must leave out. It has texts of its own for the others.
+  private static func withRemedy(_ error: BlocktreeError) -> Explanation? {
     switch error.reason {
     case .notFound where error.metadata["backup"] != nil:
-      "the backup \(error.metadata["backup"] ?? "") does not have it; to find one that does, use 'btrpc backup list "
-        + "TARGET PATH --versions'"
+      Explanation(
+        "the backup \(error.metadata["backup"] ?? "") does not have it",
+        remedy: "to find one that does, use 'btrpc backup list TARGET PATH --versions'")
+    case .moreReaders:
+      Explanation(
+        "\(error.metadata["readers"] ?? "more principals") could read it there, whatever its mode, as they "
+          + "have the key of the directory", remedy: "to allow that, its owner can use --accept-readers")
+    case .formerPrincipal:
+      Explanation(
+        "this path belonged to a removed user, whose files and permissions a new user would inherit",
+        remedy: "use --replace to allow it, or choose another path")
+    case .limitReached where error.isNameTooLongForTrash:
+      Explanation("its name is too long for the trash", remedy: "'btrpc rm --permanent' removes it for good")
+    case .processNeeded where error.metadata["cause"] != "relay":
+      Explanation(
+        "the cluster needs this process now, as other processes do not run", remedy: "see 'btrpc cluster status'")
+    default: nil
+    }
+  }
+
+  private static func text(for error: BlocktreeError) -> String {
+    switch error.reason {
     case .notFound: "the file does not exist"
     case .fileChanged: "nothing was written, as the file has changed since it was read; read it again"
     case .alreadyExists: "the name is taken; choose another name, or move the existing file away"
@@ -105,13 +130,7 @@ package enum ErrorText {
     case .delegated:
       "\(error.metadata["directory"] ?? "the directory") has a cluster of its own, and this is its last process; "
         + "see 'btrpc process drain'"
-    case .moreReaders:
-      "\(error.metadata["readers"] ?? "more principals") could read it there, whatever its mode, as they have the key "
-        + "of the directory; to allow that, its owner can use --accept-readers"
     case .shareRefused: error.message.prefix(1).lowercased() + String(error.message.dropFirst().dropLast())
-    case .formerPrincipal:
-      "this path belonged to a removed user, whose files and permissions a new user would inherit; use --replace to "
-        + "allow it, or choose another path"
     case .wrongGeneration: "the file is stored by another cluster; name it by its path"
     case .wrongType: "this cannot be done to a file of this type"
     case .invalidPath: "this is not a valid path: \(self.pathRuleText(error.metadata["rule"]))"
@@ -119,8 +138,6 @@ package enum ErrorText {
       "the disk of the process is full, with \(Self.sizeOrPlaceholder(error.metadata["trash_bytes"])) in the trash; 'btrpc trash "
         + "empty' makes room"
     case .noSpace: "the disk of the process is full; make room on it, and try again"
-    case .limitReached where error.isNameTooLongForTrash:
-      "its name is too long for the trash; 'btrpc rm --permanent' removes it for good"
     case .limitReached where error.exceededSpaceLimit != nil: Self.spaceLimitText(error)
     case .limitReached where error.isMoveBetweenSpaceLimits:
       "a directory with more than \(error.metadata["limit"] ?? "4096") files cannot move into or out of a limit on space; "
@@ -142,8 +159,6 @@ package enum ErrorText {
       "the other members reach each other only through this process; "
         + "first add a member that they can dial, or forward a port to one of them, set its 'advertise', and restart "
         + "it; if this cannot wait, first remove all but one of them, which then serves only its own network"
-    case .processNeeded:
-      "the cluster needs this process now, as other processes do not run; see 'btrpc cluster status'"
     case .sharingRefused: String(error.message.dropLast())
     case .lastProcess:
       "this is the only process that stores the domain; add another process first"

@@ -38,28 +38,31 @@ package enum TrashText {
   }
 
   /// The parts of a restore that failed, or that the user may not expect.
-  package static func notes(on report: RestoreReport) -> [String] {
+  package static func notes(on report: RestoreReport) -> [Explanation] {
     let path = report.path
     var notes = Self.lines(for: report.failures.keys) { path in
-      let cause = report.failures[path].map { ErrorText.text(for: $0) } ?? ""
-      return report.failures[path] is BlocktreeError ? "\(path): this stays in the trash: \(cause)" : cause
+      let cause: Explanation = report.failures[path].map(ErrorText.explanation) ?? ""
+      return report.failures[path] is BlocktreeError ? cause.about("\(path): this stays in the trash") : cause
     }
     notes += Self.lines(for: report.changed) { "\($0): \(Self.changed)" }
     notes += Self.lines(for: report.hidden) { "\($0): any files in its trash stay there, as you may not see them" }
     if report.isMoreClosed {
       notes.append(
-        "\(path): fewer users have access than before (mode \(report.info.mode)); its owner can open it with "
-          + "'btrpc chmod' or 'btrpc grant'")
+        Explanation(
+          "\(path): fewer users have access than before (mode \(report.info.mode))",
+          remedy: "its owner can open it with 'btrpc chmod' or 'btrpc grant'"))
     }
-    if let note = report.info.automaticShareNote { notes.append("\(path): \(note)") }
+    if let note = report.info.automaticShareNote { notes.append(note.about(path)) }
     if report.hasOtherOwner { notes.append("\(path): it now belongs to \(report.info.owner)") }
     if report.isCopy, report.file?.isVersion != true {
       notes.append("\(path): this is a copy; any former versions stay in the trash at the old place")
     }
     if let last = report.remaining.last {
       notes.append(
-        "\(path): the trash still has \(Self.items(report.remaining.count)) from other removals or with taken names, "
-          + "such as \(last.originalPath); see 'btrpc trash list', and 'btrpc trash restore --since'")
+        Explanation(
+          "\(path): the trash still has \(Self.items(report.remaining.count)) from other removals or with "
+            + "taken names, such as \(last.originalPath)",
+          remedy: "see 'btrpc trash list', and 'btrpc trash restore --since'"))
     }
     return notes
   }
@@ -71,10 +74,10 @@ package enum TrashText {
       }
       return "\(path): its trash was not emptied: \(ErrorText.text(for: error as any Error))"
     }
-    return unsearched
-      + Self.lines(for: found.partlySearched) {
-        "\($0): any files of other users stay in its trash, as the directory is sticky; its owner can delete them"
-      }
+    let sticky: [Explanation] = Self.lines(for: found.partlySearched) {
+      "\($0): any files of other users stay in its trash, as the directory is sticky; its owner can delete them"
+    }
+    return (unsearched + sticky).map(\.description)
   }
 
   package static func note(onOthers found: FileVersions) -> String? {
@@ -83,26 +86,35 @@ package enum TrashText {
       + "\(ShellWord.quoted(found.path.description))'"
   }
 
-  package static func text(for error: TrashError) -> String {
+  package static func explanation(of error: TrashError) -> Explanation {
     switch error {
-    case .notInTrash(let path): "\(path): this is not in the trash; see 'btrpc trash list'"
-    case .unknownID(let path, let id): "\(path): the trash has nothing with the id \(id) for it; see 'btrpc trash list'"
+    case .notInTrash(let path): Explanation("\(path): this is not in the trash", remedy: "see 'btrpc trash list'")
+    case .unknownID(let path, let id):
+      Explanation("\(path): the trash has nothing with the id \(id) for it", remedy: "see 'btrpc trash list'")
     case .hidden(let path, let directory):
-      "\(path): only users who may remove files from \(directory) can see and restore removed files and former "
-        + "versions there; ask its owner, or use another profile"
+      Explanation(
+        "\(path): only users who may remove files from \(directory) can see and restore removed files and "
+          + "former versions there", remedy: "ask its owner, or use another profile")
     case .removedWithDirectory(let path, let directory):
-      "\(path): this was removed together with \(directory); restore that directory, or use 'btrpc trash restore --to'"
+      Explanation(
+        "\(path): this was removed together with \(directory)",
+        remedy: "restore that directory, or use 'btrpc trash restore --to'")
     case .onlyEarlierRemovals(let path):
-      "\(path): nothing was restored, as the directory was restored or changed after the last removal; see 'btrpc "
-        + "trash list', and choose a time with 'btrpc trash restore --since'"
+      Explanation(
+        "\(path): nothing was restored, as the directory was restored or changed after the last removal",
+        remedy: "see 'btrpc trash list', and choose a time with 'btrpc trash restore --since'")
     case .nameTaken(let path):
-      "\(path): nothing was restored, as the name is taken; name another path with --to, or replace the present file "
-        + "with 'btrpc versions --restore ID'"
+      Explanation(
+        "\(path): nothing was restored, as the name is taken",
+        remedy: "name another path with --to, or replace the present file with 'btrpc versions --restore ID'")
     case .parentMissing(let path):
-      "\(path): its parent directory does not exist; restore that first, or name another path with --to"
+      Explanation(
+        "\(path): its parent directory does not exist", remedy: "restore that first, or name another path with --to")
     case .gone(let path): "\(path): the item has just left the trash: it was deleted, moved or restored"
     case .cannotExchange(let path):
-      "\(path): nothing was restored, as the process runs an earlier release; upgrade it, or name another path with --to"
+      Explanation(
+        "\(path): nothing was restored, as the process runs an earlier release",
+        remedy: "upgrade it, or name another path with --to")
     case .interrupted(let path, let cause):
       "\(path): only a part was restored: \(ErrorText.text(for: cause)); restore it again for the rest"
     }
@@ -110,7 +122,7 @@ package enum TrashText {
 
   private static func items(_ count: Int) -> String { count == 1 ? "1 item" : "\(count) items" }
 
-  private static func lines(for paths: some Collection<TreePath>, _ line: (TreePath) -> String) -> [String] {
+  private static func lines(for paths: some Collection<TreePath>, _ line: (TreePath) -> Explanation) -> [Explanation] {
     let more = paths.count - Self.lineCountMax
     return paths.sorted().prefix(Self.lineCountMax).map(line) + (more > 0 ? ["and \(more) more like these"] : [])
   }

@@ -21,9 +21,8 @@ package enum Audience: Sendable {
     }
   }
 
-  /// Adapts notes that were written for the command line.
-  package func notes(_ notes: [String]) -> [String] {
-    self == .localUser ? notes : notes.map(LoginText.withoutCommands).filter { !$0.isEmpty }
+  package func notes(_ notes: [Explanation]) -> [String] {
+    notes.map { self == .localUser ? $0.description : $0.fact }.filter { !$0.isEmpty }
   }
 }
 

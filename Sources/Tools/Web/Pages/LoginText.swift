@@ -6,26 +6,10 @@ internal import Trust
 
 /// Words errors and notes for a person who cannot run commands, and does not operate the domain.
 enum LoginText {
-  private static let commandMarks: [String] = [
-    "'btrpc ", "'btnode ", ": btrpc ", "use --", "with --", "see --", "use -r ", "use another profile",
-  ]
   private static let unavailable: String = "the storage does not answer; try again in a moment"
 
   static func text(for error: any Error) -> String {
-    self.replacement(for: error) ?? self.withoutCommands(ErrorText.text(for: error))
-  }
-
-  /// Cuts a text of the form "fact; remedy" before the first remedy that needs the command line.
-  ///
-  /// This works on text, because processes of any release send such sentences. Facts may contain any file name.
-  static func withoutCommands(_ text: String) -> String {
-    if text.hasPrefix("'btrpc ") { return "" }
-    let clauses: [Substring] = text.split(separator: "; ", omittingEmptySubsequences: false)
-    let remedies: ArraySlice<Substring> = clauses.dropFirst().prefix { clause in
-      !self.commandMarks.contains { clause.contains($0) }
-    }
-    return clauses.prefix(1 + remedies.count).joined(separator: "; ")
-      .replacing(" (add --group)", with: "").replacing(" (leave out --group)", with: "")
+    self.replacement(for: error) ?? ErrorText.explanation(of: error).fact
   }
 
   /// Nil if the facts in the command line's text suit a login.
@@ -57,7 +41,22 @@ enum LoginText {
     case .operationReused, .operationTooOld, .sessionUnknown: "the result is unknown; check, and try again if necessary"
     case .peerUnreachable, .parentUnreachable, .notLeader, .redirected, .staleIncarnation: self.unavailable
     case .noKey, .peerNotTrusted, .profile, .localFile, .delegated: "the server cannot do this; tell its owner"
+    case .sharingRefused: "the storage is not ready for shared folders; ask the server's owner"
+    case .shareRefused: self.replacement(forShareRefusal: error.metadata)
+    case _ where error.metadata["format_level"] != nil: "the storage needs an upgrade for this; ask the server's owner"
     default: self.replacement(forCode: error.code)
+    }
+  }
+
+  /// Nil for the causes whose message names no command.
+  private static func replacement(forShareRefusal metadata: [String: String]) -> String? {
+    switch metadata["cause"] {
+    case "CONSENT", "SHARED_FOLDER", "OTHER_NAMES", "UNCHECKED", "SIZE", "ROOT": nil
+    case "NOT_A_PERSON": "the path \(metadata["person"] ?? "") belongs to no known person"
+    case "MANAGER": "a share needs a manager who can write"
+    case "NOT_SHARED": "this is not a shared folder"
+    case "GRANT": "a grant on a directory has no effect in a shared folder; share the folder instead"
+    default: "a shared folder does not allow this"
     }
   }
 

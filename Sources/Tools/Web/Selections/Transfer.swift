@@ -172,7 +172,7 @@ struct Transfer: Sendable {
       }
       let moved: ChangedFile = try await self.site.changes.move(source, to: target, conflict)
       self.progress.add()
-      if let note = moved.info.automaticShareNote { self.progress.add(note: "\(moved.path.text): \(note)") }
+      if let note = moved.info.automaticShareNote { self.progress.add(note: note.about(moved.path.text)) }
     }
   }
 }

@@ -38,7 +38,7 @@ struct AccessActions: Sendable {
   }
 
   /// - Returns: the warnings.
-  private func perform(_ action: Action) async throws -> [String] {
+  private func perform(_ action: Action) async throws -> [Explanation] {
     let (client, path, isGroup): (Client, String, Bool) = (
       self.site.client, self.path.text, self.form.contains("group")
     )

@@ -37,7 +37,9 @@ struct Chmod: ClientCommand {
     }
     // Each check costs a call, and a long list usually names files of one directory.
     for path in self.paths.prefix(8).map(\.text) {
-      for warning in await AccessAdvice(client).afterModeChange(path) { CommandOutput.printNote(warning, about: path) }
+      for warning in await AccessAdvice(client).afterModeChange(path) {
+        CommandOutput.printNote(warning.description, about: path)
+      }
     }
   }
 }

@@ -84,7 +84,7 @@ struct TrashRestore: ClientCommand {
       if self.id == nil, report.file?.isVersion == true {
         CommandOutput.printNote("the trash had only former versions, not the file's last content", about: path.text)
       }
-      for note in TrashText.notes(on: report) { CommandOutput.printNote(note) }
+      for note in TrashText.notes(on: report) { CommandOutput.printNote(note.description) }
       if !report.failures.isEmpty { isComplete = false }
     }
     if self.options.json { try array.finish() }

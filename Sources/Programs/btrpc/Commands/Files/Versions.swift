@@ -170,6 +170,6 @@ struct Versions: ClientCommand {
       let state = version.item.isChanged ? "with changes made after" : "as it was until"
       try CommandOutput.printLine(Terminal.escaped("restored \(target), \(state) \(Format.time(report.removed))"))
     }
-    for note in TrashText.notes(on: report) { CommandOutput.printNote(note) }
+    for note in TrashText.notes(on: report) { CommandOutput.printNote(note.description) }
   }
 }

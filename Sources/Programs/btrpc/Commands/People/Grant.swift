@@ -114,9 +114,9 @@ struct Grant: ClientCommand {
         guard (try? await client.stat(path)) != nil else { throw error }
         throw CommandFailure("\(path): no credential was found at \(principal.text); see 'btrpc user list'")
       }
-      let warnings: [String] = await AccessAdvice(client).afterGrant(
+      let warnings: [Explanation] = await AccessAdvice(client).afterGrant(
         path, to: principal.text, isGroup: self.group, permission: bits)
-      for warning in warnings { CommandOutput.printNote(warning, about: path) }
+      for warning in warnings { CommandOutput.printNote(warning.description, about: path) }
       return info
     }
     if self.options.json { try JSONOutput.print(FileJSON(path: path, info: info)) }
@@ -202,8 +202,9 @@ struct Revoke: ClientCommand {
     let (info, task) = try await Self.explainingLastKeyRefusal(path) {
       try await client.revoke(path, from: principal.text, isGroup: self.group)
     }
-    let warnings: [String] = await advice.afterRevoke(path, from: principal.text, isGroup: self.group, before: before)
-    for warning in warnings { CommandOutput.printNote(warning, about: path) }
+    let warnings: [Explanation] = await advice.afterRevoke(
+      path, from: principal.text, isGroup: self.group, before: before)
+    for warning in warnings { CommandOutput.printNote(warning.description, about: path) }
     try await self.taskWaitFlags.waitOrReport(task, of: path, client, json: self.options.json) {
       ChangedFileJSON(file: FileJSON(path: path, info: info), task: $0)
     }

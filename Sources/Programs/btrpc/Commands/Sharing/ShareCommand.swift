@@ -70,7 +70,7 @@ struct ShareAddCommand: ClientCommand {
       if self.manager, let person = self.people.first { return try await client.share(path, managedBy: person.text) }
       return try await client.share(path, with: self.people.map(\.text), readOnly: self.readOnly)
     }
-    let warnings: [String] = await AccessAdvice(client).afterSharing(path, result)
+    let warnings: [String] = await AccessAdvice(client).afterSharing(path, result).map(\.description)
     try ShareChangeOutput(path, result, warnings).print(json: self.options.json)
   }
 }
@@ -105,7 +105,7 @@ struct ShareRemoveCommand: ClientCommand {
       .filter { $0 != result.former?.manager && result.former?.members.map(\.person).contains($0) == false }.map {
         "\($0) was not a member"
       }
-    warnings += await AccessAdvice(client).afterUnsharing(path, people: people)
+    warnings += await AccessAdvice(client).afterUnsharing(path, people: people).map(\.description)
     try ShareChangeOutput(path, result, warnings).print(json: self.options.json)
   }
 }
@@ -133,7 +133,7 @@ struct ShareEndCommand: ClientCommand {
   func run(_ client: Client) async throws {
     let path: String = self.path.text
     let result: ShareResult = try await withErrorPath(path) { try await client.endShare(path) }
-    let warnings: [String] = await AccessAdvice(client).afterEndingShare(path, result)
+    let warnings: [String] = await AccessAdvice(client).afterEndingShare(path, result).map(\.description)
     try ShareChangeOutput(path, result, warnings).print(json: self.options.json)
   }
 }
