@@ -7,11 +7,12 @@ import os
 import random
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import TypeVar
 
 import grpc
 
+from ._cancellation import Cancellation
 from ._connection import Connection, Method
 from ._errors import UNDONE, Error, from_call, is_refusal, is_request_refused, make_error, not_connected, was_not_sent
 from ._fork import GUARD
@@ -38,6 +39,8 @@ SESSION_LIFETIME = 600.0
 PROCESS_COUNT_MAX = 128
 # How long calls share the result of a lookup in DNS.
 LOOKUP_INTERVAL = 2.0
+# How long to try to cancel the change of an interrupted call.
+CANCEL_TIMEOUT: float = 2.0
 
 FILES = "/blocktree.v1.FilesystemService/"
 OPEN_SESSION = Method(
@@ -63,9 +66,11 @@ FIND = Method(
 class Patience:
     """The time limit for the attempts of a call. Time in which a transfer makes progress does not count."""
 
-    __slots__ = ("end", "has_progressed", "timeout", "transfers_left")
+    __slots__ = ("cancellation", "end", "has_progressed", "timeout", "transfers_left")
 
-    def __init__(self, timeout: float, is_transfer: bool = False) -> None:
+    def __init__(self, timeout: float, is_transfer: bool = False, cancellation: Cancellation | None = None) -> None:
+        #: Prevents further attempts.
+        self.cancellation: Cancellation | None = cancellation
         self.timeout: float = timeout
         self.end = time.monotonic() + timeout
         #: Whether the running attempt has got further than all before it. The timeout then begins again.
@@ -186,6 +191,8 @@ class Cluster:
             wait = self.head_start * (len(candidates) - 1) + (HEAD_START if asked else DIAL_WAIT)
             try:
                 process = first_dialled(candidates, min(wait, patience.left), self.head_start)
+                if patience.cancellation:
+                    patience.cancellation.check()
                 if process is None:
                     error = error if error and asked else not_connected()
                     asked.update(waiting)
@@ -339,6 +346,12 @@ class Cluster:
         try:
             return self.call(send, patience, is_repeatable=True, first=first)
         except Error as error:
+            if error.may_be_done and patience.cancellation and patience.cancellation.is_cancelled:
+                # Otherwise the change could still be applied later, such as after the caller has released a lock.
+                with suppress(Error):
+                    answer = self._cancel(operation, Patience(CANCEL_TIMEOUT))
+                    error.may_be_done = answer is None or answer.was_applied
+                raise
             if not error.may_be_done or not is_request_refused(error) or error.reason == "SESSION_UNKNOWN":
                 raise
             refusal = error
@@ -375,6 +388,6 @@ class Cluster:
         request = fs.FilesystemServiceOpenSessionRequest()
         return self.call(
             lambda connection, timeout: connection.call(OPEN_SESSION)(request, timeout=timeout).session,
-            Patience(patience.left),
+            Patience(patience.left, cancellation=patience.cancellation),
             is_repeatable=True,
         )

@@ -13,7 +13,8 @@ from typing import Any, NamedTuple
 
 import grpc
 
-from ._errors import Error, from_call, make_error
+from ._cancellation import Cancellation
+from ._errors import Error, cancelled, from_call, make_error
 from ._fork import GUARD
 
 
@@ -154,13 +155,17 @@ class Connection:
                 end()
         return call
 
-    def _answer(self, method: Method, *arguments: Any, **options: Any) -> Any:
+    def _answer(self, method: Method, *arguments: Any, cancellation: Cancellation | None = None, **options: Any) -> Any:
         if method.kind == "unary_unary" and threading.active_count() == 1:
             # A blocking call is faster. A fork could not pause it, but no other thread exists that could fork.
             return self._function(method)(*arguments, **options)
         call = self.begin(method, *arguments, **options)
         try:
+            if cancellation:
+                cancellation.on_cancel(call.cancel)
             return call.result()
+        except grpc.FutureCancelledError:
+            raise cancelled() from None
         finally:
             call.cancel()  # Has an effect only if the program was interrupted.
 

@@ -203,6 +203,10 @@ def not_connected() -> Error:
     return make_error(f"{NOT_CONNECTED}: timed out", grpc.StatusCode.UNAVAILABLE)
 
 
+def cancelled() -> Error:
+    return make_error("the operation was cancelled", grpc.StatusCode.CANCELLED)
+
+
 def refuse_stale(path: str) -> None:
     """Fails a search whose listing comes from a cached copy."""
     message: str = "Names may be missing, because the parent cluster cannot be reached"
