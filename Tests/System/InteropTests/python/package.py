@@ -205,8 +205,8 @@ def continues_a_watch_that_a_busy_process_has_ended(_):
         class LinkRouter:
             """Knows only this process, to which a symbolic link leads."""
 
-            def call(self, path, send, timeout):
-                return send(Connection(channel), "/target", None, timeout)
+            def call(self, path, send, patience):
+                return send(Connection(channel), "/target", None, patience.left)
 
         reports = watch(LinkRouter(), 30, "/link", recursive=False, position=b"")
         found = [next(reports) for _ in range(3)]

@@ -30,6 +30,7 @@ from ._lock import Lock
 from ._messages import Message, Refusal
 from ._pending import PendingFile
 from ._profile import Profile, tls_name
+from ._watch import Watch
 
 __version__ = "1.2.0"
 
@@ -49,6 +50,7 @@ __all__ = [
     "Profile",
     "Refusal",
     "Unavailable",
+    "Watch",
     "connect",
     "error_info",
     "tls_name",

@@ -18,6 +18,7 @@ import grpc
 
 from . import _files, _messages, _watch
 from ._broadcast import Broadcast, HostResult
+from ._cancellation import Cancellation
 from ._connection import closed
 from ._errors import make_error, refuse_stale
 from ._exposed import ServiceName
@@ -33,7 +34,8 @@ from ._service_channel import ServiceChannel
 from ._service_finder import ServiceFinder
 from ._source import Source
 from ._stubs import FollowingChannel
-from ._upload import Upload
+from ._upload import Upload, write_header
+from ._watch import Watch
 from .v1 import filesystem_pb2 as fs
 from .v1 import message_pb2 as messages
 from .v1.filesystem_pb2_grpc import FilesystemServiceStub
@@ -149,7 +151,9 @@ class Domain:
     @overload
     def open(self, path: Path, mode: Literal["wb", "xb", "ab"], **options: Any) -> PendingFile: ...
     @overload
-    def open(self, path: Path, mode: Literal["r", "w", "x", "a"], **options: Any) -> io.TextIOWrapper: ...
+    def open(self, path: Path, mode: Literal["w", "x", "a"], **options: Any) -> PendingText: ...
+    @overload
+    def open(self, path: Path, mode: Literal["r"], **options: Any) -> io.TextIOWrapper: ...
     @overload
     def open(self, path: Path, mode: str, **options: Any) -> Any: ...
 
@@ -176,14 +180,16 @@ class Domain:
             raise ValueError("encoding, errors and newline need a text mode")
         if if_unchanged is not None and access != "w":
             raise ValueError("if_unchanged needs the mode w")
+        cancellation = Cancellation()
 
         def store(content: BinaryIO) -> fs.FileInfo:
             if access == "a":
-                return self.append(path, content)
-            return self.write(path, content, create=access == "x", if_unchanged=if_unchanged, permanent=permanent)
+                return _files.append(self._router, self.timeout, path, content, None, cancellation)
+            header = write_header(access == "x", None, if_unchanged, permanent)
+            return Upload(self._router, self.timeout, content, header, cancellation).run(path)
 
         if access != "r":
-            pending: PendingFile = PendingFile(path, store, self._writing_offset(path, access))
+            pending: PendingFile = PendingFile(path, store, self._writing_offset(path, access), cancellation)
             return pending if "b" in mode else PendingText(pending, encoding or "utf-8", errors, newline)
         # Without a handle, a small file arrives at once, so that reading it cannot conflict with a writer.
         file: _files.OpenedFile = self._download(path, length=_files.BUFFER, stays_open=True)
@@ -230,17 +236,7 @@ class Domain:
         Pass a description, or its `content_token`.
         Where a trash rule applies, the replaced content stays as a version, unless `permanent` is set.
         """
-        how = fs.WRITE_MODE_CREATE if create else fs.WRITE_MODE_REPLACE
-        header = fs.WriteHeader(write_mode=how, exact_mode=mode, replaced_to_trash=not (permanent or create))
-        if if_unchanged is not None:
-            header.write_mode = fs.WRITE_MODE_REPLACE_UNCHANGED
-            if isinstance(if_unchanged, str):
-                header.replaced_token = if_unchanged
-            elif if_unchanged.HasField("file_id"):
-                header.replaced_token = if_unchanged.content_token
-                header.replaced.CopyFrom(fs.ReplacedFile(file_id=if_unchanged.file_id, version=if_unchanged.version))
-            if create or not (header.replaced_token or header.HasField("replaced")):
-                raise ValueError("if_unchanged needs the description or token of an existing file, and excludes create")
+        header = write_header(create, mode, if_unchanged, permanent)
         return Upload(self._router, self.timeout, source, header).run(os.fsdecode(path))
 
     def append(self, path: Path, source: Source, *, mode: int | None = None) -> fs.FileInfo:
@@ -292,7 +288,7 @@ class Domain:
             if is_usable:
                 return lock
 
-    def watch(self, path: Path, *, recursive: bool = False, position: bytes = b"") -> Iterator[fs.WatchResponse]:
+    def watch(self, path: Path, *, recursive: bool = False, position: bytes = b"") -> Watch:
         """Yields the changes of a file, or of a directory and the names in it, as they happen.
 
         The watch begins with this call, and its first report confirms that it has begun. After a failure, the watch
@@ -300,6 +296,10 @@ class Domain:
         continue an earlier watch, pass the `position` of its last report.
         """
         return _watch.watch(self._router, self.timeout, os.fsdecode(path), recursive, position)
+
+    def watch_async(self, path: Path, *, recursive: bool = False, position: bytes = b"") -> Watch:
+        """Watches as `watch` does, but does not block. The watch begins with `async with` or `async for`."""
+        return _watch.watch(self._router, self.timeout, os.fsdecode(path), recursive, position, is_lazy=True)
 
     # Services
 

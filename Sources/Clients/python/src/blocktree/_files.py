@@ -10,6 +10,7 @@ from typing import Any
 
 import grpc
 
+from ._cancellation import Cancellation
 from ._cluster import FILES, Patience
 from ._connection import Connection, Method
 from ._errors import Error, from_message, make_error
@@ -50,19 +51,28 @@ def has_same_content(first: fs.FileInfo, second: fs.FileInfo) -> bool:
     return version_key(first) == version_key(second)
 
 
-def append(router: Router, timeout: float, path: str, source: Source, mode: int | None) -> fs.FileInfo:
+def append(
+    router: Router,
+    timeout: float,
+    path: str,
+    source: Source,
+    mode: int | None,
+    cancellation: Cancellation | None = None,
+) -> fs.FileInfo:
     """Appends bytes to a file, in steps that are each applied only once."""
     info = None
     try:
         for piece in SourceReader(source, STEP).pieces():
-            info = append_step(router, timeout, path, piece, mode)
+            info = append_step(router, timeout, path, piece, mode, cancellation)
     except Error as error:
         error.may_be_done |= info is not None  # The earlier steps stay.
         raise
-    return info or append_step(router, timeout, path, b"", mode)
+    return info or append_step(router, timeout, path, b"", mode, cancellation)
 
 
-def append_step(router: Router, timeout: float, path: str, data: bytes, mode: int | None) -> fs.FileInfo:
+def append_step(
+    router: Router, timeout: float, path: str, data: bytes, mode: int | None, cancellation: Cancellation | None
+) -> fs.FileInfo:
     # Write accepts no operation id for an append by path, but a session does.
     def send(connection: Connection, path: str, operation: OperationId | None, left: float) -> fs.FileInfo:
         header = fs.WriteHeader(path=path, write_mode=fs.WRITE_MODE_APPEND, exact_mode=mode, operation=operation)
@@ -76,7 +86,8 @@ def append_step(router: Router, timeout: float, path: str, data: bytes, mode: in
             raise from_message(result.failure)
         return result.info
 
-    return router.call(path, send, Patience(timeout, is_transfer=len(data) > PIECE), changes=True)
+    patience = Patience(timeout, is_transfer=len(data) > PIECE, cancellation=cancellation)
+    return router.call(path, send, patience, changes=True)
 
 
 class SeenBytes:

@@ -11,6 +11,7 @@ from typing import Any
 
 import grpc
 
+from ._cancellation import Cancellation
 from ._cluster import FILES, Patience
 from ._connection import Connection, Method, Stream
 from ._errors import UNDONE, Error, Unavailable, make_error
@@ -41,6 +42,24 @@ CANCEL_TIMEOUT: float = 10.0
 OUTAGE_CANCEL_TIMEOUT: float = 1.0
 
 
+def write_header(
+    create: bool, mode: int | None, if_unchanged: fs.FileInfo | str | None, permanent: bool
+) -> fs.WriteHeader:
+    """The header for the options of `Domain.write`."""
+    how = fs.WRITE_MODE_CREATE if create else fs.WRITE_MODE_REPLACE
+    header = fs.WriteHeader(write_mode=how, exact_mode=mode, replaced_to_trash=not (permanent or create))
+    if if_unchanged is not None:
+        header.write_mode = fs.WRITE_MODE_REPLACE_UNCHANGED
+        if isinstance(if_unchanged, str):
+            header.replaced_token = if_unchanged
+        elif if_unchanged.HasField("file_id"):
+            header.replaced_token = if_unchanged.content_token
+            header.replaced.CopyFrom(fs.ReplacedFile(file_id=if_unchanged.file_id, version=if_unchanged.version))
+        if create or not (header.replaced_token or header.HasField("replaced")):
+            raise ValueError("if_unchanged needs the description or token of an existing file, and excludes create")
+    return header
+
+
 class SourceError(Exception):
     """Carries the failure of a source past the retries of calls."""
 
@@ -51,9 +70,16 @@ class SourceError(Exception):
 class Upload:
     """Sends a file to one process after the other. The old content stays until `run` returns."""
 
-    def __init__(self, router: Router, timeout: float, source: Source, header: fs.WriteHeader) -> None:
+    def __init__(
+        self,
+        router: Router,
+        timeout: float,
+        source: Source,
+        header: fs.WriteHeader,
+        cancellation: Cancellation | None = None,
+    ) -> None:
         self._router: Router = router
-        self._patience: Patience = Patience(timeout, is_transfer=True)
+        self._patience: Patience = Patience(timeout, is_transfer=True, cancellation=cancellation)
         self._reader: SourceReader = SourceReader(source, PIECE, can_change=not isinstance(source, OpenedFile))
         self._window: SendWindow = SendWindow(self._reader)
         length = remaining_length(source)
@@ -135,6 +161,8 @@ class Upload:
         stream = Stream(connection, method, requests(first))
         try:
             begun.put(stream)
+            if self._patience.cancellation:
+                self._patience.cancellation.on_cancel(stream.cancel)
             return self._receive(stream, answered)
         except Error:
             if self._window.failure is not None:

@@ -339,7 +339,7 @@ class BlocktreeFileSystem(AbstractFileSystem):
                 shutil.copyfileobj(content, compressor)
             return file.info
 
-        return PendingFile(file.path, store)
+        return PendingFile(file.path, store, cancellation=file._cancellation)
 
     def _open(
         self,

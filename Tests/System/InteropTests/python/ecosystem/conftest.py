@@ -2,6 +2,7 @@
 """Fixtures for a running node. BLOCKTREE_PROFILE names the caller, who works in TEST_FOLDER or the root."""
 
 import os
+import socket
 import uuid
 
 import blocktree
@@ -15,6 +16,17 @@ from blocktree.v1.filesystem_pb2_grpc import FilesystemServiceStub
 def domain():
     with blocktree.connect(timeout=300) as domain:
         yield domain
+
+
+@pytest.fixture
+def unreachable(domain):
+    """A domain whose only node accepts connections, and never responds."""
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        profile = blocktree.Profile(domain.profile.directory)
+        address = f"127.0.0.1:{server.getsockname()[1]}"
+        profile.processes = {next(iter(profile.processes)): [address]}
+        with blocktree.connect(profile, address=address, timeout=3000) as silent:
+            yield silent
 
 
 @pytest.fixture
