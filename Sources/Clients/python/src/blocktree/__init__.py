@@ -27,6 +27,7 @@ from ._errors import (
     error_info,
 )
 from ._lock import Lock
+from ._lock_request import LockRequest
 from ._messages import Message, Refusal
 from ._pending import PendingFile
 from ._profile import Profile, tls_name
@@ -41,6 +42,7 @@ __all__ = [
     "HostResult",
     "IsADirectory",
     "Lock",
+    "LockRequest",
     "Message",
     "NotADirectory",
     "NotEmpty",

@@ -24,6 +24,7 @@ from ._errors import make_error, refuse_stale
 from ._exposed import ServiceName
 from ._fork import GUARD
 from ._lock import Lock
+from ._lock_request import LockRequest
 from ._messages import CALL, SEND, Data, Handler, Services, payload
 from ._paths import parent
 from ._pending import PendingFile, PendingText
@@ -269,9 +270,17 @@ class Domain:
 
         Waits for other clients without a limit, or for `timeout` seconds: then the reason of the error is LOCKED.
         """
+        return self._acquire(path, shared, timeout, None)
+
+    def lock_async(self, path: Path, shared: bool = False, timeout: float | None = None) -> LockRequest:
+        """Locks a file as `lock` does, in an `async with` statement. A cancelled task leaves no lock behind."""
+        return LockRequest(lambda cancellation: self._acquire(path, shared, timeout, cancellation))
+
+    def _acquire(self, path: Path, shared: bool, timeout: float | None, cancellation: Cancellation | None) -> Lock:
         deadline: float = math.inf if timeout is None else time.monotonic() + timeout
         while True:
-            lock = Lock(self._router, os.fsdecode(path), shared, deadline - time.monotonic(), self.timeout)
+            wait: float = deadline - time.monotonic()
+            lock = Lock(self._router, os.fsdecode(path), shared, wait, self.timeout, cancellation)
             with GUARD.lock:
                 self._locks.add(lock)
             is_usable: bool = False

@@ -12,9 +12,11 @@ from typing import Any
 
 import grpc
 
-from ._cluster import FILES
+from ._cancellation import Cancellation
+from ._cluster import FILES, Patience
 from ._connection import Connection, Method
 from ._errors import UNDONE, Error, from_call, is_transient, make_error
+from ._job import Job
 from ._router import Router
 from .v1 import filesystem_pb2 as fs
 from .v1 import types_pb2 as types
@@ -37,12 +39,14 @@ def now() -> float:
     return time.clock_gettime(time.CLOCK_BOOTTIME) if hasattr(time, "CLOCK_BOOTTIME") else time.monotonic()
 
 
-def ask(connection: Connection, name: str, request: Any, timeout: float) -> Any:
+def ask(
+    connection: Connection, name: str, request: Any, timeout: float, cancellation: Cancellation | None = None
+) -> Any:
     """Makes one attempt of a filesystem call."""
     response = getattr(fs, name + "Response")
     method = Method("unary_unary", FILES + name, type(request).SerializeToString, response.FromString)
     try:
-        return connection.call(method)(request, timeout=timeout)
+        return connection.call(method)(request, timeout=timeout, cancellation=cancellation)
     except grpc.RpcError as cause:
         raise from_call(cause) from None
 
@@ -71,7 +75,7 @@ class Opening:
 class LockLease:
     """The calls that acquire, renew, move and release a lock. One thread at a time makes them."""
 
-    def __init__(self, router: Router, path: str, shared: bool) -> None:
+    def __init__(self, router: Router, path: str, shared: bool, cancellation: Cancellation | None = None) -> None:
         #: Until when the program can rely on the lock.
         self.end: float = 0.0
         self._router: Router = router
@@ -80,6 +84,8 @@ class LockLease:
         # The openings that may have the lock, the newest last. There are several after a lost answer.
         self._openings: list[Opening] = []
         self._must_move: bool = False
+        # Interrupts only `acquire`, never a renewal.
+        self._cancellation: Cancellation | None = cancellation
 
     def acquire(self, wait: float, timeout: float) -> int:
         """Waits for the lock, and returns its token. `timeout` limits the time without an answer."""
@@ -92,6 +98,7 @@ class LockLease:
                     self._move(timeout)
                 token = self._lock(min(max(deadline - now(), 0), WAIT_MAX), timeout)
                 if now() + RENEWAL_INTERVAL < self.end:
+                    self._cancellation = None
                     return token
                 raise make_error("the lock was granted too late to use it", grpc.StatusCode.DEADLINE_EXCEEDED)
             except Error as error:
@@ -135,7 +142,7 @@ class LockLease:
             former_holder=former_holder,
             outlives_process=True,
         )
-        response: fs.LockFileResponse = ask(opening.connection, "LockFile", request, wait + timeout)
+        response: fs.LockFileResponse = ask(opening.connection, "LockFile", request, wait + timeout, self._cancellation)
         opening.holder = response.holder
         self._extend(asked, response.lease_ms)
         return response.token
@@ -179,20 +186,23 @@ class LockLease:
             message.MergeFrom(request)
             return Opening(connection, ask(connection, "OpenFile", message, left))
 
-        return self._router.call(self._path, send, timeout, changes=request.creates)
+        patience = Patience(timeout, cancellation=self._cancellation)
+        return self._router.call(self._path, send, patience, changes=request.creates)
 
 
 class Lock:
     """A lock on a whole file, from `Domain.lock`. A thread renews it until it is released."""
 
-    def __init__(self, router: Router, path: str, shared: bool, wait: float, timeout: float) -> None:
+    def __init__(
+        self, router: Router, path: str, shared: bool, wait: float, timeout: float, cancellation: Cancellation | None
+    ) -> None:
         self.path: str = path
-        self._lease: LockLease = LockLease(router, path, shared)
+        self._lease: LockLease = LockLease(router, path, shared, cancellation)
         self._pid: int = os.getpid()
         self._has_ended: threading.Event = threading.Event()
         self._is_released: bool = False
         self._renewer: threading.Thread = threading.Thread(target=self._renew, name="blocktree-lock", daemon=True)
-        self._stopping: threading.Lock = threading.Lock()
+        self._stopping: threading.RLock = threading.RLock()
         try:
             #: The fencing token, which is larger than that of every earlier lock in the same cluster.
             self.token: int = self._lease.acquire(wait, timeout)
@@ -226,13 +236,20 @@ class Lock:
 
     def release(self) -> None:
         """Releases the lock. Raises an error with the reason FENCED if it was lost. Does nothing in a forked child."""
-        if self._is_released or self._pid != os.getpid():
+        if self._pid != os.getpid():
             return
-        self._is_released = True
-        try:
-            self.check()
-        finally:
-            self._stop()
+        with self._stopping:
+            if self._is_released:
+                return
+            self._is_released = True
+            try:
+                self.check()
+            finally:
+                self._stop()
+
+    def close(self) -> None:
+        """Releases the lock, as `release` does. Any thread can call either method."""
+        self.release()
 
     def __enter__(self) -> Lock:
         return self
@@ -242,6 +259,12 @@ class Lock:
             self.release()
         else:
             self._stop()
+
+    async def __aenter__(self) -> Lock:
+        return self
+
+    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        await Job(lambda: self.__exit__(kind)).result()
 
     def _stop(self) -> None:
         if self._pid == os.getpid():
