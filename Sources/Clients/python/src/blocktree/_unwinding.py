@@ -65,7 +65,7 @@ def ends_exception(frame: FrameType) -> bool:
         name = reached[index] = code[index].opname
         if name in ("RAISE_VARARGS", "RERAISE") or begins_failing_exit(code[index : index + 4]):
             return False
-        if name == "LOAD_ASSERTION_ERROR" or code[index].argrepr.endswith("AssertionError"):
+        if name == "LOAD_ASSERTION_ERROR" or "AssertionError" in code[index].argrepr:
             continue  # Assertions are expected to hold.
         # In Python 3.10, SETUP instructions point to the handlers of nested blocks.
         if code[index].opcode in dis.hasjrel + dis.hasjabs and not name.startswith("SETUP_"):
