@@ -80,7 +80,10 @@ extension MountedTree {
     } catch {
       // The write may have been done, or may still be done.
       self.dropFromCache(file.node)
-      if (error as? BlocktreeError)?.reason != .outOfOrder { self.freeSpace.recordFailure() }
+      let failure: BlocktreeError? = error as? BlocktreeError
+      let isRetried: Bool =
+        failure?.reason == .outOfOrder || failure?.isOutage == true && self.options.closesBeforeStoring
+      if !isRetried { self.freeSpace.recordFailure() }
       throw error
     }
   }

@@ -137,6 +137,13 @@ struct SpaceLimitTests {
       try await self.expectRefusal(by: "/ann") { try await filesystem.put("/b/file", Self.bytes(2), as: Self.ann) }
       try await filesystem.put("/b/file", Self.bytes(2))
       try await filesystem.put("/b/small", Self.bytes(1), as: Self.ann)
+      // Only users who may write a file learn the limit of its owner.
+      let bob = CallerIdentity.principal(path("/bob"))
+      #expect(try await filesystem.statFilesystem(path("/b/small"), for: bob).limits.isEmpty)
+      var change = AttributeChange()
+      change.mode = Mode(truncating: 0o666)
+      _ = try await filesystem.setAttributes(path("/b/small"), follow: true, change, Self.ann)
+      #expect(try await filesystem.statFilesystem(path("/b/small"), for: bob).limits.count == 1)
     }
   }
 

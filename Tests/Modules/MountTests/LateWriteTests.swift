@@ -153,6 +153,10 @@ struct LateWriteTests {
       user.domain.release("file.write")
       try await user.sync()
       #expect(user.stored("a") == "a" && user.stored("b") == "b" && user.domain.count("create") == 2)
+      // An attempt that was retried is no failure, so writes still return before they are stored.
+      user.domain.hold("file.write")
+      try await user.write("c", to: "c")
+      user.domain.release("file.write")
     }
   }
 

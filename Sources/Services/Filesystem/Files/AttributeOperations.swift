@@ -87,10 +87,13 @@ package struct AttributeOperations: Sendable {
     do { usage = try await self.core.sectors.usage() } catch {
       throw FilesystemError(error, sectorSize: self.core.sectors.sectorSize)
     }
+    // A write to an existing file counts for its owner.
+    let file: AttributesPart = known.record.attributes.part
+    let isWritable: Bool = file.type == .file && self.core.permits(.write, of: known.record, at: place, for: caller)
+    let owner: TreePath? = isWritable ? file.rules.owner : caller.path
     let limits: [Quota]
     do {
-      limits =
-        try await self.core.member?.quotas.possiblyStaleQuotas(covering: known.record.fileID, owner: caller.path) ?? []
+      limits = try await self.core.member?.quotas.possiblyStaleQuotas(covering: file.fileID, owner: owner) ?? []
     } catch {
       throw FilesystemError(error, sectorSize: self.core.sectors.sectorSize)
     }

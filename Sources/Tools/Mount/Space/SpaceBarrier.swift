@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import BlocktreeClient
 internal import FUSE
 private import Glibc
 private import Synchronization
@@ -25,10 +26,13 @@ struct SpaceBarrier<Tree: DomainTree> {
   func mayBuffer(_ write: FUSEWrite, to file: FUSENode) async throws -> Bool {
     // O_SYNC includes this bit. Without its cache, the kernel leaves such syncs to the filesystem.
     if write.flags & O_DSYNC != 0 { return false }
-    let directory: FUSENode = self.directory(of: file)
-    guard let reference = self.mount.reference(to: directory) else { return false }
+    // Another user's file counts for that user's quota, which only a report about the file itself shows.
+    let info: FileInfo? = self.mount.state.withLock { $0.files.latestInfo(file) }
+    let place: FUSENode =
+      info.map(self.mount.options.ownership.isOwnedByProfile) == false ? file : self.directory(of: file)
+    guard let reference = self.mount.reference(to: place) else { return false }
     let isAmple: Bool = try await self.mount.freeSpace.admit(byteCount: write.bytes.count, in: reference) {
-      try self.mount.path(of: directory)
+      try self.mount.path(of: place)
     }
     // No program waits for pages of mapped memory. Their errors belong to the next `fsync` or `close`.
     return isAmple || write.isFromCache

@@ -124,7 +124,7 @@ struct Versions: ClientCommand {
       try CommandOutput.printLine("there are no former versions")
       if let info = found.present, info.type == .file, info.created.seconds > Timestamp.now.seconds - 3_600 {
         try CommandOutput.printLine(
-          "programs in mounted folders replace this file without keeping versions until it is an hour old")
+          "until this file is an hour old, a mount keeps no version of content that it has written itself")
       }
       return
     }
