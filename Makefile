@@ -10,8 +10,8 @@ SHIPPED_PACKAGES := $(BUILD_PACKAGES) binutils libstdc++-12-dev
 # `make test` needs these for the C client and its summary. Debian 12, Debian 13 and Ubuntu 24.04 must all have them.
 TEST_PACKAGES := gcc libprotobuf-c-dev libssl-dev openssl protobuf-c-compiler python3
 SYSTEM_TEST_PACKAGES := cadaver chromium curl dnsmasq-base dpkg-dev e2fsprogs fio fuse3 g++ git golang-goprotobuf-dev \
-	groff-base iproute2 libgrpc++-dev libvips-tools litmus mount nftables nghttp2-client protobuf-compiler \
-	protobuf-compiler-grpc python3-venv rclone rsync sqlite3 zsh
+	groff-base iproute2 jq libgrpc++-dev libvips-tools litmus mount nftables nghttp2-client protobuf-compiler \
+	protobuf-compiler-grpc python3-venv rclone rsync ruby-grpc sqlite3 zsh
 # For generating and compiling the Go client.
 GO_PACKAGES := golang-go golang-google-grpc-dev golang-google-protobuf-dev
 MOUNT_TEST_PACKAGES := bonnie++ dbench stress-ng
@@ -261,6 +261,7 @@ lint: ## Checks all that needs no tests.
 	@$(MAKE) --no-print-directory --jobs=$$(nproc) --output-sync check-schema check-format check-go check-python \
 		check-browser check-defects check-english check-imports check-int128 check-lines check-links check-paths \
 		check-promises
+	scripts/generate-reference --check
 	scripts/check-generated
 
 .PHONY: format
@@ -274,8 +275,9 @@ format: ## Formats Swift, Go, Python and JavaScript code.
 	scripts/check-browser --format
 
 .PHONY: generate
-generate: ## Makes the generated code anew from Schema.
-	@scripts/install-packages $(BUILD_PACKAGES) $(GO_PACKAGES) protobuf-compiler
+generate: ## Regenerates the generated code and the API reference from Schema.
+	@scripts/install-packages $(BUILD_PACKAGES) $(GO_PACKAGES) protobuf-compiler python3
+	scripts/generate-reference
 	scripts/generate
 	scripts/generate-go
 
@@ -303,7 +305,7 @@ check-go: ## Checks the format of all Go code, and the Go client and programs wi
 	@unformatted=$$(gofmt -l $$(git ls-files '*.go')); \
 		[ -z "$$unformatted" ] || { echo "Run \`make format\`: $$unformatted" >&2; exit 1; }
 	scripts/go vet example.org/blocktree example.org/blocktree/examples/letter example.org/blocktree/examples/shout
-	scripts/go vet ./Tests/System/Clients/drivers/go ./scripts/grpcload
+	scripts/go vet ./Tests/System/Clients/drivers/go ./scripts/grpcload ./Sources/Examples/hello
 
 .PHONY: check-imports
 check-imports: ## Checks that modules import only what scripts/imports.txt allows them.

@@ -150,7 +150,11 @@ package.targets += folder(
   "Sources/Examples",
   [
     // The example of distributed actors.
-    program("greeter", ["BlocktreeActors", "BlocktreeClient"], settings: directing)
+    program("greeter", ["BlocktreeActors", "BlocktreeClient"], settings: directing),
+    // The example that exists in several languages.
+    .executableTarget(
+      name: "hello", dependencies: ["BlocktreeClient"], exclude: ["hello.go", "hello.py", "hello.rb", "hello.sh"],
+      swiftSettings: directing),
   ])
 
 package.targets += folder(
@@ -435,7 +439,7 @@ package.targets += folder(
       "ClusterTests",
       [
         "BlocktreeClient", "BlocktreeSchema", "ClientDriver", "DaemonClusters", "EmbeddedClusters", "Filesystem",
-        "Inodes", "Linearizability", "Node", "TestSupport", "Transport", "Trust", "btnode", "btrpc",
+        "Inodes", "Linearizability", "Node", "TestSupport", "Transport", "Trust", "btnode", "btrpc", "hello",
         .grpcCore, .nioCore, .nioPosix, .protobuf,
       ]),
     // The part of this folder that `make test` runs: real daemons, `btrpc` and the C client.

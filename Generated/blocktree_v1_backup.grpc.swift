@@ -111,6 +111,8 @@ extension Blocktree_V1_BackupService {
         /// > Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
         /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
         /// > DATA_LOSS for a damaged index if no other member votes, with the metadata "part" and its place.
+        /// > 
+        /// > For operators; only reads.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_BackupRequest` messages.
@@ -142,6 +144,8 @@ extension Blocktree_V1_BackupService {
         /// > 
         /// > Callers, costs and errors are those of Backup. The two calls cannot run at the same time. In addition,
         /// > INVALID_REQUEST for a request that does not match the offer.
+        /// > 
+        /// > For operators; only reads.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_BackupPiecesRequest` messages.
@@ -197,6 +201,8 @@ extension Blocktree_V1_BackupService {
         /// > Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
         /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
         /// > DATA_LOSS for a damaged index if no other member votes, with the metadata "part" and its place.
+        /// > 
+        /// > For operators; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_BackupRequest` message.
@@ -228,6 +234,8 @@ extension Blocktree_V1_BackupService {
         /// > 
         /// > Callers, costs and errors are those of Backup. The two calls cannot run at the same time. In addition,
         /// > INVALID_REQUEST for a request that does not match the offer.
+        /// > 
+        /// > For operators; only reads.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_BackupPiecesRequest` messages.
@@ -281,6 +289,8 @@ extension Blocktree_V1_BackupService {
         /// > Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
         /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
         /// > DATA_LOSS for a damaged index if no other member votes, with the metadata "part" and its place.
+        /// > 
+        /// > For operators; only reads.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_BackupRequest` message.
@@ -313,6 +323,8 @@ extension Blocktree_V1_BackupService {
         /// > 
         /// > Callers, costs and errors are those of Backup. The two calls cannot run at the same time. In addition,
         /// > INVALID_REQUEST for a request that does not match the offer.
+        /// > 
+        /// > For operators; only reads.
         ///
         /// - Parameters:
         ///   - request: A stream of `Blocktree_V1_BackupPiecesRequest` messages.
@@ -453,6 +465,8 @@ extension Blocktree_V1_BackupService {
         /// > Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
         /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
         /// > DATA_LOSS for a damaged index if no other member votes, with the metadata "part" and its place.
+        /// > 
+        /// > For operators; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_BackupRequest` message.
@@ -489,6 +503,8 @@ extension Blocktree_V1_BackupService {
         /// > 
         /// > Callers, costs and errors are those of Backup. The two calls cannot run at the same time. In addition,
         /// > INVALID_REQUEST for a request that does not match the offer.
+        /// > 
+        /// > For operators; only reads.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Blocktree_V1_BackupPiecesRequest` messages.
@@ -557,6 +573,8 @@ extension Blocktree_V1_BackupService {
         /// > Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
         /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
         /// > DATA_LOSS for a damaged index if no other member votes, with the metadata "part" and its place.
+        /// > 
+        /// > For operators; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_BackupRequest` message.
@@ -602,6 +620,8 @@ extension Blocktree_V1_BackupService {
         /// > 
         /// > Callers, costs and errors are those of Backup. The two calls cannot run at the same time. In addition,
         /// > INVALID_REQUEST for a request that does not match the offer.
+        /// > 
+        /// > For operators; only reads.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Blocktree_V1_BackupPiecesRequest` messages.
@@ -662,6 +682,8 @@ extension Blocktree_V1_BackupService.ClientProtocol {
     /// > Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
     /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
     /// > DATA_LOSS for a damaged index if no other member votes, with the metadata "part" and its place.
+    /// > 
+    /// > For operators; only reads.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_BackupRequest` message.
@@ -702,6 +724,8 @@ extension Blocktree_V1_BackupService.ClientProtocol {
     /// > 
     /// > Callers, costs and errors are those of Backup. The two calls cannot run at the same time. In addition,
     /// > INVALID_REQUEST for a request that does not match the offer.
+    /// > 
+    /// > For operators; only reads.
     ///
     /// - Parameters:
     ///   - request: A streaming request producing `Blocktree_V1_BackupPiecesRequest` messages.
@@ -756,6 +780,8 @@ extension Blocktree_V1_BackupService.ClientProtocol {
     /// > Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
     /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
     /// > DATA_LOSS for a damaged index if no other member votes, with the metadata "part" and its place.
+    /// > 
+    /// > For operators; only reads.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -800,6 +826,8 @@ extension Blocktree_V1_BackupService.ClientProtocol {
     /// > 
     /// > Callers, costs and errors are those of Backup. The two calls cannot run at the same time. In addition,
     /// > INVALID_REQUEST for a request that does not match the offer.
+    /// > 
+    /// > For operators; only reads.
     ///
     /// - Parameters:
     ///   - metadata: Additional metadata to send, defaults to empty.

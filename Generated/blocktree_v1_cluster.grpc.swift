@@ -170,6 +170,8 @@ extension Blocktree_V1_ClusterService {
         /// > or has lost contact with the others. Only the leader knows the progress of the other members.
         /// > 
         /// > Errors: PERMISSION_DENIED.
+        /// > 
+        /// > For operators; only reads.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_ClusterServiceGetStatusRequest` messages.
@@ -198,6 +200,8 @@ extension Blocktree_V1_ClusterService {
         /// > - UNFIT: the target does not vote or cannot write, or no other member can lead.
         /// > - TIMEOUT: the target did not take over in time, and this member still leads.
         /// > - LEADERSHIP_LOST: this member no longer leads, and the new leader is not known yet.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_TransferLeadershipRequest` messages.
@@ -220,6 +224,8 @@ extension Blocktree_V1_ClusterService {
         /// > of the directory that the cluster serves, the owner of the root directory, and the cluster's own processes.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST for a rate that is too high; NOT_SERVING.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_ScrubRequest` messages.
@@ -250,6 +256,8 @@ extension Blocktree_V1_ClusterService {
         /// > - LEADER_KNOWN: the cluster has a leader.
         /// > - WRONG_MEMBER: the warrant is for another member.
         /// > - NOT_NEWER: the warrant's incarnation is not higher than the present one.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_RecoverRequest` messages.
@@ -277,6 +285,8 @@ extension Blocktree_V1_ClusterService {
         /// > - TOO_OLD: the processes in "processes" do not support the level.
         /// > - UNREACHABLE: the processes in "processes" do not answer, so the leader does not know which levels they support.
         /// > - CHANGING: the membership is changing.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_RaiseFormatLevelRequest` messages.
@@ -302,6 +312,8 @@ extension Blocktree_V1_ClusterService {
         /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; LIMIT_REACHED for more than 1,024 limits; NOT_FOUND and
         /// > WRONG_GENERATION if the cluster does not store the directory; UNSUPPORTED_VERSION with the metadata "format_level"
         /// > if the cluster needs that format level.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_SetQuotaRequest` messages.
@@ -322,6 +334,8 @@ extension Blocktree_V1_ClusterService {
         /// > Lists all limits on space in this cluster. The owners who may call SetQuota may make this call.
         /// > 
         /// > Errors: PERMISSION_DENIED; NOT_LEADER while no leader is known.
+        /// > 
+        /// > For operators; only reads.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_ListQuotasRequest` messages.
@@ -366,6 +380,8 @@ extension Blocktree_V1_ClusterService {
         /// > or has lost contact with the others. Only the leader knows the progress of the other members.
         /// > 
         /// > Errors: PERMISSION_DENIED.
+        /// > 
+        /// > For operators; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ClusterServiceGetStatusRequest` message.
@@ -394,6 +410,8 @@ extension Blocktree_V1_ClusterService {
         /// > - UNFIT: the target does not vote or cannot write, or no other member can lead.
         /// > - TIMEOUT: the target did not take over in time, and this member still leads.
         /// > - LEADERSHIP_LOST: this member no longer leads, and the new leader is not known yet.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_TransferLeadershipRequest` message.
@@ -416,6 +434,8 @@ extension Blocktree_V1_ClusterService {
         /// > of the directory that the cluster serves, the owner of the root directory, and the cluster's own processes.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST for a rate that is too high; NOT_SERVING.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ScrubRequest` message.
@@ -446,6 +466,8 @@ extension Blocktree_V1_ClusterService {
         /// > - LEADER_KNOWN: the cluster has a leader.
         /// > - WRONG_MEMBER: the warrant is for another member.
         /// > - NOT_NEWER: the warrant's incarnation is not higher than the present one.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_RecoverRequest` message.
@@ -473,6 +495,8 @@ extension Blocktree_V1_ClusterService {
         /// > - TOO_OLD: the processes in "processes" do not support the level.
         /// > - UNREACHABLE: the processes in "processes" do not answer, so the leader does not know which levels they support.
         /// > - CHANGING: the membership is changing.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_RaiseFormatLevelRequest` message.
@@ -498,6 +522,8 @@ extension Blocktree_V1_ClusterService {
         /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; LIMIT_REACHED for more than 1,024 limits; NOT_FOUND and
         /// > WRONG_GENERATION if the cluster does not store the directory; UNSUPPORTED_VERSION with the metadata "format_level"
         /// > if the cluster needs that format level.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_SetQuotaRequest` message.
@@ -518,6 +544,8 @@ extension Blocktree_V1_ClusterService {
         /// > Lists all limits on space in this cluster. The owners who may call SetQuota may make this call.
         /// > 
         /// > Errors: PERMISSION_DENIED; NOT_LEADER while no leader is known.
+        /// > 
+        /// > For operators; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ListQuotasRequest` message.
@@ -560,6 +588,8 @@ extension Blocktree_V1_ClusterService {
         /// > or has lost contact with the others. Only the leader knows the progress of the other members.
         /// > 
         /// > Errors: PERMISSION_DENIED.
+        /// > 
+        /// > For operators; only reads.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_ClusterServiceGetStatusRequest` message.
@@ -588,6 +618,8 @@ extension Blocktree_V1_ClusterService {
         /// > - UNFIT: the target does not vote or cannot write, or no other member can lead.
         /// > - TIMEOUT: the target did not take over in time, and this member still leads.
         /// > - LEADERSHIP_LOST: this member no longer leads, and the new leader is not known yet.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_TransferLeadershipRequest` message.
@@ -610,6 +642,8 @@ extension Blocktree_V1_ClusterService {
         /// > of the directory that the cluster serves, the owner of the root directory, and the cluster's own processes.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST for a rate that is too high; NOT_SERVING.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_ScrubRequest` message.
@@ -640,6 +674,8 @@ extension Blocktree_V1_ClusterService {
         /// > - LEADER_KNOWN: the cluster has a leader.
         /// > - WRONG_MEMBER: the warrant is for another member.
         /// > - NOT_NEWER: the warrant's incarnation is not higher than the present one.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_RecoverRequest` message.
@@ -667,6 +703,8 @@ extension Blocktree_V1_ClusterService {
         /// > - TOO_OLD: the processes in "processes" do not support the level.
         /// > - UNREACHABLE: the processes in "processes" do not answer, so the leader does not know which levels they support.
         /// > - CHANGING: the membership is changing.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_RaiseFormatLevelRequest` message.
@@ -692,6 +730,8 @@ extension Blocktree_V1_ClusterService {
         /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; LIMIT_REACHED for more than 1,024 limits; NOT_FOUND and
         /// > WRONG_GENERATION if the cluster does not store the directory; UNSUPPORTED_VERSION with the metadata "format_level"
         /// > if the cluster needs that format level.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_SetQuotaRequest` message.
@@ -712,6 +752,8 @@ extension Blocktree_V1_ClusterService {
         /// > Lists all limits on space in this cluster. The owners who may call SetQuota may make this call.
         /// > 
         /// > Errors: PERMISSION_DENIED; NOT_LEADER while no leader is known.
+        /// > 
+        /// > For operators; only reads.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_ListQuotasRequest` message.
@@ -1018,6 +1060,8 @@ extension Blocktree_V1_ClusterService {
         /// > or has lost contact with the others. Only the leader knows the progress of the other members.
         /// > 
         /// > Errors: PERMISSION_DENIED.
+        /// > 
+        /// > For operators; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ClusterServiceGetStatusRequest` message.
@@ -1051,6 +1095,8 @@ extension Blocktree_V1_ClusterService {
         /// > - UNFIT: the target does not vote or cannot write, or no other member can lead.
         /// > - TIMEOUT: the target did not take over in time, and this member still leads.
         /// > - LEADERSHIP_LOST: this member no longer leads, and the new leader is not known yet.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_TransferLeadershipRequest` message.
@@ -1078,6 +1124,8 @@ extension Blocktree_V1_ClusterService {
         /// > of the directory that the cluster serves, the owner of the root directory, and the cluster's own processes.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST for a rate that is too high; NOT_SERVING.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ScrubRequest` message.
@@ -1113,6 +1161,8 @@ extension Blocktree_V1_ClusterService {
         /// > - LEADER_KNOWN: the cluster has a leader.
         /// > - WRONG_MEMBER: the warrant is for another member.
         /// > - NOT_NEWER: the warrant's incarnation is not higher than the present one.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_RecoverRequest` message.
@@ -1145,6 +1195,8 @@ extension Blocktree_V1_ClusterService {
         /// > - TOO_OLD: the processes in "processes" do not support the level.
         /// > - UNREACHABLE: the processes in "processes" do not answer, so the leader does not know which levels they support.
         /// > - CHANGING: the membership is changing.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_RaiseFormatLevelRequest` message.
@@ -1175,6 +1227,8 @@ extension Blocktree_V1_ClusterService {
         /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; LIMIT_REACHED for more than 1,024 limits; NOT_FOUND and
         /// > WRONG_GENERATION if the cluster does not store the directory; UNSUPPORTED_VERSION with the metadata "format_level"
         /// > if the cluster needs that format level.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_SetQuotaRequest` message.
@@ -1200,6 +1254,8 @@ extension Blocktree_V1_ClusterService {
         /// > Lists all limits on space in this cluster. The owners who may call SetQuota may make this call.
         /// > 
         /// > Errors: PERMISSION_DENIED; NOT_LEADER while no leader is known.
+        /// > 
+        /// > For operators; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ListQuotasRequest` message.
@@ -1257,6 +1313,8 @@ extension Blocktree_V1_ClusterService {
         /// > or has lost contact with the others. Only the leader knows the progress of the other members.
         /// > 
         /// > Errors: PERMISSION_DENIED.
+        /// > 
+        /// > For operators; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ClusterServiceGetStatusRequest` message.
@@ -1301,6 +1359,8 @@ extension Blocktree_V1_ClusterService {
         /// > - UNFIT: the target does not vote or cannot write, or no other member can lead.
         /// > - TIMEOUT: the target did not take over in time, and this member still leads.
         /// > - LEADERSHIP_LOST: this member no longer leads, and the new leader is not known yet.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_TransferLeadershipRequest` message.
@@ -1339,6 +1399,8 @@ extension Blocktree_V1_ClusterService {
         /// > of the directory that the cluster serves, the owner of the root directory, and the cluster's own processes.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST for a rate that is too high; NOT_SERVING.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ScrubRequest` message.
@@ -1385,6 +1447,8 @@ extension Blocktree_V1_ClusterService {
         /// > - LEADER_KNOWN: the cluster has a leader.
         /// > - WRONG_MEMBER: the warrant is for another member.
         /// > - NOT_NEWER: the warrant's incarnation is not higher than the present one.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_RecoverRequest` message.
@@ -1428,6 +1492,8 @@ extension Blocktree_V1_ClusterService {
         /// > - TOO_OLD: the processes in "processes" do not support the level.
         /// > - UNREACHABLE: the processes in "processes" do not answer, so the leader does not know which levels they support.
         /// > - CHANGING: the membership is changing.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_RaiseFormatLevelRequest` message.
@@ -1469,6 +1535,8 @@ extension Blocktree_V1_ClusterService {
         /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; LIMIT_REACHED for more than 1,024 limits; NOT_FOUND and
         /// > WRONG_GENERATION if the cluster does not store the directory; UNSUPPORTED_VERSION with the metadata "format_level"
         /// > if the cluster needs that format level.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_SetQuotaRequest` message.
@@ -1505,6 +1573,8 @@ extension Blocktree_V1_ClusterService {
         /// > Lists all limits on space in this cluster. The owners who may call SetQuota may make this call.
         /// > 
         /// > Errors: PERMISSION_DENIED; NOT_LEADER while no leader is known.
+        /// > 
+        /// > For operators; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ListQuotasRequest` message.
@@ -1547,6 +1617,8 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
     /// > or has lost contact with the others. Only the leader knows the progress of the other members.
     /// > 
     /// > Errors: PERMISSION_DENIED.
+    /// > 
+    /// > For operators; only reads.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_ClusterServiceGetStatusRequest` message.
@@ -1586,6 +1658,8 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
     /// > - UNFIT: the target does not vote or cannot write, or no other member can lead.
     /// > - TIMEOUT: the target did not take over in time, and this member still leads.
     /// > - LEADERSHIP_LOST: this member no longer leads, and the new leader is not known yet.
+    /// > 
+    /// > For operators; changes state.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_TransferLeadershipRequest` message.
@@ -1619,6 +1693,8 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
     /// > of the directory that the cluster serves, the owner of the root directory, and the cluster's own processes.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST for a rate that is too high; NOT_SERVING.
+    /// > 
+    /// > For operators; changes state.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_ScrubRequest` message.
@@ -1660,6 +1736,8 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
     /// > - LEADER_KNOWN: the cluster has a leader.
     /// > - WRONG_MEMBER: the warrant is for another member.
     /// > - NOT_NEWER: the warrant's incarnation is not higher than the present one.
+    /// > 
+    /// > For operators; changes state.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_RecoverRequest` message.
@@ -1698,6 +1776,8 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
     /// > - TOO_OLD: the processes in "processes" do not support the level.
     /// > - UNREACHABLE: the processes in "processes" do not answer, so the leader does not know which levels they support.
     /// > - CHANGING: the membership is changing.
+    /// > 
+    /// > For operators; changes state.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_RaiseFormatLevelRequest` message.
@@ -1734,6 +1814,8 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
     /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; LIMIT_REACHED for more than 1,024 limits; NOT_FOUND and
     /// > WRONG_GENERATION if the cluster does not store the directory; UNSUPPORTED_VERSION with the metadata "format_level"
     /// > if the cluster needs that format level.
+    /// > 
+    /// > For operators; changes state.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_SetQuotaRequest` message.
@@ -1765,6 +1847,8 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
     /// > Lists all limits on space in this cluster. The owners who may call SetQuota may make this call.
     /// > 
     /// > Errors: PERMISSION_DENIED; NOT_LEADER while no leader is known.
+    /// > 
+    /// > For operators; only reads.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_ListQuotasRequest` message.
@@ -1801,6 +1885,8 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
     /// > or has lost contact with the others. Only the leader knows the progress of the other members.
     /// > 
     /// > Errors: PERMISSION_DENIED.
+    /// > 
+    /// > For operators; only reads.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1844,6 +1930,8 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
     /// > - UNFIT: the target does not vote or cannot write, or no other member can lead.
     /// > - TIMEOUT: the target did not take over in time, and this member still leads.
     /// > - LEADERSHIP_LOST: this member no longer leads, and the new leader is not known yet.
+    /// > 
+    /// > For operators; changes state.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1881,6 +1969,8 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
     /// > of the directory that the cluster serves, the owner of the root directory, and the cluster's own processes.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST for a rate that is too high; NOT_SERVING.
+    /// > 
+    /// > For operators; changes state.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1926,6 +2016,8 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
     /// > - LEADER_KNOWN: the cluster has a leader.
     /// > - WRONG_MEMBER: the warrant is for another member.
     /// > - NOT_NEWER: the warrant's incarnation is not higher than the present one.
+    /// > 
+    /// > For operators; changes state.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1968,6 +2060,8 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
     /// > - TOO_OLD: the processes in "processes" do not support the level.
     /// > - UNREACHABLE: the processes in "processes" do not answer, so the leader does not know which levels they support.
     /// > - CHANGING: the membership is changing.
+    /// > 
+    /// > For operators; changes state.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -2008,6 +2102,8 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
     /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; LIMIT_REACHED for more than 1,024 limits; NOT_FOUND and
     /// > WRONG_GENERATION if the cluster does not store the directory; UNSUPPORTED_VERSION with the metadata "format_level"
     /// > if the cluster needs that format level.
+    /// > 
+    /// > For operators; changes state.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -2043,6 +2139,8 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
     /// > Lists all limits on space in this cluster. The owners who may call SetQuota may make this call.
     /// > 
     /// > Errors: PERMISSION_DENIED; NOT_LEADER while no leader is known.
+    /// > 
+    /// > For operators; only reads.
     ///
     /// - Parameters:
     ///   - message: request message to send.

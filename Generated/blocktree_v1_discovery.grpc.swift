@@ -124,6 +124,8 @@ extension Blocktree_V1_DiscoveryService {
         /// > them if every directory on the way lets everyone read.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_PATH; INVALID_REQUEST; NOT_SERVING; BUSY; PARENT_UNREACHABLE.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_FindRequest` messages.
@@ -146,6 +148,8 @@ extension Blocktree_V1_DiscoveryService {
         /// > that is the parent cluster.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_PATH; NOT_SERVING; BUSY; PARENT_UNREACHABLE.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_ReadCredentialRequest` messages.
@@ -168,6 +172,8 @@ extension Blocktree_V1_DiscoveryService {
         /// > that directory.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST.
+        /// > 
+        /// > For operators; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_ListRoutesRequest` messages.
@@ -222,6 +228,8 @@ extension Blocktree_V1_DiscoveryService {
         /// > them if every directory on the way lets everyone read.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_PATH; INVALID_REQUEST; NOT_SERVING; BUSY; PARENT_UNREACHABLE.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_FindRequest` message.
@@ -244,6 +252,8 @@ extension Blocktree_V1_DiscoveryService {
         /// > that is the parent cluster.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_PATH; NOT_SERVING; BUSY; PARENT_UNREACHABLE.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ReadCredentialRequest` message.
@@ -266,6 +276,8 @@ extension Blocktree_V1_DiscoveryService {
         /// > that directory.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST.
+        /// > 
+        /// > For operators; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ListRoutesRequest` message.
@@ -318,6 +330,8 @@ extension Blocktree_V1_DiscoveryService {
         /// > them if every directory on the way lets everyone read.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_PATH; INVALID_REQUEST; NOT_SERVING; BUSY; PARENT_UNREACHABLE.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_FindRequest` message.
@@ -340,6 +354,8 @@ extension Blocktree_V1_DiscoveryService {
         /// > that is the parent cluster.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_PATH; NOT_SERVING; BUSY; PARENT_UNREACHABLE.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_ReadCredentialRequest` message.
@@ -362,6 +378,8 @@ extension Blocktree_V1_DiscoveryService {
         /// > that directory.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST.
+        /// > 
+        /// > For operators; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_ListRoutesRequest` message.
@@ -538,6 +556,8 @@ extension Blocktree_V1_DiscoveryService {
         /// > them if every directory on the way lets everyone read.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_PATH; INVALID_REQUEST; NOT_SERVING; BUSY; PARENT_UNREACHABLE.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_FindRequest` message.
@@ -565,6 +585,8 @@ extension Blocktree_V1_DiscoveryService {
         /// > that is the parent cluster.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_PATH; NOT_SERVING; BUSY; PARENT_UNREACHABLE.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ReadCredentialRequest` message.
@@ -592,6 +614,8 @@ extension Blocktree_V1_DiscoveryService {
         /// > that directory.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST.
+        /// > 
+        /// > For operators; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ListRoutesRequest` message.
@@ -659,6 +683,8 @@ extension Blocktree_V1_DiscoveryService {
         /// > them if every directory on the way lets everyone read.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_PATH; INVALID_REQUEST; NOT_SERVING; BUSY; PARENT_UNREACHABLE.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_FindRequest` message.
@@ -697,6 +723,8 @@ extension Blocktree_V1_DiscoveryService {
         /// > that is the parent cluster.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_PATH; NOT_SERVING; BUSY; PARENT_UNREACHABLE.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ReadCredentialRequest` message.
@@ -735,6 +763,8 @@ extension Blocktree_V1_DiscoveryService {
         /// > that directory.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST.
+        /// > 
+        /// > For operators; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ListRoutesRequest` message.
@@ -790,6 +820,8 @@ extension Blocktree_V1_DiscoveryService.ClientProtocol {
     /// > them if every directory on the way lets everyone read.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_PATH; INVALID_REQUEST; NOT_SERVING; BUSY; PARENT_UNREACHABLE.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_FindRequest` message.
@@ -823,6 +855,8 @@ extension Blocktree_V1_DiscoveryService.ClientProtocol {
     /// > that is the parent cluster.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_PATH; NOT_SERVING; BUSY; PARENT_UNREACHABLE.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_ReadCredentialRequest` message.
@@ -856,6 +890,8 @@ extension Blocktree_V1_DiscoveryService.ClientProtocol {
     /// > that directory.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST.
+    /// > 
+    /// > For operators; only reads. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_ListRoutesRequest` message.
@@ -905,6 +941,8 @@ extension Blocktree_V1_DiscoveryService.ClientProtocol {
     /// > them if every directory on the way lets everyone read.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_PATH; INVALID_REQUEST; NOT_SERVING; BUSY; PARENT_UNREACHABLE.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -942,6 +980,8 @@ extension Blocktree_V1_DiscoveryService.ClientProtocol {
     /// > that is the parent cluster.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_PATH; NOT_SERVING; BUSY; PARENT_UNREACHABLE.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -979,6 +1019,8 @@ extension Blocktree_V1_DiscoveryService.ClientProtocol {
     /// > that directory.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST.
+    /// > 
+    /// > For operators; only reads. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - message: request message to send.

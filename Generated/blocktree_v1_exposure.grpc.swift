@@ -133,6 +133,8 @@ extension Blocktree_V1_ExposureService {
         /// > Each request is answered when it has taken effect. The stream ends when the reverse connection closes.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NOT_EXPOSED if the token has no open connection.
+        /// > 
+        /// > For applications; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_ExposeRequest` messages.
@@ -153,6 +155,8 @@ extension Blocktree_V1_ExposureService {
         /// > Succeeds if the answering process would now pass a call of this caller on. The server gets no call.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; REDIRECTED; NOT_EXPOSED; LIMIT_REACHED.
+        /// > 
+        /// > For applications; only reads.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_CheckExposedRequest` messages.
@@ -230,6 +234,8 @@ extension Blocktree_V1_ExposureService {
         /// > Each request is answered when it has taken effect. The stream ends when the reverse connection closes.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NOT_EXPOSED if the token has no open connection.
+        /// > 
+        /// > For applications; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_ExposeRequest` messages.
@@ -250,6 +256,8 @@ extension Blocktree_V1_ExposureService {
         /// > Succeeds if the answering process would now pass a call of this caller on. The server gets no call.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; REDIRECTED; NOT_EXPOSED; LIMIT_REACHED.
+        /// > 
+        /// > For applications; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_CheckExposedRequest` message.
@@ -325,6 +333,8 @@ extension Blocktree_V1_ExposureService {
         /// > Each request is answered when it has taken effect. The stream ends when the reverse connection closes.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NOT_EXPOSED if the token has no open connection.
+        /// > 
+        /// > For applications; changes state.
         ///
         /// - Parameters:
         ///   - request: A stream of `Blocktree_V1_ExposeRequest` messages.
@@ -346,6 +356,8 @@ extension Blocktree_V1_ExposureService {
         /// > Succeeds if the answering process would now pass a call of this caller on. The server gets no call.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; REDIRECTED; NOT_EXPOSED; LIMIT_REACHED.
+        /// > 
+        /// > For applications; only reads.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_CheckExposedRequest` message.
@@ -503,6 +515,8 @@ extension Blocktree_V1_ExposureService {
         /// > Each request is answered when it has taken effect. The stream ends when the reverse connection closes.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NOT_EXPOSED if the token has no open connection.
+        /// > 
+        /// > For applications; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Blocktree_V1_ExposeRequest` messages.
@@ -528,6 +542,8 @@ extension Blocktree_V1_ExposureService {
         /// > Succeeds if the answering process would now pass a call of this caller on. The server gets no call.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; REDIRECTED; NOT_EXPOSED; LIMIT_REACHED.
+        /// > 
+        /// > For applications; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_CheckExposedRequest` message.
@@ -618,6 +634,8 @@ extension Blocktree_V1_ExposureService {
         /// > Each request is answered when it has taken effect. The stream ends when the reverse connection closes.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NOT_EXPOSED if the token has no open connection.
+        /// > 
+        /// > For applications; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Blocktree_V1_ExposeRequest` messages.
@@ -652,6 +670,8 @@ extension Blocktree_V1_ExposureService {
         /// > Succeeds if the answering process would now pass a call of this caller on. The server gets no call.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; REDIRECTED; NOT_EXPOSED; LIMIT_REACHED.
+        /// > 
+        /// > For applications; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_CheckExposedRequest` message.
@@ -701,6 +721,8 @@ extension Blocktree_V1_ExposureService.ClientProtocol {
     /// > Each request is answered when it has taken effect. The stream ends when the reverse connection closes.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NOT_EXPOSED if the token has no open connection.
+    /// > 
+    /// > For applications; changes state.
     ///
     /// - Parameters:
     ///   - request: A streaming request producing `Blocktree_V1_ExposeRequest` messages.
@@ -730,6 +752,8 @@ extension Blocktree_V1_ExposureService.ClientProtocol {
     /// > Succeeds if the answering process would now pass a call of this caller on. The server gets no call.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; REDIRECTED; NOT_EXPOSED; LIMIT_REACHED.
+    /// > 
+    /// > For applications; only reads.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_CheckExposedRequest` message.
@@ -773,6 +797,8 @@ extension Blocktree_V1_ExposureService.ClientProtocol {
     /// > Each request is answered when it has taken effect. The stream ends when the reverse connection closes.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NOT_EXPOSED if the token has no open connection.
+    /// > 
+    /// > For applications; changes state.
     ///
     /// - Parameters:
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -807,6 +833,8 @@ extension Blocktree_V1_ExposureService.ClientProtocol {
     /// > Succeeds if the answering process would now pass a call of this caller on. The server gets no call.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; REDIRECTED; NOT_EXPOSED; LIMIT_REACHED.
+    /// > 
+    /// > For applications; only reads.
     ///
     /// - Parameters:
     ///   - message: request message to send.

@@ -590,6 +590,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Describes a file or directory. The caller must be allowed to pass all directories above it.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_StatRequest` messages.
@@ -609,6 +611,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Lists a directory, one page at a time. Needs permission to read the directory. Entries that exist the whole time
         /// > are listed exactly once, even if others are added or removed meanwhile.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_ListRequest` messages.
@@ -629,6 +633,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Creates a directory. Needs permission to write the parent directory.
         /// > 
         /// > Errors: ALREADY_EXISTS.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_MakeDirectoryRequest` messages.
@@ -649,6 +655,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Creates a symbolic link. Needs permission to write the parent directory.
         /// > 
         /// > Errors: ALREADY_EXISTS.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_MakeSymbolicLinkRequest` messages.
@@ -669,6 +677,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Returns the target of a symbolic link.
         /// > 
         /// > Errors: WRONG_TYPE for other files.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_ReadSymbolicLinkRequest` messages.
@@ -691,6 +701,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; WRONG_TYPE for a credential file; CROSS_GENERATION; MORE_READERS;
         /// > LIMIT_REACHED for more than 1,000 names.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_MakeLinkRequest` messages.
@@ -713,6 +725,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the process does
         /// > not store the file, and the file changes during a read of more than 1 MiB. Read it again then.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_ReadRequest` messages.
@@ -735,6 +749,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE; for an open file
         /// > NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_WriteRequest` messages.
@@ -762,6 +778,8 @@ extension Blocktree_V1_FilesystemService {
         /// > A client that gives up calls CancelUpload. Earlier releases answer UNIMPLEMENTED: use Write then.
         /// > 
         /// > Errors: those of Write; UPLOAD_GONE; BUSY if another call has taken over the upload.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_UploadRequest` messages.
@@ -781,6 +799,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Deletes the stored pieces of an upload at once. End the Upload call first. Does nothing if the upload is complete,
         /// > gone, or that of another credential.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_CancelUploadRequest` messages.
@@ -801,6 +821,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Sets the size of a file, in one atomic step. Added bytes read as zeros. Needs permission to write the file.
         /// > 
         /// > Errors: IS_DIRECTORY; WRONG_TYPE; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR and FENCED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_TruncateRequest` messages.
@@ -824,6 +846,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; NOT_EMPTY; CROSS_GENERATION; MORE_READERS; LOOP for a directory that would be
         /// > moved into itself; WRONG_TYPE for credential files and directories that contain one.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_RenameRequest` messages.
@@ -849,6 +873,8 @@ extension Blocktree_V1_FilesystemService {
         /// > DELEGATED.
         /// > 
         /// > People can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_RemoveRequest` messages.
@@ -880,6 +906,8 @@ extension Blocktree_V1_FilesystemService {
         /// > A principal can have 8,192 files open at a process, and all principals together 16,384.
         /// > 
         /// > Errors: as for Read and Write; LIMIT_REACHED; ALREADY_EXISTS. Anonymous callers get PERMISSION_DENIED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_OpenFileRequest` messages.
@@ -899,6 +927,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Renews the leases of open files. Call it every third of a lease, unless another actor owns the files. Only for the
         /// > principal that has opened them.
+        /// > 
+        /// > For applications; changes state. Local endpoint: by handle.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_KeepFilesRequest` messages.
@@ -920,6 +950,8 @@ extension Blocktree_V1_FilesystemService {
         /// > not reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
         /// > 
         /// > Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: by handle.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_LockFileRequest` messages.
@@ -940,6 +972,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Returns the lock that conflicts with a lock that an open file could request, if there is one. Locks nothing.
         /// > 
         /// > Errors: NO_SUCH_ACTOR.
+        /// > 
+        /// > For applications; only reads. Local endpoint: by handle.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_FindFileLockRequest` messages.
@@ -958,6 +992,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Closes open files, and releases their locks. Ignores files that are closed already.
+        /// > 
+        /// > For applications; changes state. Local endpoint: by handle.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_CloseFilesRequest` messages.
@@ -980,6 +1016,8 @@ extension Blocktree_V1_FilesystemService {
         /// > with permission to write the file may set times.
         /// > 
         /// > Errors: NO_SUCH_ACTOR; LIMIT_REACHED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_SetAttributesRequest` messages.
@@ -1000,6 +1038,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Returns the extended attributes of a file or directory. Needs permission to read it.
         /// > 
         /// > Errors: NO_SUCH_ACTOR; WRONG_TYPE for other types.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_ReadExtendedAttributesRequest` messages.
@@ -1022,6 +1062,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: TOO_LARGE for a value that never fits; LIMIT_REACHED when there is no room left; ALREADY_EXISTS;
         /// > NO_SUCH_ATTRIBUTE; NO_SUCH_ACTOR; WRONG_TYPE for other types.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_ChangeExtendedAttributeRequest` messages.
@@ -1041,6 +1083,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Returns how much disk space the cluster of the answering process has and uses. The caller must be allowed to pass
         /// > all directories above the path.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_StatFilesystemRequest` messages.
@@ -1073,6 +1117,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the process already watches too many
         /// > for other calls. PERMISSION_DENIED for anonymous callers.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_WatchRequest` messages.
@@ -1107,6 +1153,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: NOT_LEADER; LIMIT_REACHED for more than 1,024 holders of a principal, or 4,096 in a cluster.
         /// > PERMISSION_DENIED for anonymous callers.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_HoldLeasesRequest` messages.
@@ -1125,6 +1173,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Opens a session, whose operation ids make retries safe. Only for principals.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_FilesystemServiceOpenSessionRequest` messages.
@@ -1153,6 +1203,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
         /// > "records" while the leader runs an earlier release.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_CancelOperationRequest` messages.
@@ -1174,6 +1226,8 @@ extension Blocktree_V1_FilesystemService {
         /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
         /// > when earlier ones are answered. Only the leader of the cluster performs changes here: other processes answer them
         /// > with NOT_LEADER.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_FilesystemServiceSessionRequest` messages.
@@ -1198,6 +1252,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: NOT_FOUND, also when the principal has no credential file; WRONG_TYPE for a credential file; LIMIT_REACHED
         /// > for more than 64 entries or keys.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_GrantRequest` messages.
@@ -1220,6 +1276,8 @@ extension Blocktree_V1_FilesystemService {
         /// > data again; see ListTasks. Callers as for Grant, and for a file in a shared folder all writers of that folder.
         /// > 
         /// > Errors: WRONG_TYPE for a credential file; LIMIT_REACHED for too many tasks.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_RevokeRequest` messages.
@@ -1239,6 +1297,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Replaces the key of a file or directory, and of everything below it, as Revoke does. Callers and errors as for
         /// > Revoke.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_RekeyRequest` messages.
@@ -1261,6 +1321,8 @@ extension Blocktree_V1_FilesystemService {
         /// > still opens older data until a Rekey of the directory has finished. Can also undo the cut. Callers as for Grant.
         /// > 
         /// > Errors: DRAIN_REFUSED while the directory, or one below it, is being taken back from its cluster.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_CutOffRequest` messages.
@@ -1282,6 +1344,8 @@ extension Blocktree_V1_FilesystemService {
         /// > inside another share, only that share's manager. The manager may change and end it. The owner of the root directory
         /// > may do all of this. Making and ending a share set the directory's mode to 0700, and empty its access list.
         /// > Errors: NOT_FOUND, NOT_DIRECTORY, PERMISSION_DENIED, SHARE_REFUSED, LIMIT_REACHED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_ChangeShareRequest` messages.
@@ -1306,6 +1370,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks, or when the contents do not fit within a limit
         /// > on space; NOT_FOUND when there is no drain to cancel.
+        /// > 
+        /// > For operators; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_DrainRequest` messages.
@@ -1328,6 +1394,8 @@ extension Blocktree_V1_FilesystemService {
         /// > of the root directory.
         /// > 
         /// > Errors: NOT_LEADER.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_ListTasksRequest` messages.
@@ -1347,6 +1415,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Lists the shared folders that the caller belongs to or manages, also in clusters below. The owner of the root
         /// > directory gets all of them. Folders in the trash are left out. Not for anonymous callers.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_ListSharesRequest` messages.
@@ -1369,6 +1439,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: BAD_SIGNATURE for a credential that does not verify, or is older than the present one or a removed one of
         /// > the same path; ALREADY_EXISTS; FORMER_PRINCIPAL; NOT_DIRECTORY for a path with symbolic links; LIMIT_REACHED.
+        /// > 
+        /// > For operators; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_AddCredentialRequest` messages.
@@ -1427,6 +1499,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Describes a file or directory. The caller must be allowed to pass all directories above it.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_StatRequest` message.
@@ -1446,6 +1520,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Lists a directory, one page at a time. Needs permission to read the directory. Entries that exist the whole time
         /// > are listed exactly once, even if others are added or removed meanwhile.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ListRequest` message.
@@ -1466,6 +1542,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Creates a directory. Needs permission to write the parent directory.
         /// > 
         /// > Errors: ALREADY_EXISTS.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_MakeDirectoryRequest` message.
@@ -1486,6 +1564,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Creates a symbolic link. Needs permission to write the parent directory.
         /// > 
         /// > Errors: ALREADY_EXISTS.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_MakeSymbolicLinkRequest` message.
@@ -1506,6 +1586,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Returns the target of a symbolic link.
         /// > 
         /// > Errors: WRONG_TYPE for other files.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ReadSymbolicLinkRequest` message.
@@ -1528,6 +1610,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; WRONG_TYPE for a credential file; CROSS_GENERATION; MORE_READERS;
         /// > LIMIT_REACHED for more than 1,000 names.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_MakeLinkRequest` message.
@@ -1550,6 +1634,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the process does
         /// > not store the file, and the file changes during a read of more than 1 MiB. Read it again then.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ReadRequest` message.
@@ -1572,6 +1658,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE; for an open file
         /// > NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_WriteRequest` messages.
@@ -1599,6 +1687,8 @@ extension Blocktree_V1_FilesystemService {
         /// > A client that gives up calls CancelUpload. Earlier releases answer UNIMPLEMENTED: use Write then.
         /// > 
         /// > Errors: those of Write; UPLOAD_GONE; BUSY if another call has taken over the upload.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_UploadRequest` messages.
@@ -1618,6 +1708,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Deletes the stored pieces of an upload at once. End the Upload call first. Does nothing if the upload is complete,
         /// > gone, or that of another credential.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_CancelUploadRequest` message.
@@ -1638,6 +1730,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Sets the size of a file, in one atomic step. Added bytes read as zeros. Needs permission to write the file.
         /// > 
         /// > Errors: IS_DIRECTORY; WRONG_TYPE; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR and FENCED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_TruncateRequest` message.
@@ -1661,6 +1755,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; NOT_EMPTY; CROSS_GENERATION; MORE_READERS; LOOP for a directory that would be
         /// > moved into itself; WRONG_TYPE for credential files and directories that contain one.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_RenameRequest` message.
@@ -1686,6 +1782,8 @@ extension Blocktree_V1_FilesystemService {
         /// > DELEGATED.
         /// > 
         /// > People can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_RemoveRequest` message.
@@ -1717,6 +1815,8 @@ extension Blocktree_V1_FilesystemService {
         /// > A principal can have 8,192 files open at a process, and all principals together 16,384.
         /// > 
         /// > Errors: as for Read and Write; LIMIT_REACHED; ALREADY_EXISTS. Anonymous callers get PERMISSION_DENIED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_OpenFileRequest` message.
@@ -1736,6 +1836,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Renews the leases of open files. Call it every third of a lease, unless another actor owns the files. Only for the
         /// > principal that has opened them.
+        /// > 
+        /// > For applications; changes state. Local endpoint: by handle.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_KeepFilesRequest` message.
@@ -1757,6 +1859,8 @@ extension Blocktree_V1_FilesystemService {
         /// > not reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
         /// > 
         /// > Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: by handle.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_LockFileRequest` message.
@@ -1777,6 +1881,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Returns the lock that conflicts with a lock that an open file could request, if there is one. Locks nothing.
         /// > 
         /// > Errors: NO_SUCH_ACTOR.
+        /// > 
+        /// > For applications; only reads. Local endpoint: by handle.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_FindFileLockRequest` message.
@@ -1795,6 +1901,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Closes open files, and releases their locks. Ignores files that are closed already.
+        /// > 
+        /// > For applications; changes state. Local endpoint: by handle.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_CloseFilesRequest` message.
@@ -1817,6 +1925,8 @@ extension Blocktree_V1_FilesystemService {
         /// > with permission to write the file may set times.
         /// > 
         /// > Errors: NO_SUCH_ACTOR; LIMIT_REACHED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_SetAttributesRequest` message.
@@ -1837,6 +1947,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Returns the extended attributes of a file or directory. Needs permission to read it.
         /// > 
         /// > Errors: NO_SUCH_ACTOR; WRONG_TYPE for other types.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ReadExtendedAttributesRequest` message.
@@ -1859,6 +1971,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: TOO_LARGE for a value that never fits; LIMIT_REACHED when there is no room left; ALREADY_EXISTS;
         /// > NO_SUCH_ATTRIBUTE; NO_SUCH_ACTOR; WRONG_TYPE for other types.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ChangeExtendedAttributeRequest` message.
@@ -1878,6 +1992,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Returns how much disk space the cluster of the answering process has and uses. The caller must be allowed to pass
         /// > all directories above the path.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_StatFilesystemRequest` message.
@@ -1910,6 +2026,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the process already watches too many
         /// > for other calls. PERMISSION_DENIED for anonymous callers.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_WatchRequest` message.
@@ -1944,6 +2062,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: NOT_LEADER; LIMIT_REACHED for more than 1,024 holders of a principal, or 4,096 in a cluster.
         /// > PERMISSION_DENIED for anonymous callers.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_HoldLeasesRequest` messages.
@@ -1962,6 +2082,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Opens a session, whose operation ids make retries safe. Only for principals.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_FilesystemServiceOpenSessionRequest` message.
@@ -1990,6 +2112,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
         /// > "records" while the leader runs an earlier release.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_CancelOperationRequest` message.
@@ -2011,6 +2135,8 @@ extension Blocktree_V1_FilesystemService {
         /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
         /// > when earlier ones are answered. Only the leader of the cluster performs changes here: other processes answer them
         /// > with NOT_LEADER.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_FilesystemServiceSessionRequest` messages.
@@ -2035,6 +2161,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: NOT_FOUND, also when the principal has no credential file; WRONG_TYPE for a credential file; LIMIT_REACHED
         /// > for more than 64 entries or keys.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_GrantRequest` message.
@@ -2057,6 +2185,8 @@ extension Blocktree_V1_FilesystemService {
         /// > data again; see ListTasks. Callers as for Grant, and for a file in a shared folder all writers of that folder.
         /// > 
         /// > Errors: WRONG_TYPE for a credential file; LIMIT_REACHED for too many tasks.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_RevokeRequest` message.
@@ -2076,6 +2206,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Replaces the key of a file or directory, and of everything below it, as Revoke does. Callers and errors as for
         /// > Revoke.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_RekeyRequest` message.
@@ -2098,6 +2230,8 @@ extension Blocktree_V1_FilesystemService {
         /// > still opens older data until a Rekey of the directory has finished. Can also undo the cut. Callers as for Grant.
         /// > 
         /// > Errors: DRAIN_REFUSED while the directory, or one below it, is being taken back from its cluster.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_CutOffRequest` message.
@@ -2119,6 +2253,8 @@ extension Blocktree_V1_FilesystemService {
         /// > inside another share, only that share's manager. The manager may change and end it. The owner of the root directory
         /// > may do all of this. Making and ending a share set the directory's mode to 0700, and empty its access list.
         /// > Errors: NOT_FOUND, NOT_DIRECTORY, PERMISSION_DENIED, SHARE_REFUSED, LIMIT_REACHED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ChangeShareRequest` message.
@@ -2143,6 +2279,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks, or when the contents do not fit within a limit
         /// > on space; NOT_FOUND when there is no drain to cancel.
+        /// > 
+        /// > For operators; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_DrainRequest` message.
@@ -2165,6 +2303,8 @@ extension Blocktree_V1_FilesystemService {
         /// > of the root directory.
         /// > 
         /// > Errors: NOT_LEADER.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ListTasksRequest` message.
@@ -2184,6 +2324,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Lists the shared folders that the caller belongs to or manages, also in clusters below. The owner of the root
         /// > directory gets all of them. Folders in the trash are left out. Not for anonymous callers.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ListSharesRequest` message.
@@ -2206,6 +2348,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: BAD_SIGNATURE for a credential that does not verify, or is older than the present one or a removed one of
         /// > the same path; ALREADY_EXISTS; FORMER_PRINCIPAL; NOT_DIRECTORY for a path with symbolic links; LIMIT_REACHED.
+        /// > 
+        /// > For operators; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_AddCredentialRequest` message.
@@ -2262,6 +2406,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Describes a file or directory. The caller must be allowed to pass all directories above it.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_StatRequest` message.
@@ -2281,6 +2427,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Lists a directory, one page at a time. Needs permission to read the directory. Entries that exist the whole time
         /// > are listed exactly once, even if others are added or removed meanwhile.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_ListRequest` message.
@@ -2301,6 +2449,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Creates a directory. Needs permission to write the parent directory.
         /// > 
         /// > Errors: ALREADY_EXISTS.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_MakeDirectoryRequest` message.
@@ -2321,6 +2471,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Creates a symbolic link. Needs permission to write the parent directory.
         /// > 
         /// > Errors: ALREADY_EXISTS.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_MakeSymbolicLinkRequest` message.
@@ -2341,6 +2493,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Returns the target of a symbolic link.
         /// > 
         /// > Errors: WRONG_TYPE for other files.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_ReadSymbolicLinkRequest` message.
@@ -2363,6 +2517,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; WRONG_TYPE for a credential file; CROSS_GENERATION; MORE_READERS;
         /// > LIMIT_REACHED for more than 1,000 names.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_MakeLinkRequest` message.
@@ -2385,6 +2541,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the process does
         /// > not store the file, and the file changes during a read of more than 1 MiB. Read it again then.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_ReadRequest` message.
@@ -2408,6 +2566,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE; for an open file
         /// > NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A stream of `Blocktree_V1_WriteRequest` messages.
@@ -2435,6 +2595,8 @@ extension Blocktree_V1_FilesystemService {
         /// > A client that gives up calls CancelUpload. Earlier releases answer UNIMPLEMENTED: use Write then.
         /// > 
         /// > Errors: those of Write; UPLOAD_GONE; BUSY if another call has taken over the upload.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A stream of `Blocktree_V1_UploadRequest` messages.
@@ -2455,6 +2617,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Deletes the stored pieces of an upload at once. End the Upload call first. Does nothing if the upload is complete,
         /// > gone, or that of another credential.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_CancelUploadRequest` message.
@@ -2475,6 +2639,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Sets the size of a file, in one atomic step. Added bytes read as zeros. Needs permission to write the file.
         /// > 
         /// > Errors: IS_DIRECTORY; WRONG_TYPE; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR and FENCED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_TruncateRequest` message.
@@ -2498,6 +2664,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; NOT_EMPTY; CROSS_GENERATION; MORE_READERS; LOOP for a directory that would be
         /// > moved into itself; WRONG_TYPE for credential files and directories that contain one.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_RenameRequest` message.
@@ -2523,6 +2691,8 @@ extension Blocktree_V1_FilesystemService {
         /// > DELEGATED.
         /// > 
         /// > People can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_RemoveRequest` message.
@@ -2554,6 +2724,8 @@ extension Blocktree_V1_FilesystemService {
         /// > A principal can have 8,192 files open at a process, and all principals together 16,384.
         /// > 
         /// > Errors: as for Read and Write; LIMIT_REACHED; ALREADY_EXISTS. Anonymous callers get PERMISSION_DENIED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_OpenFileRequest` message.
@@ -2573,6 +2745,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Renews the leases of open files. Call it every third of a lease, unless another actor owns the files. Only for the
         /// > principal that has opened them.
+        /// > 
+        /// > For applications; changes state. Local endpoint: by handle.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_KeepFilesRequest` message.
@@ -2594,6 +2768,8 @@ extension Blocktree_V1_FilesystemService {
         /// > not reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
         /// > 
         /// > Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: by handle.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_LockFileRequest` message.
@@ -2614,6 +2790,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Returns the lock that conflicts with a lock that an open file could request, if there is one. Locks nothing.
         /// > 
         /// > Errors: NO_SUCH_ACTOR.
+        /// > 
+        /// > For applications; only reads. Local endpoint: by handle.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_FindFileLockRequest` message.
@@ -2632,6 +2810,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Closes open files, and releases their locks. Ignores files that are closed already.
+        /// > 
+        /// > For applications; changes state. Local endpoint: by handle.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_CloseFilesRequest` message.
@@ -2654,6 +2834,8 @@ extension Blocktree_V1_FilesystemService {
         /// > with permission to write the file may set times.
         /// > 
         /// > Errors: NO_SUCH_ACTOR; LIMIT_REACHED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_SetAttributesRequest` message.
@@ -2674,6 +2856,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Returns the extended attributes of a file or directory. Needs permission to read it.
         /// > 
         /// > Errors: NO_SUCH_ACTOR; WRONG_TYPE for other types.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_ReadExtendedAttributesRequest` message.
@@ -2696,6 +2880,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: TOO_LARGE for a value that never fits; LIMIT_REACHED when there is no room left; ALREADY_EXISTS;
         /// > NO_SUCH_ATTRIBUTE; NO_SUCH_ACTOR; WRONG_TYPE for other types.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_ChangeExtendedAttributeRequest` message.
@@ -2715,6 +2901,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Returns how much disk space the cluster of the answering process has and uses. The caller must be allowed to pass
         /// > all directories above the path.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_StatFilesystemRequest` message.
@@ -2747,6 +2935,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the process already watches too many
         /// > for other calls. PERMISSION_DENIED for anonymous callers.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_WatchRequest` message.
@@ -2782,6 +2972,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: NOT_LEADER; LIMIT_REACHED for more than 1,024 holders of a principal, or 4,096 in a cluster.
         /// > PERMISSION_DENIED for anonymous callers.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A stream of `Blocktree_V1_HoldLeasesRequest` messages.
@@ -2801,6 +2993,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Opens a session, whose operation ids make retries safe. Only for principals.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_FilesystemServiceOpenSessionRequest` message.
@@ -2829,6 +3023,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
         /// > "records" while the leader runs an earlier release.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_CancelOperationRequest` message.
@@ -2850,6 +3046,8 @@ extension Blocktree_V1_FilesystemService {
         /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
         /// > when earlier ones are answered. Only the leader of the cluster performs changes here: other processes answer them
         /// > with NOT_LEADER.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A stream of `Blocktree_V1_FilesystemServiceSessionRequest` messages.
@@ -2875,6 +3073,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: NOT_FOUND, also when the principal has no credential file; WRONG_TYPE for a credential file; LIMIT_REACHED
         /// > for more than 64 entries or keys.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_GrantRequest` message.
@@ -2897,6 +3097,8 @@ extension Blocktree_V1_FilesystemService {
         /// > data again; see ListTasks. Callers as for Grant, and for a file in a shared folder all writers of that folder.
         /// > 
         /// > Errors: WRONG_TYPE for a credential file; LIMIT_REACHED for too many tasks.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_RevokeRequest` message.
@@ -2916,6 +3118,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Replaces the key of a file or directory, and of everything below it, as Revoke does. Callers and errors as for
         /// > Revoke.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_RekeyRequest` message.
@@ -2938,6 +3142,8 @@ extension Blocktree_V1_FilesystemService {
         /// > still opens older data until a Rekey of the directory has finished. Can also undo the cut. Callers as for Grant.
         /// > 
         /// > Errors: DRAIN_REFUSED while the directory, or one below it, is being taken back from its cluster.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_CutOffRequest` message.
@@ -2959,6 +3165,8 @@ extension Blocktree_V1_FilesystemService {
         /// > inside another share, only that share's manager. The manager may change and end it. The owner of the root directory
         /// > may do all of this. Making and ending a share set the directory's mode to 0700, and empty its access list.
         /// > Errors: NOT_FOUND, NOT_DIRECTORY, PERMISSION_DENIED, SHARE_REFUSED, LIMIT_REACHED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_ChangeShareRequest` message.
@@ -2983,6 +3191,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks, or when the contents do not fit within a limit
         /// > on space; NOT_FOUND when there is no drain to cancel.
+        /// > 
+        /// > For operators; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_DrainRequest` message.
@@ -3005,6 +3215,8 @@ extension Blocktree_V1_FilesystemService {
         /// > of the root directory.
         /// > 
         /// > Errors: NOT_LEADER.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_ListTasksRequest` message.
@@ -3024,6 +3236,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Lists the shared folders that the caller belongs to or manages, also in clusters below. The owner of the root
         /// > directory gets all of them. Folders in the trash are left out. Not for anonymous callers.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_ListSharesRequest` message.
@@ -3046,6 +3260,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: BAD_SIGNATURE for a credential that does not verify, or is older than the present one or a removed one of
         /// > the same path; ALREADY_EXISTS; FORMER_PRINCIPAL; NOT_DIRECTORY for a path with symbolic links; LIMIT_REACHED.
+        /// > 
+        /// > For operators; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_AddCredentialRequest` message.
@@ -4368,6 +4584,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Describes a file or directory. The caller must be allowed to pass all directories above it.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_StatRequest` message.
@@ -4392,6 +4610,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Lists a directory, one page at a time. Needs permission to read the directory. Entries that exist the whole time
         /// > are listed exactly once, even if others are added or removed meanwhile.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ListRequest` message.
@@ -4417,6 +4637,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Creates a directory. Needs permission to write the parent directory.
         /// > 
         /// > Errors: ALREADY_EXISTS.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_MakeDirectoryRequest` message.
@@ -4442,6 +4664,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Creates a symbolic link. Needs permission to write the parent directory.
         /// > 
         /// > Errors: ALREADY_EXISTS.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_MakeSymbolicLinkRequest` message.
@@ -4467,6 +4691,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Returns the target of a symbolic link.
         /// > 
         /// > Errors: WRONG_TYPE for other files.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ReadSymbolicLinkRequest` message.
@@ -4494,6 +4720,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; WRONG_TYPE for a credential file; CROSS_GENERATION; MORE_READERS;
         /// > LIMIT_REACHED for more than 1,000 names.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_MakeLinkRequest` message.
@@ -4521,6 +4749,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the process does
         /// > not store the file, and the file changes during a read of more than 1 MiB. Read it again then.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ReadRequest` message.
@@ -4548,6 +4778,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE; for an open file
         /// > NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Blocktree_V1_WriteRequest` messages.
@@ -4580,6 +4812,8 @@ extension Blocktree_V1_FilesystemService {
         /// > A client that gives up calls CancelUpload. Earlier releases answer UNIMPLEMENTED: use Write then.
         /// > 
         /// > Errors: those of Write; UPLOAD_GONE; BUSY if another call has taken over the upload.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Blocktree_V1_UploadRequest` messages.
@@ -4604,6 +4838,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Deletes the stored pieces of an upload at once. End the Upload call first. Does nothing if the upload is complete,
         /// > gone, or that of another credential.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_CancelUploadRequest` message.
@@ -4629,6 +4865,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Sets the size of a file, in one atomic step. Added bytes read as zeros. Needs permission to write the file.
         /// > 
         /// > Errors: IS_DIRECTORY; WRONG_TYPE; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR and FENCED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_TruncateRequest` message.
@@ -4657,6 +4895,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; NOT_EMPTY; CROSS_GENERATION; MORE_READERS; LOOP for a directory that would be
         /// > moved into itself; WRONG_TYPE for credential files and directories that contain one.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_RenameRequest` message.
@@ -4687,6 +4927,8 @@ extension Blocktree_V1_FilesystemService {
         /// > DELEGATED.
         /// > 
         /// > People can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_RemoveRequest` message.
@@ -4723,6 +4965,8 @@ extension Blocktree_V1_FilesystemService {
         /// > A principal can have 8,192 files open at a process, and all principals together 16,384.
         /// > 
         /// > Errors: as for Read and Write; LIMIT_REACHED; ALREADY_EXISTS. Anonymous callers get PERMISSION_DENIED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_OpenFileRequest` message.
@@ -4747,6 +4991,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Renews the leases of open files. Call it every third of a lease, unless another actor owns the files. Only for the
         /// > principal that has opened them.
+        /// > 
+        /// > For applications; changes state. Local endpoint: by handle.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_KeepFilesRequest` message.
@@ -4773,6 +5019,8 @@ extension Blocktree_V1_FilesystemService {
         /// > not reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
         /// > 
         /// > Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: by handle.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_LockFileRequest` message.
@@ -4798,6 +5046,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Returns the lock that conflicts with a lock that an open file could request, if there is one. Locks nothing.
         /// > 
         /// > Errors: NO_SUCH_ACTOR.
+        /// > 
+        /// > For applications; only reads. Local endpoint: by handle.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_FindFileLockRequest` message.
@@ -4821,6 +5071,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Closes open files, and releases their locks. Ignores files that are closed already.
+        /// > 
+        /// > For applications; changes state. Local endpoint: by handle.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_CloseFilesRequest` message.
@@ -4848,6 +5100,8 @@ extension Blocktree_V1_FilesystemService {
         /// > with permission to write the file may set times.
         /// > 
         /// > Errors: NO_SUCH_ACTOR; LIMIT_REACHED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_SetAttributesRequest` message.
@@ -4873,6 +5127,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Returns the extended attributes of a file or directory. Needs permission to read it.
         /// > 
         /// > Errors: NO_SUCH_ACTOR; WRONG_TYPE for other types.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ReadExtendedAttributesRequest` message.
@@ -4900,6 +5156,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: TOO_LARGE for a value that never fits; LIMIT_REACHED when there is no room left; ALREADY_EXISTS;
         /// > NO_SUCH_ATTRIBUTE; NO_SUCH_ACTOR; WRONG_TYPE for other types.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ChangeExtendedAttributeRequest` message.
@@ -4924,6 +5182,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Returns how much disk space the cluster of the answering process has and uses. The caller must be allowed to pass
         /// > all directories above the path.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_StatFilesystemRequest` message.
@@ -4961,6 +5221,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the process already watches too many
         /// > for other calls. PERMISSION_DENIED for anonymous callers.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_WatchRequest` message.
@@ -5000,6 +5262,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: NOT_LEADER; LIMIT_REACHED for more than 1,024 holders of a principal, or 4,096 in a cluster.
         /// > PERMISSION_DENIED for anonymous callers.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Blocktree_V1_HoldLeasesRequest` messages.
@@ -5023,6 +5287,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Opens a session, whose operation ids make retries safe. Only for principals.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_FilesystemServiceOpenSessionRequest` message.
@@ -5056,6 +5322,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
         /// > "records" while the leader runs an earlier release.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_CancelOperationRequest` message.
@@ -5082,6 +5350,8 @@ extension Blocktree_V1_FilesystemService {
         /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
         /// > when earlier ones are answered. Only the leader of the cluster performs changes here: other processes answer them
         /// > with NOT_LEADER.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Blocktree_V1_FilesystemServiceSessionRequest` messages.
@@ -5111,6 +5381,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: NOT_FOUND, also when the principal has no credential file; WRONG_TYPE for a credential file; LIMIT_REACHED
         /// > for more than 64 entries or keys.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_GrantRequest` message.
@@ -5138,6 +5410,8 @@ extension Blocktree_V1_FilesystemService {
         /// > data again; see ListTasks. Callers as for Grant, and for a file in a shared folder all writers of that folder.
         /// > 
         /// > Errors: WRONG_TYPE for a credential file; LIMIT_REACHED for too many tasks.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_RevokeRequest` message.
@@ -5162,6 +5436,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Replaces the key of a file or directory, and of everything below it, as Revoke does. Callers and errors as for
         /// > Revoke.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_RekeyRequest` message.
@@ -5189,6 +5465,8 @@ extension Blocktree_V1_FilesystemService {
         /// > still opens older data until a Rekey of the directory has finished. Can also undo the cut. Callers as for Grant.
         /// > 
         /// > Errors: DRAIN_REFUSED while the directory, or one below it, is being taken back from its cluster.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_CutOffRequest` message.
@@ -5215,6 +5493,8 @@ extension Blocktree_V1_FilesystemService {
         /// > inside another share, only that share's manager. The manager may change and end it. The owner of the root directory
         /// > may do all of this. Making and ending a share set the directory's mode to 0700, and empty its access list.
         /// > Errors: NOT_FOUND, NOT_DIRECTORY, PERMISSION_DENIED, SHARE_REFUSED, LIMIT_REACHED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ChangeShareRequest` message.
@@ -5244,6 +5524,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks, or when the contents do not fit within a limit
         /// > on space; NOT_FOUND when there is no drain to cancel.
+        /// > 
+        /// > For operators; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_DrainRequest` message.
@@ -5271,6 +5553,8 @@ extension Blocktree_V1_FilesystemService {
         /// > of the root directory.
         /// > 
         /// > Errors: NOT_LEADER.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ListTasksRequest` message.
@@ -5295,6 +5579,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Lists the shared folders that the caller belongs to or manages, also in clusters below. The owner of the root
         /// > directory gets all of them. Folders in the trash are left out. Not for anonymous callers.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ListSharesRequest` message.
@@ -5322,6 +5608,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: BAD_SIGNATURE for a credential that does not verify, or is older than the present one or a removed one of
         /// > the same path; ALREADY_EXISTS; FORMER_PRINCIPAL; NOT_DIRECTORY for a path with symbolic links; LIMIT_REACHED.
+        /// > 
+        /// > For operators; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_AddCredentialRequest` message.
@@ -5393,6 +5681,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Describes a file or directory. The caller must be allowed to pass all directories above it.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_StatRequest` message.
@@ -5428,6 +5718,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Lists a directory, one page at a time. Needs permission to read the directory. Entries that exist the whole time
         /// > are listed exactly once, even if others are added or removed meanwhile.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ListRequest` message.
@@ -5464,6 +5756,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Creates a directory. Needs permission to write the parent directory.
         /// > 
         /// > Errors: ALREADY_EXISTS.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_MakeDirectoryRequest` message.
@@ -5500,6 +5794,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Creates a symbolic link. Needs permission to write the parent directory.
         /// > 
         /// > Errors: ALREADY_EXISTS.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_MakeSymbolicLinkRequest` message.
@@ -5536,6 +5832,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Returns the target of a symbolic link.
         /// > 
         /// > Errors: WRONG_TYPE for other files.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ReadSymbolicLinkRequest` message.
@@ -5574,6 +5872,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; WRONG_TYPE for a credential file; CROSS_GENERATION; MORE_READERS;
         /// > LIMIT_REACHED for more than 1,000 names.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_MakeLinkRequest` message.
@@ -5612,6 +5912,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the process does
         /// > not store the file, and the file changes during a read of more than 1 MiB. Read it again then.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ReadRequest` message.
@@ -5648,6 +5950,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE; for an open file
         /// > NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Blocktree_V1_WriteRequest` messages.
@@ -5691,6 +5995,8 @@ extension Blocktree_V1_FilesystemService {
         /// > A client that gives up calls CancelUpload. Earlier releases answer UNIMPLEMENTED: use Write then.
         /// > 
         /// > Errors: those of Write; UPLOAD_GONE; BUSY if another call has taken over the upload.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Blocktree_V1_UploadRequest` messages.
@@ -5724,6 +6030,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Deletes the stored pieces of an upload at once. End the Upload call first. Does nothing if the upload is complete,
         /// > gone, or that of another credential.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_CancelUploadRequest` message.
@@ -5760,6 +6068,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Sets the size of a file, in one atomic step. Added bytes read as zeros. Needs permission to write the file.
         /// > 
         /// > Errors: IS_DIRECTORY; WRONG_TYPE; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR and FENCED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_TruncateRequest` message.
@@ -5799,6 +6109,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; NOT_EMPTY; CROSS_GENERATION; MORE_READERS; LOOP for a directory that would be
         /// > moved into itself; WRONG_TYPE for credential files and directories that contain one.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_RenameRequest` message.
@@ -5840,6 +6152,8 @@ extension Blocktree_V1_FilesystemService {
         /// > DELEGATED.
         /// > 
         /// > People can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_RemoveRequest` message.
@@ -5887,6 +6201,8 @@ extension Blocktree_V1_FilesystemService {
         /// > A principal can have 8,192 files open at a process, and all principals together 16,384.
         /// > 
         /// > Errors: as for Read and Write; LIMIT_REACHED; ALREADY_EXISTS. Anonymous callers get PERMISSION_DENIED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_OpenFileRequest` message.
@@ -5922,6 +6238,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Renews the leases of open files. Call it every third of a lease, unless another actor owns the files. Only for the
         /// > principal that has opened them.
+        /// > 
+        /// > For applications; changes state. Local endpoint: by handle.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_KeepFilesRequest` message.
@@ -5959,6 +6277,8 @@ extension Blocktree_V1_FilesystemService {
         /// > not reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
         /// > 
         /// > Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: by handle.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_LockFileRequest` message.
@@ -5995,6 +6315,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Returns the lock that conflicts with a lock that an open file could request, if there is one. Locks nothing.
         /// > 
         /// > Errors: NO_SUCH_ACTOR.
+        /// > 
+        /// > For applications; only reads. Local endpoint: by handle.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_FindFileLockRequest` message.
@@ -6029,6 +6351,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Closes open files, and releases their locks. Ignores files that are closed already.
+        /// > 
+        /// > For applications; changes state. Local endpoint: by handle.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_CloseFilesRequest` message.
@@ -6067,6 +6391,8 @@ extension Blocktree_V1_FilesystemService {
         /// > with permission to write the file may set times.
         /// > 
         /// > Errors: NO_SUCH_ACTOR; LIMIT_REACHED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_SetAttributesRequest` message.
@@ -6103,6 +6429,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Returns the extended attributes of a file or directory. Needs permission to read it.
         /// > 
         /// > Errors: NO_SUCH_ACTOR; WRONG_TYPE for other types.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ReadExtendedAttributesRequest` message.
@@ -6141,6 +6469,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: TOO_LARGE for a value that never fits; LIMIT_REACHED when there is no room left; ALREADY_EXISTS;
         /// > NO_SUCH_ATTRIBUTE; NO_SUCH_ACTOR; WRONG_TYPE for other types.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ChangeExtendedAttributeRequest` message.
@@ -6176,6 +6506,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Returns how much disk space the cluster of the answering process has and uses. The caller must be allowed to pass
         /// > all directories above the path.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_StatFilesystemRequest` message.
@@ -6224,6 +6556,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the process already watches too many
         /// > for other calls. PERMISSION_DENIED for anonymous callers.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_WatchRequest` message.
@@ -6272,6 +6606,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: NOT_LEADER; LIMIT_REACHED for more than 1,024 holders of a principal, or 4,096 in a cluster.
         /// > PERMISSION_DENIED for anonymous callers.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Blocktree_V1_HoldLeasesRequest` messages.
@@ -6304,6 +6640,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Opens a session, whose operation ids make retries safe. Only for principals.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_FilesystemServiceOpenSessionRequest` message.
@@ -6348,6 +6686,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
         /// > "records" while the leader runs an earlier release.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_CancelOperationRequest` message.
@@ -6385,6 +6725,8 @@ extension Blocktree_V1_FilesystemService {
         /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
         /// > when earlier ones are answered. Only the leader of the cluster performs changes here: other processes answer them
         /// > with NOT_LEADER.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Blocktree_V1_FilesystemServiceSessionRequest` messages.
@@ -6423,6 +6765,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: NOT_FOUND, also when the principal has no credential file; WRONG_TYPE for a credential file; LIMIT_REACHED
         /// > for more than 64 entries or keys.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_GrantRequest` message.
@@ -6461,6 +6805,8 @@ extension Blocktree_V1_FilesystemService {
         /// > data again; see ListTasks. Callers as for Grant, and for a file in a shared folder all writers of that folder.
         /// > 
         /// > Errors: WRONG_TYPE for a credential file; LIMIT_REACHED for too many tasks.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_RevokeRequest` message.
@@ -6496,6 +6842,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Replaces the key of a file or directory, and of everything below it, as Revoke does. Callers and errors as for
         /// > Revoke.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_RekeyRequest` message.
@@ -6534,6 +6882,8 @@ extension Blocktree_V1_FilesystemService {
         /// > still opens older data until a Rekey of the directory has finished. Can also undo the cut. Callers as for Grant.
         /// > 
         /// > Errors: DRAIN_REFUSED while the directory, or one below it, is being taken back from its cluster.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_CutOffRequest` message.
@@ -6571,6 +6921,8 @@ extension Blocktree_V1_FilesystemService {
         /// > inside another share, only that share's manager. The manager may change and end it. The owner of the root directory
         /// > may do all of this. Making and ending a share set the directory's mode to 0700, and empty its access list.
         /// > Errors: NOT_FOUND, NOT_DIRECTORY, PERMISSION_DENIED, SHARE_REFUSED, LIMIT_REACHED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ChangeShareRequest` message.
@@ -6611,6 +6963,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks, or when the contents do not fit within a limit
         /// > on space; NOT_FOUND when there is no drain to cancel.
+        /// > 
+        /// > For operators; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_DrainRequest` message.
@@ -6649,6 +7003,8 @@ extension Blocktree_V1_FilesystemService {
         /// > of the root directory.
         /// > 
         /// > Errors: NOT_LEADER.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ListTasksRequest` message.
@@ -6684,6 +7040,8 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Lists the shared folders that the caller belongs to or manages, also in clusters below. The owner of the root
         /// > directory gets all of them. Folders in the trash are left out. Not for anonymous callers.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ListSharesRequest` message.
@@ -6722,6 +7080,8 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > Errors: BAD_SIGNATURE for a credential that does not verify, or is older than the present one or a removed one of
         /// > the same path; ALREADY_EXISTS; FORMER_PRINCIPAL; NOT_DIRECTORY for a path with symbolic links; LIMIT_REACHED.
+        /// > 
+        /// > For operators; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_AddCredentialRequest` message.
@@ -6761,6 +7121,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Describes a file or directory. The caller must be allowed to pass all directories above it.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_StatRequest` message.
@@ -6791,6 +7153,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// >
     /// > Lists a directory, one page at a time. Needs permission to read the directory. Entries that exist the whole time
     /// > are listed exactly once, even if others are added or removed meanwhile.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_ListRequest` message.
@@ -6822,6 +7186,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Creates a directory. Needs permission to write the parent directory.
     /// > 
     /// > Errors: ALREADY_EXISTS.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_MakeDirectoryRequest` message.
@@ -6853,6 +7219,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Creates a symbolic link. Needs permission to write the parent directory.
     /// > 
     /// > Errors: ALREADY_EXISTS.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_MakeSymbolicLinkRequest` message.
@@ -6884,6 +7252,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Returns the target of a symbolic link.
     /// > 
     /// > Errors: WRONG_TYPE for other files.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_ReadSymbolicLinkRequest` message.
@@ -6917,6 +7287,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > 
     /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; WRONG_TYPE for a credential file; CROSS_GENERATION; MORE_READERS;
     /// > LIMIT_REACHED for more than 1,000 names.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_MakeLinkRequest` message.
@@ -6950,6 +7322,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > 
     /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the process does
     /// > not store the file, and the file changes during a read of more than 1 MiB. Read it again then.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_ReadRequest` message.
@@ -6981,6 +7355,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > 
     /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE; for an open file
     /// > NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A streaming request producing `Blocktree_V1_WriteRequest` messages.
@@ -7019,6 +7395,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > A client that gives up calls CancelUpload. Earlier releases answer UNIMPLEMENTED: use Write then.
     /// > 
     /// > Errors: those of Write; UPLOAD_GONE; BUSY if another call has taken over the upload.
+    /// > 
+    /// > For applications; changes state. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - request: A streaming request producing `Blocktree_V1_UploadRequest` messages.
@@ -7047,6 +7425,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// >
     /// > Deletes the stored pieces of an upload at once. End the Upload call first. Does nothing if the upload is complete,
     /// > gone, or that of another credential.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_CancelUploadRequest` message.
@@ -7078,6 +7458,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Sets the size of a file, in one atomic step. Added bytes read as zeros. Needs permission to write the file.
     /// > 
     /// > Errors: IS_DIRECTORY; WRONG_TYPE; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR and FENCED.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_TruncateRequest` message.
@@ -7112,6 +7494,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > 
     /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; NOT_EMPTY; CROSS_GENERATION; MORE_READERS; LOOP for a directory that would be
     /// > moved into itself; WRONG_TYPE for credential files and directories that contain one.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_RenameRequest` message.
@@ -7148,6 +7532,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > DELEGATED.
     /// > 
     /// > People can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_RemoveRequest` message.
@@ -7190,6 +7576,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > A principal can have 8,192 files open at a process, and all principals together 16,384.
     /// > 
     /// > Errors: as for Read and Write; LIMIT_REACHED; ALREADY_EXISTS. Anonymous callers get PERMISSION_DENIED.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_OpenFileRequest` message.
@@ -7220,6 +7608,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// >
     /// > Renews the leases of open files. Call it every third of a lease, unless another actor owns the files. Only for the
     /// > principal that has opened them.
+    /// > 
+    /// > For applications; changes state. Local endpoint: by handle.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_KeepFilesRequest` message.
@@ -7252,6 +7642,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > not reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
     /// > 
     /// > Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED.
+    /// > 
+    /// > For applications; changes state. Local endpoint: by handle.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_LockFileRequest` message.
@@ -7283,6 +7675,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Returns the lock that conflicts with a lock that an open file could request, if there is one. Locks nothing.
     /// > 
     /// > Errors: NO_SUCH_ACTOR.
+    /// > 
+    /// > For applications; only reads. Local endpoint: by handle.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_FindFileLockRequest` message.
@@ -7312,6 +7706,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Closes open files, and releases their locks. Ignores files that are closed already.
+    /// > 
+    /// > For applications; changes state. Local endpoint: by handle.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_CloseFilesRequest` message.
@@ -7345,6 +7741,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > with permission to write the file may set times.
     /// > 
     /// > Errors: NO_SUCH_ACTOR; LIMIT_REACHED.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_SetAttributesRequest` message.
@@ -7376,6 +7774,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Returns the extended attributes of a file or directory. Needs permission to read it.
     /// > 
     /// > Errors: NO_SUCH_ACTOR; WRONG_TYPE for other types.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_ReadExtendedAttributesRequest` message.
@@ -7409,6 +7809,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > 
     /// > Errors: TOO_LARGE for a value that never fits; LIMIT_REACHED when there is no room left; ALREADY_EXISTS;
     /// > NO_SUCH_ATTRIBUTE; NO_SUCH_ACTOR; WRONG_TYPE for other types.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_ChangeExtendedAttributeRequest` message.
@@ -7439,6 +7841,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// >
     /// > Returns how much disk space the cluster of the answering process has and uses. The caller must be allowed to pass
     /// > all directories above the path.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_StatFilesystemRequest` message.
@@ -7482,6 +7886,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > 
     /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the process already watches too many
     /// > for other calls. PERMISSION_DENIED for anonymous callers.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_WatchRequest` message.
@@ -7525,6 +7931,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > 
     /// > Errors: NOT_LEADER; LIMIT_REACHED for more than 1,024 holders of a principal, or 4,096 in a cluster.
     /// > PERMISSION_DENIED for anonymous callers.
+    /// > 
+    /// > For applications; changes state. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - request: A streaming request producing `Blocktree_V1_HoldLeasesRequest` messages.
@@ -7552,6 +7960,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Opens a session, whose operation ids make retries safe. Only for principals.
+    /// > 
+    /// > For applications; changes state. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_FilesystemServiceOpenSessionRequest` message.
@@ -7591,6 +8001,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > 
     /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
     /// > "records" while the leader runs an earlier release.
+    /// > 
+    /// > For applications; changes state. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_CancelOperationRequest` message.
@@ -7623,6 +8035,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
     /// > when earlier ones are answered. Only the leader of the cluster performs changes here: other processes answer them
     /// > with NOT_LEADER.
+    /// > 
+    /// > For applications; changes state. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - request: A streaming request producing `Blocktree_V1_FilesystemServiceSessionRequest` messages.
@@ -7656,6 +8070,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > 
     /// > Errors: NOT_FOUND, also when the principal has no credential file; WRONG_TYPE for a credential file; LIMIT_REACHED
     /// > for more than 64 entries or keys.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_GrantRequest` message.
@@ -7689,6 +8105,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > data again; see ListTasks. Callers as for Grant, and for a file in a shared folder all writers of that folder.
     /// > 
     /// > Errors: WRONG_TYPE for a credential file; LIMIT_REACHED for too many tasks.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_RevokeRequest` message.
@@ -7719,6 +8137,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// >
     /// > Replaces the key of a file or directory, and of everything below it, as Revoke does. Callers and errors as for
     /// > Revoke.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_RekeyRequest` message.
@@ -7752,6 +8172,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > still opens older data until a Rekey of the directory has finished. Can also undo the cut. Callers as for Grant.
     /// > 
     /// > Errors: DRAIN_REFUSED while the directory, or one below it, is being taken back from its cluster.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_CutOffRequest` message.
@@ -7784,6 +8206,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > inside another share, only that share's manager. The manager may change and end it. The owner of the root directory
     /// > may do all of this. Making and ending a share set the directory's mode to 0700, and empty its access list.
     /// > Errors: NOT_FOUND, NOT_DIRECTORY, PERMISSION_DENIED, SHARE_REFUSED, LIMIT_REACHED.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_ChangeShareRequest` message.
@@ -7819,6 +8243,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > 
     /// > Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks, or when the contents do not fit within a limit
     /// > on space; NOT_FOUND when there is no drain to cancel.
+    /// > 
+    /// > For operators; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_DrainRequest` message.
@@ -7852,6 +8278,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > of the root directory.
     /// > 
     /// > Errors: NOT_LEADER.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_ListTasksRequest` message.
@@ -7882,6 +8310,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// >
     /// > Lists the shared folders that the caller belongs to or manages, also in clusters below. The owner of the root
     /// > directory gets all of them. Folders in the trash are left out. Not for anonymous callers.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_ListSharesRequest` message.
@@ -7915,6 +8345,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > 
     /// > Errors: BAD_SIGNATURE for a credential that does not verify, or is older than the present one or a removed one of
     /// > the same path; ALREADY_EXISTS; FORMER_PRINCIPAL; NOT_DIRECTORY for a path with symbolic links; LIMIT_REACHED.
+    /// > 
+    /// > For operators; changes state. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_AddCredentialRequest` message.
@@ -7948,6 +8380,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Describes a file or directory. The caller must be allowed to pass all directories above it.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -7982,6 +8416,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// >
     /// > Lists a directory, one page at a time. Needs permission to read the directory. Entries that exist the whole time
     /// > are listed exactly once, even if others are added or removed meanwhile.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -8017,6 +8453,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Creates a directory. Needs permission to write the parent directory.
     /// > 
     /// > Errors: ALREADY_EXISTS.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -8052,6 +8490,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Creates a symbolic link. Needs permission to write the parent directory.
     /// > 
     /// > Errors: ALREADY_EXISTS.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -8087,6 +8527,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Returns the target of a symbolic link.
     /// > 
     /// > Errors: WRONG_TYPE for other files.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -8124,6 +8566,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > 
     /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; WRONG_TYPE for a credential file; CROSS_GENERATION; MORE_READERS;
     /// > LIMIT_REACHED for more than 1,000 names.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -8161,6 +8605,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > 
     /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the process does
     /// > not store the file, and the file changes during a read of more than 1 MiB. Read it again then.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -8196,6 +8642,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > 
     /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE; for an open file
     /// > NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -8239,6 +8687,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > A client that gives up calls CancelUpload. Earlier releases answer UNIMPLEMENTED: use Write then.
     /// > 
     /// > Errors: those of Write; UPLOAD_GONE; BUSY if another call has taken over the upload.
+    /// > 
+    /// > For applications; changes state. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -8272,6 +8722,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// >
     /// > Deletes the stored pieces of an upload at once. End the Upload call first. Does nothing if the upload is complete,
     /// > gone, or that of another credential.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -8307,6 +8759,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Sets the size of a file, in one atomic step. Added bytes read as zeros. Needs permission to write the file.
     /// > 
     /// > Errors: IS_DIRECTORY; WRONG_TYPE; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR and FENCED.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -8345,6 +8799,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > 
     /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; NOT_EMPTY; CROSS_GENERATION; MORE_READERS; LOOP for a directory that would be
     /// > moved into itself; WRONG_TYPE for credential files and directories that contain one.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -8385,6 +8841,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > DELEGATED.
     /// > 
     /// > People can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -8431,6 +8889,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > A principal can have 8,192 files open at a process, and all principals together 16,384.
     /// > 
     /// > Errors: as for Read and Write; LIMIT_REACHED; ALREADY_EXISTS. Anonymous callers get PERMISSION_DENIED.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -8465,6 +8925,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// >
     /// > Renews the leases of open files. Call it every third of a lease, unless another actor owns the files. Only for the
     /// > principal that has opened them.
+    /// > 
+    /// > For applications; changes state. Local endpoint: by handle.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -8501,6 +8963,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > not reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
     /// > 
     /// > Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED.
+    /// > 
+    /// > For applications; changes state. Local endpoint: by handle.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -8536,6 +9000,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Returns the lock that conflicts with a lock that an open file could request, if there is one. Locks nothing.
     /// > 
     /// > Errors: NO_SUCH_ACTOR.
+    /// > 
+    /// > For applications; only reads. Local endpoint: by handle.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -8569,6 +9035,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Closes open files, and releases their locks. Ignores files that are closed already.
+    /// > 
+    /// > For applications; changes state. Local endpoint: by handle.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -8606,6 +9074,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > with permission to write the file may set times.
     /// > 
     /// > Errors: NO_SUCH_ACTOR; LIMIT_REACHED.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -8641,6 +9111,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Returns the extended attributes of a file or directory. Needs permission to read it.
     /// > 
     /// > Errors: NO_SUCH_ACTOR; WRONG_TYPE for other types.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -8678,6 +9150,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > 
     /// > Errors: TOO_LARGE for a value that never fits; LIMIT_REACHED when there is no room left; ALREADY_EXISTS;
     /// > NO_SUCH_ATTRIBUTE; NO_SUCH_ACTOR; WRONG_TYPE for other types.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -8712,6 +9186,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// >
     /// > Returns how much disk space the cluster of the answering process has and uses. The caller must be allowed to pass
     /// > all directories above the path.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -8759,6 +9235,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > 
     /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the process already watches too many
     /// > for other calls. PERMISSION_DENIED for anonymous callers.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -8806,6 +9284,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > 
     /// > Errors: NOT_LEADER; LIMIT_REACHED for more than 1,024 holders of a principal, or 4,096 in a cluster.
     /// > PERMISSION_DENIED for anonymous callers.
+    /// > 
+    /// > For applications; changes state. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -8838,6 +9318,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Opens a session, whose operation ids make retries safe. Only for principals.
+    /// > 
+    /// > For applications; changes state. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -8881,6 +9363,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > 
     /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
     /// > "records" while the leader runs an earlier release.
+    /// > 
+    /// > For applications; changes state. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -8917,6 +9401,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
     /// > when earlier ones are answered. Only the leader of the cluster performs changes here: other processes answer them
     /// > with NOT_LEADER.
+    /// > 
+    /// > For applications; changes state. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -8955,6 +9441,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > 
     /// > Errors: NOT_FOUND, also when the principal has no credential file; WRONG_TYPE for a credential file; LIMIT_REACHED
     /// > for more than 64 entries or keys.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -8992,6 +9480,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > data again; see ListTasks. Callers as for Grant, and for a file in a shared folder all writers of that folder.
     /// > 
     /// > Errors: WRONG_TYPE for a credential file; LIMIT_REACHED for too many tasks.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -9026,6 +9516,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// >
     /// > Replaces the key of a file or directory, and of everything below it, as Revoke does. Callers and errors as for
     /// > Revoke.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -9063,6 +9555,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > still opens older data until a Rekey of the directory has finished. Can also undo the cut. Callers as for Grant.
     /// > 
     /// > Errors: DRAIN_REFUSED while the directory, or one below it, is being taken back from its cluster.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -9099,6 +9593,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > inside another share, only that share's manager. The manager may change and end it. The owner of the root directory
     /// > may do all of this. Making and ending a share set the directory's mode to 0700, and empty its access list.
     /// > Errors: NOT_FOUND, NOT_DIRECTORY, PERMISSION_DENIED, SHARE_REFUSED, LIMIT_REACHED.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -9138,6 +9634,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > 
     /// > Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks, or when the contents do not fit within a limit
     /// > on space; NOT_FOUND when there is no drain to cancel.
+    /// > 
+    /// > For operators; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -9175,6 +9673,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > of the root directory.
     /// > 
     /// > Errors: NOT_LEADER.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -9209,6 +9709,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// >
     /// > Lists the shared folders that the caller belongs to or manages, also in clusters below. The owner of the root
     /// > directory gets all of them. Folders in the trash are left out. Not for anonymous callers.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -9246,6 +9748,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > 
     /// > Errors: BAD_SIGNATURE for a credential that does not verify, or is older than the present one or a removed one of
     /// > the same path; ALREADY_EXISTS; FORMER_PRINCIPAL; NOT_DIRECTORY for a path with symbolic links; LIMIT_REACHED.
+    /// > 
+    /// > For operators; changes state. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - message: request message to send.

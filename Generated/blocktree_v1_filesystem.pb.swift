@@ -3374,7 +3374,8 @@ public nonisolated struct Blocktree_V1_StatFilesystemResponse: Sendable {
   /// Number of removed files and directories in the trash, at the last count. 0 if the process does not know.
   public var trashItems: UInt64 = 0
 
-  /// The limits on space that cover the path or the caller, innermost directory first. Empty from earlier releases.
+  /// The limits on space that cover the path or the caller, innermost directory first. For a file that the caller may
+  /// write, its owner's limit replaces the caller's. Empty from earlier releases.
   public var limits: [Blocktree_V1_SpaceLimit] = []
 
   /// Number of items in the trash that were deleted before their time to make room. The count returns to 0 after seven

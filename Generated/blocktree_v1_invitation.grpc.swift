@@ -104,6 +104,8 @@ extension Blocktree_V1_InvitationService {
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED; MESSAGE_EXPIRED at the end of the lifetime;
         /// > ACTOR_STOPPED when the process stops.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_InviteRequest` messages.
@@ -128,6 +130,8 @@ extension Blocktree_V1_InvitationService {
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED; MAILBOX_FULL for too many calls at a time;
         /// > MESSAGE_EXPIRED.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_JoinRequest` messages.
@@ -176,6 +180,8 @@ extension Blocktree_V1_InvitationService {
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED; MESSAGE_EXPIRED at the end of the lifetime;
         /// > ACTOR_STOPPED when the process stops.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_InviteRequest` messages.
@@ -200,6 +206,8 @@ extension Blocktree_V1_InvitationService {
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED; MAILBOX_FULL for too many calls at a time;
         /// > MESSAGE_EXPIRED.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_JoinRequest` message.
@@ -246,6 +254,8 @@ extension Blocktree_V1_InvitationService {
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED; MESSAGE_EXPIRED at the end of the lifetime;
         /// > ACTOR_STOPPED when the process stops.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A stream of `Blocktree_V1_InviteRequest` messages.
@@ -271,6 +281,8 @@ extension Blocktree_V1_InvitationService {
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED; MAILBOX_FULL for too many calls at a time;
         /// > MESSAGE_EXPIRED.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_JoinRequest` message.
@@ -399,6 +411,8 @@ extension Blocktree_V1_InvitationService {
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED; MESSAGE_EXPIRED at the end of the lifetime;
         /// > ACTOR_STOPPED when the process stops.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Blocktree_V1_InviteRequest` messages.
@@ -428,6 +442,8 @@ extension Blocktree_V1_InvitationService {
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED; MAILBOX_FULL for too many calls at a time;
         /// > MESSAGE_EXPIRED.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_JoinRequest` message.
@@ -489,6 +505,8 @@ extension Blocktree_V1_InvitationService {
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED; MESSAGE_EXPIRED at the end of the lifetime;
         /// > ACTOR_STOPPED when the process stops.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Blocktree_V1_InviteRequest` messages.
@@ -527,6 +545,8 @@ extension Blocktree_V1_InvitationService {
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED; MAILBOX_FULL for too many calls at a time;
         /// > MESSAGE_EXPIRED.
+        /// > 
+        /// > For operators; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_JoinRequest` message.
@@ -572,6 +592,8 @@ extension Blocktree_V1_InvitationService.ClientProtocol {
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED; MESSAGE_EXPIRED at the end of the lifetime;
     /// > ACTOR_STOPPED when the process stops.
+    /// > 
+    /// > For operators; changes state.
     ///
     /// - Parameters:
     ///   - request: A streaming request producing `Blocktree_V1_InviteRequest` messages.
@@ -605,6 +627,8 @@ extension Blocktree_V1_InvitationService.ClientProtocol {
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED; MAILBOX_FULL for too many calls at a time;
     /// > MESSAGE_EXPIRED.
+    /// > 
+    /// > For operators; changes state.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_JoinRequest` message.
@@ -644,6 +668,8 @@ extension Blocktree_V1_InvitationService.ClientProtocol {
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED; MESSAGE_EXPIRED at the end of the lifetime;
     /// > ACTOR_STOPPED when the process stops.
+    /// > 
+    /// > For operators; changes state.
     ///
     /// - Parameters:
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -682,6 +708,8 @@ extension Blocktree_V1_InvitationService.ClientProtocol {
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED; MAILBOX_FULL for too many calls at a time;
     /// > MESSAGE_EXPIRED.
+    /// > 
+    /// > For operators; changes state.
     ///
     /// - Parameters:
     ///   - message: request message to send.

@@ -122,6 +122,8 @@ extension Blocktree_V1_LinkService {
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; OFFER_REFUSED; PROCESS_NOT_CONNECTED; CONNECTION_NOT_MADE;
         /// > LIMIT_REACHED.
+        /// > 
+        /// > For applications; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_ConnectRequest` messages.
@@ -143,6 +145,8 @@ extension Blocktree_V1_LinkService {
         /// > owner of the root directory.
         /// > 
         /// > Errors: PERMISSION_DENIED.
+        /// > 
+        /// > For operators; only reads.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_ListLinksRequest` messages.
@@ -165,6 +169,8 @@ extension Blocktree_V1_LinkService {
         /// > directory, and of those above.
         /// > 
         /// > Errors: PERMISSION_DENIED.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_DrainTunnelsRequest` messages.
@@ -217,6 +223,8 @@ extension Blocktree_V1_LinkService {
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; OFFER_REFUSED; PROCESS_NOT_CONNECTED; CONNECTION_NOT_MADE;
         /// > LIMIT_REACHED.
+        /// > 
+        /// > For applications; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ConnectRequest` message.
@@ -238,6 +246,8 @@ extension Blocktree_V1_LinkService {
         /// > owner of the root directory.
         /// > 
         /// > Errors: PERMISSION_DENIED.
+        /// > 
+        /// > For operators; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ListLinksRequest` message.
@@ -260,6 +270,8 @@ extension Blocktree_V1_LinkService {
         /// > directory, and of those above.
         /// > 
         /// > Errors: PERMISSION_DENIED.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_DrainTunnelsRequest` message.
@@ -310,6 +322,8 @@ extension Blocktree_V1_LinkService {
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; OFFER_REFUSED; PROCESS_NOT_CONNECTED; CONNECTION_NOT_MADE;
         /// > LIMIT_REACHED.
+        /// > 
+        /// > For applications; changes state.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_ConnectRequest` message.
@@ -331,6 +345,8 @@ extension Blocktree_V1_LinkService {
         /// > owner of the root directory.
         /// > 
         /// > Errors: PERMISSION_DENIED.
+        /// > 
+        /// > For operators; only reads.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_ListLinksRequest` message.
@@ -353,6 +369,8 @@ extension Blocktree_V1_LinkService {
         /// > directory, and of those above.
         /// > 
         /// > Errors: PERMISSION_DENIED.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_DrainTunnelsRequest` message.
@@ -527,6 +545,8 @@ extension Blocktree_V1_LinkService {
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; OFFER_REFUSED; PROCESS_NOT_CONNECTED; CONNECTION_NOT_MADE;
         /// > LIMIT_REACHED.
+        /// > 
+        /// > For applications; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ConnectRequest` message.
@@ -553,6 +573,8 @@ extension Blocktree_V1_LinkService {
         /// > owner of the root directory.
         /// > 
         /// > Errors: PERMISSION_DENIED.
+        /// > 
+        /// > For operators; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ListLinksRequest` message.
@@ -580,6 +602,8 @@ extension Blocktree_V1_LinkService {
         /// > directory, and of those above.
         /// > 
         /// > Errors: PERMISSION_DENIED.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_DrainTunnelsRequest` message.
@@ -645,6 +669,8 @@ extension Blocktree_V1_LinkService {
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; OFFER_REFUSED; PROCESS_NOT_CONNECTED; CONNECTION_NOT_MADE;
         /// > LIMIT_REACHED.
+        /// > 
+        /// > For applications; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ConnectRequest` message.
@@ -682,6 +708,8 @@ extension Blocktree_V1_LinkService {
         /// > owner of the root directory.
         /// > 
         /// > Errors: PERMISSION_DENIED.
+        /// > 
+        /// > For operators; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ListLinksRequest` message.
@@ -720,6 +748,8 @@ extension Blocktree_V1_LinkService {
         /// > directory, and of those above.
         /// > 
         /// > Errors: PERMISSION_DENIED.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_DrainTunnelsRequest` message.
@@ -769,6 +799,8 @@ extension Blocktree_V1_LinkService.ClientProtocol {
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; OFFER_REFUSED; PROCESS_NOT_CONNECTED; CONNECTION_NOT_MADE;
     /// > LIMIT_REACHED.
+    /// > 
+    /// > For applications; changes state.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_ConnectRequest` message.
@@ -801,6 +833,8 @@ extension Blocktree_V1_LinkService.ClientProtocol {
     /// > owner of the root directory.
     /// > 
     /// > Errors: PERMISSION_DENIED.
+    /// > 
+    /// > For operators; only reads.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_ListLinksRequest` message.
@@ -834,6 +868,8 @@ extension Blocktree_V1_LinkService.ClientProtocol {
     /// > directory, and of those above.
     /// > 
     /// > Errors: PERMISSION_DENIED.
+    /// > 
+    /// > For nodes only; changes state.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_DrainTunnelsRequest` message.
@@ -877,6 +913,8 @@ extension Blocktree_V1_LinkService.ClientProtocol {
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; OFFER_REFUSED; PROCESS_NOT_CONNECTED; CONNECTION_NOT_MADE;
     /// > LIMIT_REACHED.
+    /// > 
+    /// > For applications; changes state.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -913,6 +951,8 @@ extension Blocktree_V1_LinkService.ClientProtocol {
     /// > owner of the root directory.
     /// > 
     /// > Errors: PERMISSION_DENIED.
+    /// > 
+    /// > For operators; only reads.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -950,6 +990,8 @@ extension Blocktree_V1_LinkService.ClientProtocol {
     /// > directory, and of those above.
     /// > 
     /// > Errors: PERMISSION_DENIED.
+    /// > 
+    /// > For nodes only; changes state.
     ///
     /// - Parameters:
     ///   - message: request message to send.

@@ -113,6 +113,8 @@ extension Blocktree_V1_MemberService {
         /// > - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
         /// > - MEMBER_RUNS_TWICE: another process runs as the same member, from a copy of its store, and was started earlier.
         /// > - NOT_SERVING: the process has no store yet, or is stopping.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_DeliverRequest` messages.
@@ -133,6 +135,8 @@ extension Blocktree_V1_MemberService {
         /// > Returns the identity of a process, before it is made a member or a stream is opened to it.
         /// > 
         /// > Errors: PERMISSION_DENIED; WRONG_GENERATION; STALE_INCARNATION as for Deliver; NOT_SERVING; INVALID_REQUEST.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_IntroduceRequest` messages.
@@ -161,6 +165,8 @@ extension Blocktree_V1_MemberService {
         /// > - CHANGING: the membership is changing.
         /// > - NEEDED: no majority would be left.
         /// > - LAGGING: another voter is not connected, or does not have all entries.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_ReleaseRequest` messages.
@@ -204,6 +210,8 @@ extension Blocktree_V1_MemberService {
         /// > - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
         /// > - MEMBER_RUNS_TWICE: another process runs as the same member, from a copy of its store, and was started earlier.
         /// > - NOT_SERVING: the process has no store yet, or is stopping.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_DeliverRequest` messages.
@@ -224,6 +232,8 @@ extension Blocktree_V1_MemberService {
         /// > Returns the identity of a process, before it is made a member or a stream is opened to it.
         /// > 
         /// > Errors: PERMISSION_DENIED; WRONG_GENERATION; STALE_INCARNATION as for Deliver; NOT_SERVING; INVALID_REQUEST.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_IntroduceRequest` message.
@@ -252,6 +262,8 @@ extension Blocktree_V1_MemberService {
         /// > - CHANGING: the membership is changing.
         /// > - NEEDED: no majority would be left.
         /// > - LAGGING: another voter is not connected, or does not have all entries.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ReleaseRequest` message.
@@ -293,6 +305,8 @@ extension Blocktree_V1_MemberService {
         /// > - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
         /// > - MEMBER_RUNS_TWICE: another process runs as the same member, from a copy of its store, and was started earlier.
         /// > - NOT_SERVING: the process has no store yet, or is stopping.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A stream of `Blocktree_V1_DeliverRequest` messages.
@@ -313,6 +327,8 @@ extension Blocktree_V1_MemberService {
         /// > Returns the identity of a process, before it is made a member or a stream is opened to it.
         /// > 
         /// > Errors: PERMISSION_DENIED; WRONG_GENERATION; STALE_INCARNATION as for Deliver; NOT_SERVING; INVALID_REQUEST.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_IntroduceRequest` message.
@@ -341,6 +357,8 @@ extension Blocktree_V1_MemberService {
         /// > - CHANGING: the membership is changing.
         /// > - NEEDED: no majority would be left.
         /// > - LAGGING: another voter is not connected, or does not have all entries.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_ReleaseRequest` message.
@@ -506,6 +524,8 @@ extension Blocktree_V1_MemberService {
         /// > - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
         /// > - MEMBER_RUNS_TWICE: another process runs as the same member, from a copy of its store, and was started earlier.
         /// > - NOT_SERVING: the process has no store yet, or is stopping.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Blocktree_V1_DeliverRequest` messages.
@@ -531,6 +551,8 @@ extension Blocktree_V1_MemberService {
         /// > Returns the identity of a process, before it is made a member or a stream is opened to it.
         /// > 
         /// > Errors: PERMISSION_DENIED; WRONG_GENERATION; STALE_INCARNATION as for Deliver; NOT_SERVING; INVALID_REQUEST.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_IntroduceRequest` message.
@@ -564,6 +586,8 @@ extension Blocktree_V1_MemberService {
         /// > - CHANGING: the membership is changing.
         /// > - NEEDED: no majority would be left.
         /// > - LAGGING: another voter is not connected, or does not have all entries.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ReleaseRequest` message.
@@ -620,6 +644,8 @@ extension Blocktree_V1_MemberService {
         /// > - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
         /// > - MEMBER_RUNS_TWICE: another process runs as the same member, from a copy of its store, and was started earlier.
         /// > - NOT_SERVING: the process has no store yet, or is stopping.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Blocktree_V1_DeliverRequest` messages.
@@ -656,6 +682,8 @@ extension Blocktree_V1_MemberService {
         /// > Returns the identity of a process, before it is made a member or a stream is opened to it.
         /// > 
         /// > Errors: PERMISSION_DENIED; WRONG_GENERATION; STALE_INCARNATION as for Deliver; NOT_SERVING; INVALID_REQUEST.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_IntroduceRequest` message.
@@ -700,6 +728,8 @@ extension Blocktree_V1_MemberService {
         /// > - CHANGING: the membership is changing.
         /// > - NEEDED: no majority would be left.
         /// > - LAGGING: another voter is not connected, or does not have all entries.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ReleaseRequest` message.
@@ -750,6 +780,8 @@ extension Blocktree_V1_MemberService.ClientProtocol {
     /// > - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
     /// > - MEMBER_RUNS_TWICE: another process runs as the same member, from a copy of its store, and was started earlier.
     /// > - NOT_SERVING: the process has no store yet, or is stopping.
+    /// > 
+    /// > For nodes only; changes state.
     ///
     /// - Parameters:
     ///   - request: A streaming request producing `Blocktree_V1_DeliverRequest` messages.
@@ -781,6 +813,8 @@ extension Blocktree_V1_MemberService.ClientProtocol {
     /// > Returns the identity of a process, before it is made a member or a stream is opened to it.
     /// > 
     /// > Errors: PERMISSION_DENIED; WRONG_GENERATION; STALE_INCARNATION as for Deliver; NOT_SERVING; INVALID_REQUEST.
+    /// > 
+    /// > For nodes only; changes state.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_IntroduceRequest` message.
@@ -820,6 +854,8 @@ extension Blocktree_V1_MemberService.ClientProtocol {
     /// > - CHANGING: the membership is changing.
     /// > - NEEDED: no majority would be left.
     /// > - LAGGING: another voter is not connected, or does not have all entries.
+    /// > 
+    /// > For nodes only; changes state.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_ReleaseRequest` message.
@@ -864,6 +900,8 @@ extension Blocktree_V1_MemberService.ClientProtocol {
     /// > - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
     /// > - MEMBER_RUNS_TWICE: another process runs as the same member, from a copy of its store, and was started earlier.
     /// > - NOT_SERVING: the process has no store yet, or is stopping.
+    /// > 
+    /// > For nodes only; changes state.
     ///
     /// - Parameters:
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -900,6 +938,8 @@ extension Blocktree_V1_MemberService.ClientProtocol {
     /// > Returns the identity of a process, before it is made a member or a stream is opened to it.
     /// > 
     /// > Errors: PERMISSION_DENIED; WRONG_GENERATION; STALE_INCARNATION as for Deliver; NOT_SERVING; INVALID_REQUEST.
+    /// > 
+    /// > For nodes only; changes state.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -943,6 +983,8 @@ extension Blocktree_V1_MemberService.ClientProtocol {
     /// > - CHANGING: the membership is changing.
     /// > - NEEDED: no majority would be left.
     /// > - LAGGING: another voter is not connected, or does not have all entries.
+    /// > 
+    /// > For nodes only; changes state.
     ///
     /// - Parameters:
     ///   - message: request message to send.

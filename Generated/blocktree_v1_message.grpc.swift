@@ -175,6 +175,8 @@ extension Blocktree_V1_RelayService {
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
         /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_CallRequest` messages.
@@ -199,6 +201,8 @@ extension Blocktree_V1_RelayService {
         /// > waiting for the program. If the message is lost after that, there is no error.
         /// > 
         /// > Errors: as for Call. After MESSAGE_EXPIRED and ACTOR_STOPPED, the program may have received the message.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_SendRequest` messages.
@@ -222,6 +226,8 @@ extension Blocktree_V1_RelayService {
         /// > order in which they are available. Messages to one program are delivered in order. They are never forwarded.
         /// > 
         /// > Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_RelayServiceSessionRequest` messages.
@@ -249,6 +255,8 @@ extension Blocktree_V1_RelayService {
         /// > calls at a time as it has registered for. Up to 1,024 further messages wait; after that, senders get MAILBOX_FULL.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_AttachRequest` messages.
@@ -270,6 +278,8 @@ extension Blocktree_V1_RelayService {
         /// > when the first one ends, or after `wait_ms`. Attached programs and open files are actors.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+        /// > 
+        /// > For applications; only reads. Local endpoint: by handle.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_WatchActorsRequest` messages.
@@ -295,6 +305,8 @@ extension Blocktree_V1_RelayService {
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; NO_SUCH_SERVICE, only for another directory; NOT_SERVING; BUSY;
         /// > PARENT_UNREACHABLE.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_ListHostsRequest` messages.
@@ -316,6 +328,8 @@ extension Blocktree_V1_RelayService {
         /// > members of one cluster. The message is not forwarded again, and never reaches the process's own services.
         /// > 
         /// > Errors: as for Call.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_ForwardRequest` messages.
@@ -365,6 +379,8 @@ extension Blocktree_V1_RelayService {
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
         /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_CallRequest` message.
@@ -389,6 +405,8 @@ extension Blocktree_V1_RelayService {
         /// > waiting for the program. If the message is lost after that, there is no error.
         /// > 
         /// > Errors: as for Call. After MESSAGE_EXPIRED and ACTOR_STOPPED, the program may have received the message.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_SendRequest` message.
@@ -412,6 +430,8 @@ extension Blocktree_V1_RelayService {
         /// > order in which they are available. Messages to one program are delivered in order. They are never forwarded.
         /// > 
         /// > Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_RelayServiceSessionRequest` messages.
@@ -439,6 +459,8 @@ extension Blocktree_V1_RelayService {
         /// > calls at a time as it has registered for. Up to 1,024 further messages wait; after that, senders get MAILBOX_FULL.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_AttachRequest` messages.
@@ -460,6 +482,8 @@ extension Blocktree_V1_RelayService {
         /// > when the first one ends, or after `wait_ms`. Attached programs and open files are actors.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+        /// > 
+        /// > For applications; only reads. Local endpoint: by handle.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_WatchActorsRequest` message.
@@ -485,6 +509,8 @@ extension Blocktree_V1_RelayService {
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; NO_SUCH_SERVICE, only for another directory; NOT_SERVING; BUSY;
         /// > PARENT_UNREACHABLE.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ListHostsRequest` message.
@@ -506,6 +532,8 @@ extension Blocktree_V1_RelayService {
         /// > members of one cluster. The message is not forwarded again, and never reaches the process's own services.
         /// > 
         /// > Errors: as for Call.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ForwardRequest` message.
@@ -553,6 +581,8 @@ extension Blocktree_V1_RelayService {
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
         /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_CallRequest` message.
@@ -577,6 +607,8 @@ extension Blocktree_V1_RelayService {
         /// > waiting for the program. If the message is lost after that, there is no error.
         /// > 
         /// > Errors: as for Call. After MESSAGE_EXPIRED and ACTOR_STOPPED, the program may have received the message.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_SendRequest` message.
@@ -600,6 +632,8 @@ extension Blocktree_V1_RelayService {
         /// > order in which they are available. Messages to one program are delivered in order. They are never forwarded.
         /// > 
         /// > Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A stream of `Blocktree_V1_RelayServiceSessionRequest` messages.
@@ -628,6 +662,8 @@ extension Blocktree_V1_RelayService {
         /// > calls at a time as it has registered for. Up to 1,024 further messages wait; after that, senders get MAILBOX_FULL.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A stream of `Blocktree_V1_AttachRequest` messages.
@@ -650,6 +686,8 @@ extension Blocktree_V1_RelayService {
         /// > when the first one ends, or after `wait_ms`. Attached programs and open files are actors.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+        /// > 
+        /// > For applications; only reads. Local endpoint: by handle.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_WatchActorsRequest` message.
@@ -675,6 +713,8 @@ extension Blocktree_V1_RelayService {
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; NO_SUCH_SERVICE, only for another directory; NOT_SERVING; BUSY;
         /// > PARENT_UNREACHABLE.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_ListHostsRequest` message.
@@ -696,6 +736,8 @@ extension Blocktree_V1_RelayService {
         /// > members of one cluster. The message is not forwarded again, and never reaches the process's own services.
         /// > 
         /// > Errors: as for Call.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_ForwardRequest` message.
@@ -993,6 +1035,8 @@ extension Blocktree_V1_RelayService {
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
         /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_CallRequest` message.
@@ -1022,6 +1066,8 @@ extension Blocktree_V1_RelayService {
         /// > waiting for the program. If the message is lost after that, there is no error.
         /// > 
         /// > Errors: as for Call. After MESSAGE_EXPIRED and ACTOR_STOPPED, the program may have received the message.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_SendRequest` message.
@@ -1050,6 +1096,8 @@ extension Blocktree_V1_RelayService {
         /// > order in which they are available. Messages to one program are delivered in order. They are never forwarded.
         /// > 
         /// > Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Blocktree_V1_RelayServiceSessionRequest` messages.
@@ -1082,6 +1130,8 @@ extension Blocktree_V1_RelayService {
         /// > calls at a time as it has registered for. Up to 1,024 further messages wait; after that, senders get MAILBOX_FULL.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Blocktree_V1_AttachRequest` messages.
@@ -1108,6 +1158,8 @@ extension Blocktree_V1_RelayService {
         /// > when the first one ends, or after `wait_ms`. Attached programs and open files are actors.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+        /// > 
+        /// > For applications; only reads. Local endpoint: by handle.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_WatchActorsRequest` message.
@@ -1138,6 +1190,8 @@ extension Blocktree_V1_RelayService {
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; NO_SUCH_SERVICE, only for another directory; NOT_SERVING; BUSY;
         /// > PARENT_UNREACHABLE.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ListHostsRequest` message.
@@ -1164,6 +1218,8 @@ extension Blocktree_V1_RelayService {
         /// > members of one cluster. The message is not forwarded again, and never reaches the process's own services.
         /// > 
         /// > Errors: as for Call.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ForwardRequest` message.
@@ -1226,6 +1282,8 @@ extension Blocktree_V1_RelayService {
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
         /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_CallRequest` message.
@@ -1266,6 +1324,8 @@ extension Blocktree_V1_RelayService {
         /// > waiting for the program. If the message is lost after that, there is no error.
         /// > 
         /// > Errors: as for Call. After MESSAGE_EXPIRED and ACTOR_STOPPED, the program may have received the message.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_SendRequest` message.
@@ -1305,6 +1365,8 @@ extension Blocktree_V1_RelayService {
         /// > order in which they are available. Messages to one program are delivered in order. They are never forwarded.
         /// > 
         /// > Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Blocktree_V1_RelayServiceSessionRequest` messages.
@@ -1346,6 +1408,8 @@ extension Blocktree_V1_RelayService {
         /// > calls at a time as it has registered for. Up to 1,024 further messages wait; after that, senders get MAILBOX_FULL.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Blocktree_V1_AttachRequest` messages.
@@ -1381,6 +1445,8 @@ extension Blocktree_V1_RelayService {
         /// > when the first one ends, or after `wait_ms`. Attached programs and open files are actors.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+        /// > 
+        /// > For applications; only reads. Local endpoint: by handle.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_WatchActorsRequest` message.
@@ -1422,6 +1488,8 @@ extension Blocktree_V1_RelayService {
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; NO_SUCH_SERVICE, only for another directory; NOT_SERVING; BUSY;
         /// > PARENT_UNREACHABLE.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ListHostsRequest` message.
@@ -1459,6 +1527,8 @@ extension Blocktree_V1_RelayService {
         /// > members of one cluster. The message is not forwarded again, and never reaches the process's own services.
         /// > 
         /// > Errors: as for Call.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ForwardRequest` message.
@@ -1506,6 +1576,8 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
     /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_CallRequest` message.
@@ -1541,6 +1613,8 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > waiting for the program. If the message is lost after that, there is no error.
     /// > 
     /// > Errors: as for Call. After MESSAGE_EXPIRED and ACTOR_STOPPED, the program may have received the message.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_SendRequest` message.
@@ -1575,6 +1649,8 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > order in which they are available. Messages to one program are delivered in order. They are never forwarded.
     /// > 
     /// > Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+    /// > 
+    /// > For applications; changes state. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - request: A streaming request producing `Blocktree_V1_RelayServiceSessionRequest` messages.
@@ -1611,6 +1687,8 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > calls at a time as it has registered for. Up to 1,024 further messages wait; after that, senders get MAILBOX_FULL.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED.
+    /// > 
+    /// > For applications; changes state. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - request: A streaming request producing `Blocktree_V1_AttachRequest` messages.
@@ -1641,6 +1719,8 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > when the first one ends, or after `wait_ms`. Attached programs and open files are actors.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+    /// > 
+    /// > For applications; only reads. Local endpoint: by handle.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_WatchActorsRequest` message.
@@ -1677,6 +1757,8 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; NO_SUCH_SERVICE, only for another directory; NOT_SERVING; BUSY;
     /// > PARENT_UNREACHABLE.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_ListHostsRequest` message.
@@ -1709,6 +1791,8 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > members of one cluster. The message is not forwarded again, and never reaches the process's own services.
     /// > 
     /// > Errors: as for Call.
+    /// > 
+    /// > For nodes only; changes state.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_ForwardRequest` message.
@@ -1750,6 +1834,8 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
     /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1789,6 +1875,8 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > waiting for the program. If the message is lost after that, there is no error.
     /// > 
     /// > Errors: as for Call. After MESSAGE_EXPIRED and ACTOR_STOPPED, the program may have received the message.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1827,6 +1915,8 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > order in which they are available. Messages to one program are delivered in order. They are never forwarded.
     /// > 
     /// > Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+    /// > 
+    /// > For applications; changes state. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -1868,6 +1958,8 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > calls at a time as it has registered for. Up to 1,024 further messages wait; after that, senders get MAILBOX_FULL.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED.
+    /// > 
+    /// > For applications; changes state. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -1903,6 +1995,8 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > when the first one ends, or after `wait_ms`. Attached programs and open files are actors.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+    /// > 
+    /// > For applications; only reads. Local endpoint: by handle.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1943,6 +2037,8 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; NO_SUCH_SERVICE, only for another directory; NOT_SERVING; BUSY;
     /// > PARENT_UNREACHABLE.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1979,6 +2075,8 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > members of one cluster. The message is not forwarded again, and never reaches the process's own services.
     /// > 
     /// > Errors: as for Call.
+    /// > 
+    /// > For nodes only; changes state.
     ///
     /// - Parameters:
     ///   - message: request message to send.

@@ -76,6 +76,8 @@ extension Blocktree_V1_RepairService {
         /// > Returns sectors and tree nodes, if this member has them with the wanted checksums.
         /// > 
         /// > Errors: PERMISSION_DENIED; WRONG_GENERATION; NOT_SERVING; INVALID_REQUEST; TOO_LARGE.
+        /// > 
+        /// > For nodes only; only reads.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_FetchBlocksRequest` messages.
@@ -110,6 +112,8 @@ extension Blocktree_V1_RepairService {
         /// > Returns sectors and tree nodes, if this member has them with the wanted checksums.
         /// > 
         /// > Errors: PERMISSION_DENIED; WRONG_GENERATION; NOT_SERVING; INVALID_REQUEST; TOO_LARGE.
+        /// > 
+        /// > For nodes only; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_FetchBlocksRequest` message.
@@ -142,6 +146,8 @@ extension Blocktree_V1_RepairService {
         /// > Returns sectors and tree nodes, if this member has them with the wanted checksums.
         /// > 
         /// > Errors: PERMISSION_DENIED; WRONG_GENERATION; NOT_SERVING; INVALID_REQUEST; TOO_LARGE.
+        /// > 
+        /// > For nodes only; only reads.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_FetchBlocksRequest` message.
@@ -228,6 +234,8 @@ extension Blocktree_V1_RepairService {
         /// > Returns sectors and tree nodes, if this member has them with the wanted checksums.
         /// > 
         /// > Errors: PERMISSION_DENIED; WRONG_GENERATION; NOT_SERVING; INVALID_REQUEST; TOO_LARGE.
+        /// > 
+        /// > For nodes only; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_FetchBlocksRequest` message.
@@ -275,6 +283,8 @@ extension Blocktree_V1_RepairService {
         /// > Returns sectors and tree nodes, if this member has them with the wanted checksums.
         /// > 
         /// > Errors: PERMISSION_DENIED; WRONG_GENERATION; NOT_SERVING; INVALID_REQUEST; TOO_LARGE.
+        /// > 
+        /// > For nodes only; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_FetchBlocksRequest` message.
@@ -316,6 +326,8 @@ extension Blocktree_V1_RepairService.ClientProtocol {
     /// > Returns sectors and tree nodes, if this member has them with the wanted checksums.
     /// > 
     /// > Errors: PERMISSION_DENIED; WRONG_GENERATION; NOT_SERVING; INVALID_REQUEST; TOO_LARGE.
+    /// > 
+    /// > For nodes only; only reads.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_FetchBlocksRequest` message.
@@ -351,6 +363,8 @@ extension Blocktree_V1_RepairService.ClientProtocol {
     /// > Returns sectors and tree nodes, if this member has them with the wanted checksums.
     /// > 
     /// > Errors: PERMISSION_DENIED; WRONG_GENERATION; NOT_SERVING; INVALID_REQUEST; TOO_LARGE.
+    /// > 
+    /// > For nodes only; only reads.
     ///
     /// - Parameters:
     ///   - message: request message to send.

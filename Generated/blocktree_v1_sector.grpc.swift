@@ -322,6 +322,8 @@ extension Blocktree_V1_SectorService {
         /// > Reads the records of up to 256 inodes, as of one moment. The caller needs at least one permission for each inode,
         /// > and must be allowed to pass the directories above it, as for access by path. Otherwise it gets PERMISSION_DENIED,
         /// > whether or not the inode exists.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_ReadRecordsRequest` messages.
@@ -343,6 +345,8 @@ extension Blocktree_V1_SectorService {
         /// > KiB. Needs permission to read the inode; tree nodes alone can also be read with permission to write.
         /// > 
         /// > Errors: NOT_FOUND; VERSION_GONE.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_ReadSectorsRequest` messages.
@@ -361,6 +365,8 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Reads up to 64 certificate chains by their digests, to verify the signatures of records.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_ReadCertificatesRequest` messages.
@@ -379,6 +385,8 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Opens a session, whose operation ids make retries of commits safe.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_SectorServiceOpenSessionRequest` messages.
@@ -398,6 +406,8 @@ extension Blocktree_V1_SectorService {
         /// >
         /// > Reserves consecutive inode numbers that were never used before. For a principal that is not a filesystem service,
         /// > the cluster remembers the last 256 ranges; older unused numbers are refused.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_AllocateInodesRequest` messages.
@@ -422,6 +432,8 @@ extension Blocktree_V1_SectorService {
         /// > Errors: CONFLICT: read the inodes again, and retry. NOT_FOUND; BAD_SIGNATURE; INTEGRITY_MISMATCH; FENCED;
         /// > FILE_OPEN; LIMIT_REACHED; SESSION_UNKNOWN; OPERATION_TOO_OLD; OPERATION_REUSED; GENERATION_UNKNOWN; for credential
         /// > files also LAST_PROCESS, PROCESS_NEEDED and DELEGATED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_CommitRequest` messages.
@@ -447,6 +459,8 @@ extension Blocktree_V1_SectorService {
         /// > same message should have created, and that one failed, it is refused with CONFLICT. Different messages have no
         /// > order: put a commit that depends on an unanswered one into the same message, or give it a condition with an
         /// > acceptance digest.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_SectorServiceSessionRequest` messages.
@@ -468,6 +482,8 @@ extension Blocktree_V1_SectorService {
         /// > or above everything that is stored here.
         /// > 
         /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_FindOperationRequest` messages.
@@ -490,6 +506,8 @@ extension Blocktree_V1_SectorService {
         /// > same number, even from another leader. Durable when it is answered.
         /// > 
         /// > Errors: WRONG_GENERATION at other clusters; LIMIT_REACHED for more than 64 generations of one process.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_AllocateGenerationRequest` messages.
@@ -512,6 +530,8 @@ extension Blocktree_V1_SectorService {
         /// > answered later. Only the process that froze the cluster last can retire it. A retired cluster stays retired.
         /// > 
         /// > Errors: INVALID_REQUEST if the present state does not allow the change; BUSY for RETIRED while clients hold locks.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_SetFreezeRequest` messages.
@@ -532,6 +552,8 @@ extension Blocktree_V1_SectorService {
         /// > Returns whether a directory, or any directory below it, contains a credential file. Directories above a credential
         /// > file cannot be renamed, because the file contains its signed path. The answer is not older than the call. Only for
         /// > filesystem services at or above the directory.
+        /// > 
+        /// > For nodes only; only reads.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_FindCredentialsRequest` messages.
@@ -554,6 +576,8 @@ extension Blocktree_V1_SectorService {
         /// > at or above all names of the file.
         /// > 
         /// > Errors: LOCKED; FENCED when the holder's lease had already expired; NOT_FOUND; LIMIT_REACHED.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_ChangeLockRequest` messages.
@@ -574,6 +598,8 @@ extension Blocktree_V1_SectorService {
         /// > Returns the lock that conflicts with a wanted one, if there is one. Locks nothing. Callers as for ChangeLock.
         /// > 
         /// > Errors: NOT_LEADER.
+        /// > 
+        /// > For nodes only; only reads.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_FindLockRequest` messages.
@@ -595,6 +621,8 @@ extension Blocktree_V1_SectorService {
         /// > cluster serves, or above it. To report an open file, the service must be at or above all names of the file.
         /// > 
         /// > Errors: LIMIT_REACHED.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_KeepLocksRequest` messages.
@@ -615,6 +643,8 @@ extension Blocktree_V1_SectorService {
         /// > Stores or removes a background task, which the filesystem service of the leader performs. Only for filesystem
         /// > services at or above everything that is stored here; they must check their own caller's permission. Durable when it
         /// > is answered. Retries are safe.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_SetTaskRequest` messages.
@@ -636,6 +666,8 @@ extension Blocktree_V1_SectorService {
         /// > service "sector". Retries are safe.
         /// > 
         /// > Errors: NOT_LEADER; SHARING_REFUSED.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_PrepareSharingRequest` messages.
@@ -654,6 +686,8 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Finds the shared folders that the cluster stores at or below the caller's directory. Only for filesystem services.
+        /// > 
+        /// > For nodes only; only reads.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_FindSharesRequest` messages.
@@ -672,6 +706,8 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Returns the state of the service.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_SectorServiceStatusRequest` messages.
@@ -713,6 +749,8 @@ extension Blocktree_V1_SectorService {
         /// > Reads the records of up to 256 inodes, as of one moment. The caller needs at least one permission for each inode,
         /// > and must be allowed to pass the directories above it, as for access by path. Otherwise it gets PERMISSION_DENIED,
         /// > whether or not the inode exists.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ReadRecordsRequest` message.
@@ -734,6 +772,8 @@ extension Blocktree_V1_SectorService {
         /// > KiB. Needs permission to read the inode; tree nodes alone can also be read with permission to write.
         /// > 
         /// > Errors: NOT_FOUND; VERSION_GONE.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ReadSectorsRequest` message.
@@ -752,6 +792,8 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Reads up to 64 certificate chains by their digests, to verify the signatures of records.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ReadCertificatesRequest` message.
@@ -770,6 +812,8 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Opens a session, whose operation ids make retries of commits safe.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_SectorServiceOpenSessionRequest` message.
@@ -789,6 +833,8 @@ extension Blocktree_V1_SectorService {
         /// >
         /// > Reserves consecutive inode numbers that were never used before. For a principal that is not a filesystem service,
         /// > the cluster remembers the last 256 ranges; older unused numbers are refused.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_AllocateInodesRequest` message.
@@ -813,6 +859,8 @@ extension Blocktree_V1_SectorService {
         /// > Errors: CONFLICT: read the inodes again, and retry. NOT_FOUND; BAD_SIGNATURE; INTEGRITY_MISMATCH; FENCED;
         /// > FILE_OPEN; LIMIT_REACHED; SESSION_UNKNOWN; OPERATION_TOO_OLD; OPERATION_REUSED; GENERATION_UNKNOWN; for credential
         /// > files also LAST_PROCESS, PROCESS_NEEDED and DELEGATED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_CommitRequest` message.
@@ -838,6 +886,8 @@ extension Blocktree_V1_SectorService {
         /// > same message should have created, and that one failed, it is refused with CONFLICT. Different messages have no
         /// > order: put a commit that depends on an unanswered one into the same message, or give it a condition with an
         /// > acceptance digest.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_SectorServiceSessionRequest` messages.
@@ -859,6 +909,8 @@ extension Blocktree_V1_SectorService {
         /// > or above everything that is stored here.
         /// > 
         /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_FindOperationRequest` message.
@@ -881,6 +933,8 @@ extension Blocktree_V1_SectorService {
         /// > same number, even from another leader. Durable when it is answered.
         /// > 
         /// > Errors: WRONG_GENERATION at other clusters; LIMIT_REACHED for more than 64 generations of one process.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_AllocateGenerationRequest` message.
@@ -903,6 +957,8 @@ extension Blocktree_V1_SectorService {
         /// > answered later. Only the process that froze the cluster last can retire it. A retired cluster stays retired.
         /// > 
         /// > Errors: INVALID_REQUEST if the present state does not allow the change; BUSY for RETIRED while clients hold locks.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_SetFreezeRequest` message.
@@ -923,6 +979,8 @@ extension Blocktree_V1_SectorService {
         /// > Returns whether a directory, or any directory below it, contains a credential file. Directories above a credential
         /// > file cannot be renamed, because the file contains its signed path. The answer is not older than the call. Only for
         /// > filesystem services at or above the directory.
+        /// > 
+        /// > For nodes only; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_FindCredentialsRequest` message.
@@ -945,6 +1003,8 @@ extension Blocktree_V1_SectorService {
         /// > at or above all names of the file.
         /// > 
         /// > Errors: LOCKED; FENCED when the holder's lease had already expired; NOT_FOUND; LIMIT_REACHED.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ChangeLockRequest` message.
@@ -965,6 +1025,8 @@ extension Blocktree_V1_SectorService {
         /// > Returns the lock that conflicts with a wanted one, if there is one. Locks nothing. Callers as for ChangeLock.
         /// > 
         /// > Errors: NOT_LEADER.
+        /// > 
+        /// > For nodes only; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_FindLockRequest` message.
@@ -986,6 +1048,8 @@ extension Blocktree_V1_SectorService {
         /// > cluster serves, or above it. To report an open file, the service must be at or above all names of the file.
         /// > 
         /// > Errors: LIMIT_REACHED.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_KeepLocksRequest` message.
@@ -1006,6 +1070,8 @@ extension Blocktree_V1_SectorService {
         /// > Stores or removes a background task, which the filesystem service of the leader performs. Only for filesystem
         /// > services at or above everything that is stored here; they must check their own caller's permission. Durable when it
         /// > is answered. Retries are safe.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_SetTaskRequest` message.
@@ -1027,6 +1093,8 @@ extension Blocktree_V1_SectorService {
         /// > service "sector". Retries are safe.
         /// > 
         /// > Errors: NOT_LEADER; SHARING_REFUSED.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_PrepareSharingRequest` message.
@@ -1045,6 +1113,8 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Finds the shared folders that the cluster stores at or below the caller's directory. Only for filesystem services.
+        /// > 
+        /// > For nodes only; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_FindSharesRequest` message.
@@ -1063,6 +1133,8 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Returns the state of the service.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_SectorServiceStatusRequest` message.
@@ -1102,6 +1174,8 @@ extension Blocktree_V1_SectorService {
         /// > Reads the records of up to 256 inodes, as of one moment. The caller needs at least one permission for each inode,
         /// > and must be allowed to pass the directories above it, as for access by path. Otherwise it gets PERMISSION_DENIED,
         /// > whether or not the inode exists.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_ReadRecordsRequest` message.
@@ -1123,6 +1197,8 @@ extension Blocktree_V1_SectorService {
         /// > KiB. Needs permission to read the inode; tree nodes alone can also be read with permission to write.
         /// > 
         /// > Errors: NOT_FOUND; VERSION_GONE.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_ReadSectorsRequest` message.
@@ -1142,6 +1218,8 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Reads up to 64 certificate chains by their digests, to verify the signatures of records.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_ReadCertificatesRequest` message.
@@ -1160,6 +1238,8 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Opens a session, whose operation ids make retries of commits safe.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_SectorServiceOpenSessionRequest` message.
@@ -1179,6 +1259,8 @@ extension Blocktree_V1_SectorService {
         /// >
         /// > Reserves consecutive inode numbers that were never used before. For a principal that is not a filesystem service,
         /// > the cluster remembers the last 256 ranges; older unused numbers are refused.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_AllocateInodesRequest` message.
@@ -1203,6 +1285,8 @@ extension Blocktree_V1_SectorService {
         /// > Errors: CONFLICT: read the inodes again, and retry. NOT_FOUND; BAD_SIGNATURE; INTEGRITY_MISMATCH; FENCED;
         /// > FILE_OPEN; LIMIT_REACHED; SESSION_UNKNOWN; OPERATION_TOO_OLD; OPERATION_REUSED; GENERATION_UNKNOWN; for credential
         /// > files also LAST_PROCESS, PROCESS_NEEDED and DELEGATED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_CommitRequest` message.
@@ -1228,6 +1312,8 @@ extension Blocktree_V1_SectorService {
         /// > same message should have created, and that one failed, it is refused with CONFLICT. Different messages have no
         /// > order: put a commit that depends on an unanswered one into the same message, or give it a condition with an
         /// > acceptance digest.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A stream of `Blocktree_V1_SectorServiceSessionRequest` messages.
@@ -1250,6 +1336,8 @@ extension Blocktree_V1_SectorService {
         /// > or above everything that is stored here.
         /// > 
         /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_FindOperationRequest` message.
@@ -1272,6 +1360,8 @@ extension Blocktree_V1_SectorService {
         /// > same number, even from another leader. Durable when it is answered.
         /// > 
         /// > Errors: WRONG_GENERATION at other clusters; LIMIT_REACHED for more than 64 generations of one process.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_AllocateGenerationRequest` message.
@@ -1294,6 +1384,8 @@ extension Blocktree_V1_SectorService {
         /// > answered later. Only the process that froze the cluster last can retire it. A retired cluster stays retired.
         /// > 
         /// > Errors: INVALID_REQUEST if the present state does not allow the change; BUSY for RETIRED while clients hold locks.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_SetFreezeRequest` message.
@@ -1314,6 +1406,8 @@ extension Blocktree_V1_SectorService {
         /// > Returns whether a directory, or any directory below it, contains a credential file. Directories above a credential
         /// > file cannot be renamed, because the file contains its signed path. The answer is not older than the call. Only for
         /// > filesystem services at or above the directory.
+        /// > 
+        /// > For nodes only; only reads.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_FindCredentialsRequest` message.
@@ -1336,6 +1430,8 @@ extension Blocktree_V1_SectorService {
         /// > at or above all names of the file.
         /// > 
         /// > Errors: LOCKED; FENCED when the holder's lease had already expired; NOT_FOUND; LIMIT_REACHED.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_ChangeLockRequest` message.
@@ -1356,6 +1452,8 @@ extension Blocktree_V1_SectorService {
         /// > Returns the lock that conflicts with a wanted one, if there is one. Locks nothing. Callers as for ChangeLock.
         /// > 
         /// > Errors: NOT_LEADER.
+        /// > 
+        /// > For nodes only; only reads.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_FindLockRequest` message.
@@ -1377,6 +1475,8 @@ extension Blocktree_V1_SectorService {
         /// > cluster serves, or above it. To report an open file, the service must be at or above all names of the file.
         /// > 
         /// > Errors: LIMIT_REACHED.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_KeepLocksRequest` message.
@@ -1397,6 +1497,8 @@ extension Blocktree_V1_SectorService {
         /// > Stores or removes a background task, which the filesystem service of the leader performs. Only for filesystem
         /// > services at or above everything that is stored here; they must check their own caller's permission. Durable when it
         /// > is answered. Retries are safe.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_SetTaskRequest` message.
@@ -1418,6 +1520,8 @@ extension Blocktree_V1_SectorService {
         /// > service "sector". Retries are safe.
         /// > 
         /// > Errors: NOT_LEADER; SHARING_REFUSED.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_PrepareSharingRequest` message.
@@ -1436,6 +1540,8 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Finds the shared folders that the cluster stores at or below the caller's directory. Only for filesystem services.
+        /// > 
+        /// > For nodes only; only reads.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_FindSharesRequest` message.
@@ -1454,6 +1560,8 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Returns the state of the service.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_SectorServiceStatusRequest` message.
@@ -2139,6 +2247,8 @@ extension Blocktree_V1_SectorService {
         /// > Reads the records of up to 256 inodes, as of one moment. The caller needs at least one permission for each inode,
         /// > and must be allowed to pass the directories above it, as for access by path. Otherwise it gets PERMISSION_DENIED,
         /// > whether or not the inode exists.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ReadRecordsRequest` message.
@@ -2165,6 +2275,8 @@ extension Blocktree_V1_SectorService {
         /// > KiB. Needs permission to read the inode; tree nodes alone can also be read with permission to write.
         /// > 
         /// > Errors: NOT_FOUND; VERSION_GONE.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ReadSectorsRequest` message.
@@ -2188,6 +2300,8 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Reads up to 64 certificate chains by their digests, to verify the signatures of records.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ReadCertificatesRequest` message.
@@ -2211,6 +2325,8 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Opens a session, whose operation ids make retries of commits safe.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_SectorServiceOpenSessionRequest` message.
@@ -2235,6 +2351,8 @@ extension Blocktree_V1_SectorService {
         /// >
         /// > Reserves consecutive inode numbers that were never used before. For a principal that is not a filesystem service,
         /// > the cluster remembers the last 256 ranges; older unused numbers are refused.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_AllocateInodesRequest` message.
@@ -2264,6 +2382,8 @@ extension Blocktree_V1_SectorService {
         /// > Errors: CONFLICT: read the inodes again, and retry. NOT_FOUND; BAD_SIGNATURE; INTEGRITY_MISMATCH; FENCED;
         /// > FILE_OPEN; LIMIT_REACHED; SESSION_UNKNOWN; OPERATION_TOO_OLD; OPERATION_REUSED; GENERATION_UNKNOWN; for credential
         /// > files also LAST_PROCESS, PROCESS_NEEDED and DELEGATED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_CommitRequest` message.
@@ -2294,6 +2414,8 @@ extension Blocktree_V1_SectorService {
         /// > same message should have created, and that one failed, it is refused with CONFLICT. Different messages have no
         /// > order: put a commit that depends on an unanswered one into the same message, or give it a condition with an
         /// > acceptance digest.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Blocktree_V1_SectorServiceSessionRequest` messages.
@@ -2320,6 +2442,8 @@ extension Blocktree_V1_SectorService {
         /// > or above everything that is stored here.
         /// > 
         /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_FindOperationRequest` message.
@@ -2347,6 +2471,8 @@ extension Blocktree_V1_SectorService {
         /// > same number, even from another leader. Durable when it is answered.
         /// > 
         /// > Errors: WRONG_GENERATION at other clusters; LIMIT_REACHED for more than 64 generations of one process.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_AllocateGenerationRequest` message.
@@ -2374,6 +2500,8 @@ extension Blocktree_V1_SectorService {
         /// > answered later. Only the process that froze the cluster last can retire it. A retired cluster stays retired.
         /// > 
         /// > Errors: INVALID_REQUEST if the present state does not allow the change; BUSY for RETIRED while clients hold locks.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_SetFreezeRequest` message.
@@ -2399,6 +2527,8 @@ extension Blocktree_V1_SectorService {
         /// > Returns whether a directory, or any directory below it, contains a credential file. Directories above a credential
         /// > file cannot be renamed, because the file contains its signed path. The answer is not older than the call. Only for
         /// > filesystem services at or above the directory.
+        /// > 
+        /// > For nodes only; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_FindCredentialsRequest` message.
@@ -2426,6 +2556,8 @@ extension Blocktree_V1_SectorService {
         /// > at or above all names of the file.
         /// > 
         /// > Errors: LOCKED; FENCED when the holder's lease had already expired; NOT_FOUND; LIMIT_REACHED.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ChangeLockRequest` message.
@@ -2451,6 +2583,8 @@ extension Blocktree_V1_SectorService {
         /// > Returns the lock that conflicts with a wanted one, if there is one. Locks nothing. Callers as for ChangeLock.
         /// > 
         /// > Errors: NOT_LEADER.
+        /// > 
+        /// > For nodes only; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_FindLockRequest` message.
@@ -2477,6 +2611,8 @@ extension Blocktree_V1_SectorService {
         /// > cluster serves, or above it. To report an open file, the service must be at or above all names of the file.
         /// > 
         /// > Errors: LIMIT_REACHED.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_KeepLocksRequest` message.
@@ -2502,6 +2638,8 @@ extension Blocktree_V1_SectorService {
         /// > Stores or removes a background task, which the filesystem service of the leader performs. Only for filesystem
         /// > services at or above everything that is stored here; they must check their own caller's permission. Durable when it
         /// > is answered. Retries are safe.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_SetTaskRequest` message.
@@ -2528,6 +2666,8 @@ extension Blocktree_V1_SectorService {
         /// > service "sector". Retries are safe.
         /// > 
         /// > Errors: NOT_LEADER; SHARING_REFUSED.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_PrepareSharingRequest` message.
@@ -2551,6 +2691,8 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Finds the shared folders that the cluster stores at or below the caller's directory. Only for filesystem services.
+        /// > 
+        /// > For nodes only; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_FindSharesRequest` message.
@@ -2574,6 +2716,8 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Returns the state of the service.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_SectorServiceStatusRequest` message.
@@ -2628,6 +2772,8 @@ extension Blocktree_V1_SectorService {
         /// > Reads the records of up to 256 inodes, as of one moment. The caller needs at least one permission for each inode,
         /// > and must be allowed to pass the directories above it, as for access by path. Otherwise it gets PERMISSION_DENIED,
         /// > whether or not the inode exists.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ReadRecordsRequest` message.
@@ -2665,6 +2811,8 @@ extension Blocktree_V1_SectorService {
         /// > KiB. Needs permission to read the inode; tree nodes alone can also be read with permission to write.
         /// > 
         /// > Errors: NOT_FOUND; VERSION_GONE.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ReadSectorsRequest` message.
@@ -2697,6 +2845,8 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Reads up to 64 certificate chains by their digests, to verify the signatures of records.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ReadCertificatesRequest` message.
@@ -2731,6 +2881,8 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Opens a session, whose operation ids make retries of commits safe.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_SectorServiceOpenSessionRequest` message.
@@ -2766,6 +2918,8 @@ extension Blocktree_V1_SectorService {
         /// >
         /// > Reserves consecutive inode numbers that were never used before. For a principal that is not a filesystem service,
         /// > the cluster remembers the last 256 ranges; older unused numbers are refused.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_AllocateInodesRequest` message.
@@ -2806,6 +2960,8 @@ extension Blocktree_V1_SectorService {
         /// > Errors: CONFLICT: read the inodes again, and retry. NOT_FOUND; BAD_SIGNATURE; INTEGRITY_MISMATCH; FENCED;
         /// > FILE_OPEN; LIMIT_REACHED; SESSION_UNKNOWN; OPERATION_TOO_OLD; OPERATION_REUSED; GENERATION_UNKNOWN; for credential
         /// > files also LAST_PROCESS, PROCESS_NEEDED and DELEGATED.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_CommitRequest` message.
@@ -2847,6 +3003,8 @@ extension Blocktree_V1_SectorService {
         /// > same message should have created, and that one failed, it is refused with CONFLICT. Different messages have no
         /// > order: put a commit that depends on an unanswered one into the same message, or give it a condition with an
         /// > acceptance digest.
+        /// > 
+        /// > For applications; changes state. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Blocktree_V1_SectorServiceSessionRequest` messages.
@@ -2882,6 +3040,8 @@ extension Blocktree_V1_SectorService {
         /// > or above everything that is stored here.
         /// > 
         /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_FindOperationRequest` message.
@@ -2920,6 +3080,8 @@ extension Blocktree_V1_SectorService {
         /// > same number, even from another leader. Durable when it is answered.
         /// > 
         /// > Errors: WRONG_GENERATION at other clusters; LIMIT_REACHED for more than 64 generations of one process.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_AllocateGenerationRequest` message.
@@ -2958,6 +3120,8 @@ extension Blocktree_V1_SectorService {
         /// > answered later. Only the process that froze the cluster last can retire it. A retired cluster stays retired.
         /// > 
         /// > Errors: INVALID_REQUEST if the present state does not allow the change; BUSY for RETIRED while clients hold locks.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_SetFreezeRequest` message.
@@ -2994,6 +3158,8 @@ extension Blocktree_V1_SectorService {
         /// > Returns whether a directory, or any directory below it, contains a credential file. Directories above a credential
         /// > file cannot be renamed, because the file contains its signed path. The answer is not older than the call. Only for
         /// > filesystem services at or above the directory.
+        /// > 
+        /// > For nodes only; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_FindCredentialsRequest` message.
@@ -3032,6 +3198,8 @@ extension Blocktree_V1_SectorService {
         /// > at or above all names of the file.
         /// > 
         /// > Errors: LOCKED; FENCED when the holder's lease had already expired; NOT_FOUND; LIMIT_REACHED.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ChangeLockRequest` message.
@@ -3068,6 +3236,8 @@ extension Blocktree_V1_SectorService {
         /// > Returns the lock that conflicts with a wanted one, if there is one. Locks nothing. Callers as for ChangeLock.
         /// > 
         /// > Errors: NOT_LEADER.
+        /// > 
+        /// > For nodes only; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_FindLockRequest` message.
@@ -3105,6 +3275,8 @@ extension Blocktree_V1_SectorService {
         /// > cluster serves, or above it. To report an open file, the service must be at or above all names of the file.
         /// > 
         /// > Errors: LIMIT_REACHED.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_KeepLocksRequest` message.
@@ -3141,6 +3313,8 @@ extension Blocktree_V1_SectorService {
         /// > Stores or removes a background task, which the filesystem service of the leader performs. Only for filesystem
         /// > services at or above everything that is stored here; they must check their own caller's permission. Durable when it
         /// > is answered. Retries are safe.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_SetTaskRequest` message.
@@ -3178,6 +3352,8 @@ extension Blocktree_V1_SectorService {
         /// > service "sector". Retries are safe.
         /// > 
         /// > Errors: NOT_LEADER; SHARING_REFUSED.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_PrepareSharingRequest` message.
@@ -3212,6 +3388,8 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Finds the shared folders that the cluster stores at or below the caller's directory. Only for filesystem services.
+        /// > 
+        /// > For nodes only; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_FindSharesRequest` message.
@@ -3246,6 +3424,8 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Returns the state of the service.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_SectorServiceStatusRequest` message.
@@ -3287,6 +3467,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > Reads the records of up to 256 inodes, as of one moment. The caller needs at least one permission for each inode,
     /// > and must be allowed to pass the directories above it, as for access by path. Otherwise it gets PERMISSION_DENIED,
     /// > whether or not the inode exists.
+    /// > 
+    /// > For applications; only reads. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_ReadRecordsRequest` message.
@@ -3319,6 +3501,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > KiB. Needs permission to read the inode; tree nodes alone can also be read with permission to write.
     /// > 
     /// > Errors: NOT_FOUND; VERSION_GONE.
+    /// > 
+    /// > For applications; only reads. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_ReadSectorsRequest` message.
@@ -3346,6 +3530,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Reads up to 64 certificate chains by their digests, to verify the signatures of records.
+    /// > 
+    /// > For applications; only reads. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_ReadCertificatesRequest` message.
@@ -3375,6 +3561,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Opens a session, whose operation ids make retries of commits safe.
+    /// > 
+    /// > For applications; changes state. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_SectorServiceOpenSessionRequest` message.
@@ -3405,6 +3593,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// >
     /// > Reserves consecutive inode numbers that were never used before. For a principal that is not a filesystem service,
     /// > the cluster remembers the last 256 ranges; older unused numbers are refused.
+    /// > 
+    /// > For applications; changes state. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_AllocateInodesRequest` message.
@@ -3440,6 +3630,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > Errors: CONFLICT: read the inodes again, and retry. NOT_FOUND; BAD_SIGNATURE; INTEGRITY_MISMATCH; FENCED;
     /// > FILE_OPEN; LIMIT_REACHED; SESSION_UNKNOWN; OPERATION_TOO_OLD; OPERATION_REUSED; GENERATION_UNKNOWN; for credential
     /// > files also LAST_PROCESS, PROCESS_NEEDED and DELEGATED.
+    /// > 
+    /// > For applications; changes state. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_CommitRequest` message.
@@ -3476,6 +3668,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > same message should have created, and that one failed, it is refused with CONFLICT. Different messages have no
     /// > order: put a commit that depends on an unanswered one into the same message, or give it a condition with an
     /// > acceptance digest.
+    /// > 
+    /// > For applications; changes state. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - request: A streaming request producing `Blocktree_V1_SectorServiceSessionRequest` messages.
@@ -3506,6 +3700,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > or above everything that is stored here.
     /// > 
     /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD.
+    /// > 
+    /// > For applications; only reads. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_FindOperationRequest` message.
@@ -3539,6 +3735,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > same number, even from another leader. Durable when it is answered.
     /// > 
     /// > Errors: WRONG_GENERATION at other clusters; LIMIT_REACHED for more than 64 generations of one process.
+    /// > 
+    /// > For nodes only; changes state.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_AllocateGenerationRequest` message.
@@ -3572,6 +3770,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > answered later. Only the process that froze the cluster last can retire it. A retired cluster stays retired.
     /// > 
     /// > Errors: INVALID_REQUEST if the present state does not allow the change; BUSY for RETIRED while clients hold locks.
+    /// > 
+    /// > For nodes only; changes state.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_SetFreezeRequest` message.
@@ -3603,6 +3803,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > Returns whether a directory, or any directory below it, contains a credential file. Directories above a credential
     /// > file cannot be renamed, because the file contains its signed path. The answer is not older than the call. Only for
     /// > filesystem services at or above the directory.
+    /// > 
+    /// > For nodes only; only reads.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_FindCredentialsRequest` message.
@@ -3636,6 +3838,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > at or above all names of the file.
     /// > 
     /// > Errors: LOCKED; FENCED when the holder's lease had already expired; NOT_FOUND; LIMIT_REACHED.
+    /// > 
+    /// > For nodes only; changes state.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_ChangeLockRequest` message.
@@ -3667,6 +3871,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > Returns the lock that conflicts with a wanted one, if there is one. Locks nothing. Callers as for ChangeLock.
     /// > 
     /// > Errors: NOT_LEADER.
+    /// > 
+    /// > For nodes only; only reads.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_FindLockRequest` message.
@@ -3699,6 +3905,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > cluster serves, or above it. To report an open file, the service must be at or above all names of the file.
     /// > 
     /// > Errors: LIMIT_REACHED.
+    /// > 
+    /// > For nodes only; changes state.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_KeepLocksRequest` message.
@@ -3730,6 +3938,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > Stores or removes a background task, which the filesystem service of the leader performs. Only for filesystem
     /// > services at or above everything that is stored here; they must check their own caller's permission. Durable when it
     /// > is answered. Retries are safe.
+    /// > 
+    /// > For nodes only; changes state.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_SetTaskRequest` message.
@@ -3762,6 +3972,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > service "sector". Retries are safe.
     /// > 
     /// > Errors: NOT_LEADER; SHARING_REFUSED.
+    /// > 
+    /// > For nodes only; changes state.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_PrepareSharingRequest` message.
@@ -3791,6 +4003,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Finds the shared folders that the cluster stores at or below the caller's directory. Only for filesystem services.
+    /// > 
+    /// > For nodes only; only reads.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_FindSharesRequest` message.
@@ -3820,6 +4034,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Returns the state of the service.
+    /// > 
+    /// > For applications; only reads. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_SectorServiceStatusRequest` message.
@@ -3855,6 +4071,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > Reads the records of up to 256 inodes, as of one moment. The caller needs at least one permission for each inode,
     /// > and must be allowed to pass the directories above it, as for access by path. Otherwise it gets PERMISSION_DENIED,
     /// > whether or not the inode exists.
+    /// > 
+    /// > For applications; only reads. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -3891,6 +4109,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > KiB. Needs permission to read the inode; tree nodes alone can also be read with permission to write.
     /// > 
     /// > Errors: NOT_FOUND; VERSION_GONE.
+    /// > 
+    /// > For applications; only reads. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -3922,6 +4142,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Reads up to 64 certificate chains by their digests, to verify the signatures of records.
+    /// > 
+    /// > For applications; only reads. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -3955,6 +4177,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Opens a session, whose operation ids make retries of commits safe.
+    /// > 
+    /// > For applications; changes state. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -3989,6 +4213,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// >
     /// > Reserves consecutive inode numbers that were never used before. For a principal that is not a filesystem service,
     /// > the cluster remembers the last 256 ranges; older unused numbers are refused.
+    /// > 
+    /// > For applications; changes state. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -4028,6 +4254,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > Errors: CONFLICT: read the inodes again, and retry. NOT_FOUND; BAD_SIGNATURE; INTEGRITY_MISMATCH; FENCED;
     /// > FILE_OPEN; LIMIT_REACHED; SESSION_UNKNOWN; OPERATION_TOO_OLD; OPERATION_REUSED; GENERATION_UNKNOWN; for credential
     /// > files also LAST_PROCESS, PROCESS_NEEDED and DELEGATED.
+    /// > 
+    /// > For applications; changes state. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -4068,6 +4296,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > same message should have created, and that one failed, it is refused with CONFLICT. Different messages have no
     /// > order: put a commit that depends on an unanswered one into the same message, or give it a condition with an
     /// > acceptance digest.
+    /// > 
+    /// > For applications; changes state. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -4103,6 +4333,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > or above everything that is stored here.
     /// > 
     /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD.
+    /// > 
+    /// > For applications; only reads. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -4140,6 +4372,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > same number, even from another leader. Durable when it is answered.
     /// > 
     /// > Errors: WRONG_GENERATION at other clusters; LIMIT_REACHED for more than 64 generations of one process.
+    /// > 
+    /// > For nodes only; changes state.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -4177,6 +4411,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > answered later. Only the process that froze the cluster last can retire it. A retired cluster stays retired.
     /// > 
     /// > Errors: INVALID_REQUEST if the present state does not allow the change; BUSY for RETIRED while clients hold locks.
+    /// > 
+    /// > For nodes only; changes state.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -4212,6 +4448,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > Returns whether a directory, or any directory below it, contains a credential file. Directories above a credential
     /// > file cannot be renamed, because the file contains its signed path. The answer is not older than the call. Only for
     /// > filesystem services at or above the directory.
+    /// > 
+    /// > For nodes only; only reads.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -4249,6 +4487,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > at or above all names of the file.
     /// > 
     /// > Errors: LOCKED; FENCED when the holder's lease had already expired; NOT_FOUND; LIMIT_REACHED.
+    /// > 
+    /// > For nodes only; changes state.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -4284,6 +4524,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > Returns the lock that conflicts with a wanted one, if there is one. Locks nothing. Callers as for ChangeLock.
     /// > 
     /// > Errors: NOT_LEADER.
+    /// > 
+    /// > For nodes only; only reads.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -4320,6 +4562,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > cluster serves, or above it. To report an open file, the service must be at or above all names of the file.
     /// > 
     /// > Errors: LIMIT_REACHED.
+    /// > 
+    /// > For nodes only; changes state.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -4355,6 +4599,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > Stores or removes a background task, which the filesystem service of the leader performs. Only for filesystem
     /// > services at or above everything that is stored here; they must check their own caller's permission. Durable when it
     /// > is answered. Retries are safe.
+    /// > 
+    /// > For nodes only; changes state.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -4391,6 +4637,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > service "sector". Retries are safe.
     /// > 
     /// > Errors: NOT_LEADER; SHARING_REFUSED.
+    /// > 
+    /// > For nodes only; changes state.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -4424,6 +4672,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Finds the shared folders that the cluster stores at or below the caller's directory. Only for filesystem services.
+    /// > 
+    /// > For nodes only; only reads.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -4457,6 +4707,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Returns the state of the service.
+    /// > 
+    /// > For applications; only reads. Local endpoint: one node.
     ///
     /// - Parameters:
     ///   - message: request message to send.

@@ -98,6 +98,8 @@ extension Blocktree_V1_SnapshotService {
         /// > - NOT_NEEDED: the receiver has the log up to the snapshot's index already.
         /// > - DATA_LOSS: items are damaged, or together are not a valid snapshot. Metadata: "part"; and "fault", if they break
         /// >   a rule of snapshots.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_InstallRequest` messages.
@@ -153,6 +155,8 @@ extension Blocktree_V1_SnapshotService {
         /// > - NOT_NEEDED: the receiver has the log up to the snapshot's index already.
         /// > - DATA_LOSS: items are damaged, or together are not a valid snapshot. Metadata: "part"; and "fault", if they break
         /// >   a rule of snapshots.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_InstallRequest` messages.
@@ -206,6 +210,8 @@ extension Blocktree_V1_SnapshotService {
         /// > - NOT_NEEDED: the receiver has the log up to the snapshot's index already.
         /// > - DATA_LOSS: items are damaged, or together are not a valid snapshot. Metadata: "part"; and "fault", if they break
         /// >   a rule of snapshots.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A stream of `Blocktree_V1_InstallRequest` messages.
@@ -308,6 +314,8 @@ extension Blocktree_V1_SnapshotService {
         /// > - NOT_NEEDED: the receiver has the log up to the snapshot's index already.
         /// > - DATA_LOSS: items are damaged, or together are not a valid snapshot. Metadata: "part"; and "fault", if they break
         /// >   a rule of snapshots.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Blocktree_V1_InstallRequest` messages.
@@ -376,6 +384,8 @@ extension Blocktree_V1_SnapshotService {
         /// > - NOT_NEEDED: the receiver has the log up to the snapshot's index already.
         /// > - DATA_LOSS: items are damaged, or together are not a valid snapshot. Metadata: "part"; and "fault", if they break
         /// >   a rule of snapshots.
+        /// > 
+        /// > For nodes only; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Blocktree_V1_InstallRequest` messages.
@@ -436,6 +446,8 @@ extension Blocktree_V1_SnapshotService.ClientProtocol {
     /// > - NOT_NEEDED: the receiver has the log up to the snapshot's index already.
     /// > - DATA_LOSS: items are damaged, or together are not a valid snapshot. Metadata: "part"; and "fault", if they break
     /// >   a rule of snapshots.
+    /// > 
+    /// > For nodes only; changes state.
     ///
     /// - Parameters:
     ///   - request: A streaming request producing `Blocktree_V1_InstallRequest` messages.
@@ -490,6 +502,8 @@ extension Blocktree_V1_SnapshotService.ClientProtocol {
     /// > - NOT_NEEDED: the receiver has the log up to the snapshot's index already.
     /// > - DATA_LOSS: items are damaged, or together are not a valid snapshot. Metadata: "part"; and "fault", if they break
     /// >   a rule of snapshots.
+    /// > 
+    /// > For nodes only; changes state.
     ///
     /// - Parameters:
     ///   - metadata: Additional metadata to send, defaults to empty.

@@ -125,6 +125,8 @@ extension Blocktree_V1_WebLinkService {
         /// > format level 3. Errors: NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory
         /// > without a symbolic link; NO_KEY in a directory that is cut off; LIMIT_REACHED at 256 links of a person, or at its
         /// > fair share of the domain's 2,048.
+        /// > 
+        /// > For applications; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_MakeWebLinkRequest` messages.
@@ -144,6 +146,8 @@ extension Blocktree_V1_WebLinkService {
         /// >
         /// > Lists the links at, above and below a path. The caller sees the links that it may withdraw, and those that open a
         /// > file which it owns or may write.
+        /// > 
+        /// > For applications; only reads.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_ListWebLinksRequest` messages.
@@ -163,6 +167,8 @@ extension Blocktree_V1_WebLinkService {
         /// >
         /// > Ends a link. For its maker, the target's owner, the manager of the target's share, and the owner of "/". Changes
         /// > nothing if the link does not exist. Errors: PERMISSION_DENIED.
+        /// > 
+        /// > For applications; changes state.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_WithdrawWebLinkRequest` messages.
@@ -182,6 +188,8 @@ extension Blocktree_V1_WebLinkService {
         /// >
         /// > Finds a file through one of the caller's own links. Errors: NOT_FOUND if the link has ended, or does not lead to a
         /// > file or directory that its maker may read now.
+        /// > 
+        /// > For applications; only reads.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Blocktree_V1_OpenWebLinkRequest` messages.
@@ -223,6 +231,8 @@ extension Blocktree_V1_WebLinkService {
         /// > format level 3. Errors: NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory
         /// > without a symbolic link; NO_KEY in a directory that is cut off; LIMIT_REACHED at 256 links of a person, or at its
         /// > fair share of the domain's 2,048.
+        /// > 
+        /// > For applications; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_MakeWebLinkRequest` message.
@@ -242,6 +252,8 @@ extension Blocktree_V1_WebLinkService {
         /// >
         /// > Lists the links at, above and below a path. The caller sees the links that it may withdraw, and those that open a
         /// > file which it owns or may write.
+        /// > 
+        /// > For applications; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ListWebLinksRequest` message.
@@ -261,6 +273,8 @@ extension Blocktree_V1_WebLinkService {
         /// >
         /// > Ends a link. For its maker, the target's owner, the manager of the target's share, and the owner of "/". Changes
         /// > nothing if the link does not exist. Errors: PERMISSION_DENIED.
+        /// > 
+        /// > For applications; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_WithdrawWebLinkRequest` message.
@@ -280,6 +294,8 @@ extension Blocktree_V1_WebLinkService {
         /// >
         /// > Finds a file through one of the caller's own links. Errors: NOT_FOUND if the link has ended, or does not lead to a
         /// > file or directory that its maker may read now.
+        /// > 
+        /// > For applications; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_OpenWebLinkRequest` message.
@@ -319,6 +335,8 @@ extension Blocktree_V1_WebLinkService {
         /// > format level 3. Errors: NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory
         /// > without a symbolic link; NO_KEY in a directory that is cut off; LIMIT_REACHED at 256 links of a person, or at its
         /// > fair share of the domain's 2,048.
+        /// > 
+        /// > For applications; changes state.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_MakeWebLinkRequest` message.
@@ -338,6 +356,8 @@ extension Blocktree_V1_WebLinkService {
         /// >
         /// > Lists the links at, above and below a path. The caller sees the links that it may withdraw, and those that open a
         /// > file which it owns or may write.
+        /// > 
+        /// > For applications; only reads.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_ListWebLinksRequest` message.
@@ -357,6 +377,8 @@ extension Blocktree_V1_WebLinkService {
         /// >
         /// > Ends a link. For its maker, the target's owner, the manager of the target's share, and the owner of "/". Changes
         /// > nothing if the link does not exist. Errors: PERMISSION_DENIED.
+        /// > 
+        /// > For applications; changes state.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_WithdrawWebLinkRequest` message.
@@ -376,6 +398,8 @@ extension Blocktree_V1_WebLinkService {
         /// >
         /// > Finds a file through one of the caller's own links. Errors: NOT_FOUND if the link has ended, or does not lead to a
         /// > file or directory that its maker may read now.
+        /// > 
+        /// > For applications; only reads.
         ///
         /// - Parameters:
         ///   - request: A `Blocktree_V1_OpenWebLinkRequest` message.
@@ -574,6 +598,8 @@ extension Blocktree_V1_WebLinkService {
         /// > format level 3. Errors: NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory
         /// > without a symbolic link; NO_KEY in a directory that is cut off; LIMIT_REACHED at 256 links of a person, or at its
         /// > fair share of the domain's 2,048.
+        /// > 
+        /// > For applications; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_MakeWebLinkRequest` message.
@@ -598,6 +624,8 @@ extension Blocktree_V1_WebLinkService {
         /// >
         /// > Lists the links at, above and below a path. The caller sees the links that it may withdraw, and those that open a
         /// > file which it owns or may write.
+        /// > 
+        /// > For applications; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ListWebLinksRequest` message.
@@ -622,6 +650,8 @@ extension Blocktree_V1_WebLinkService {
         /// >
         /// > Ends a link. For its maker, the target's owner, the manager of the target's share, and the owner of "/". Changes
         /// > nothing if the link does not exist. Errors: PERMISSION_DENIED.
+        /// > 
+        /// > For applications; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_WithdrawWebLinkRequest` message.
@@ -646,6 +676,8 @@ extension Blocktree_V1_WebLinkService {
         /// >
         /// > Finds a file through one of the caller's own links. Errors: NOT_FOUND if the link has ended, or does not lead to a
         /// > file or directory that its maker may read now.
+        /// > 
+        /// > For applications; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_OpenWebLinkRequest` message.
@@ -700,6 +732,8 @@ extension Blocktree_V1_WebLinkService {
         /// > format level 3. Errors: NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory
         /// > without a symbolic link; NO_KEY in a directory that is cut off; LIMIT_REACHED at 256 links of a person, or at its
         /// > fair share of the domain's 2,048.
+        /// > 
+        /// > For applications; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_MakeWebLinkRequest` message.
@@ -735,6 +769,8 @@ extension Blocktree_V1_WebLinkService {
         /// >
         /// > Lists the links at, above and below a path. The caller sees the links that it may withdraw, and those that open a
         /// > file which it owns or may write.
+        /// > 
+        /// > For applications; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_ListWebLinksRequest` message.
@@ -770,6 +806,8 @@ extension Blocktree_V1_WebLinkService {
         /// >
         /// > Ends a link. For its maker, the target's owner, the manager of the target's share, and the owner of "/". Changes
         /// > nothing if the link does not exist. Errors: PERMISSION_DENIED.
+        /// > 
+        /// > For applications; changes state.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_WithdrawWebLinkRequest` message.
@@ -805,6 +843,8 @@ extension Blocktree_V1_WebLinkService {
         /// >
         /// > Finds a file through one of the caller's own links. Errors: NOT_FOUND if the link has ended, or does not lead to a
         /// > file or directory that its maker may read now.
+        /// > 
+        /// > For applications; only reads.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Blocktree_V1_OpenWebLinkRequest` message.
@@ -847,6 +887,8 @@ extension Blocktree_V1_WebLinkService.ClientProtocol {
     /// > format level 3. Errors: NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory
     /// > without a symbolic link; NO_KEY in a directory that is cut off; LIMIT_REACHED at 256 links of a person, or at its
     /// > fair share of the domain's 2,048.
+    /// > 
+    /// > For applications; changes state.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_MakeWebLinkRequest` message.
@@ -877,6 +919,8 @@ extension Blocktree_V1_WebLinkService.ClientProtocol {
     /// >
     /// > Lists the links at, above and below a path. The caller sees the links that it may withdraw, and those that open a
     /// > file which it owns or may write.
+    /// > 
+    /// > For applications; only reads.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_ListWebLinksRequest` message.
@@ -907,6 +951,8 @@ extension Blocktree_V1_WebLinkService.ClientProtocol {
     /// >
     /// > Ends a link. For its maker, the target's owner, the manager of the target's share, and the owner of "/". Changes
     /// > nothing if the link does not exist. Errors: PERMISSION_DENIED.
+    /// > 
+    /// > For applications; changes state.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_WithdrawWebLinkRequest` message.
@@ -937,6 +983,8 @@ extension Blocktree_V1_WebLinkService.ClientProtocol {
     /// >
     /// > Finds a file through one of the caller's own links. Errors: NOT_FOUND if the link has ended, or does not lead to a
     /// > file or directory that its maker may read now.
+    /// > 
+    /// > For applications; only reads.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Blocktree_V1_OpenWebLinkRequest` message.
@@ -973,6 +1021,8 @@ extension Blocktree_V1_WebLinkService.ClientProtocol {
     /// > format level 3. Errors: NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory
     /// > without a symbolic link; NO_KEY in a directory that is cut off; LIMIT_REACHED at 256 links of a person, or at its
     /// > fair share of the domain's 2,048.
+    /// > 
+    /// > For applications; changes state.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1007,6 +1057,8 @@ extension Blocktree_V1_WebLinkService.ClientProtocol {
     /// >
     /// > Lists the links at, above and below a path. The caller sees the links that it may withdraw, and those that open a
     /// > file which it owns or may write.
+    /// > 
+    /// > For applications; only reads.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1041,6 +1093,8 @@ extension Blocktree_V1_WebLinkService.ClientProtocol {
     /// >
     /// > Ends a link. For its maker, the target's owner, the manager of the target's share, and the owner of "/". Changes
     /// > nothing if the link does not exist. Errors: PERMISSION_DENIED.
+    /// > 
+    /// > For applications; changes state.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1075,6 +1129,8 @@ extension Blocktree_V1_WebLinkService.ClientProtocol {
     /// >
     /// > Finds a file through one of the caller's own links. Errors: NOT_FOUND if the link has ended, or does not lead to a
     /// > file or directory that its maker may read now.
+    /// > 
+    /// > For applications; only reads.
     ///
     /// - Parameters:
     ///   - message: request message to send.

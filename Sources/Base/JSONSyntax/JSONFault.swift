@@ -33,43 +33,6 @@ package struct JSONFault: Error, Hashable, Sendable, CustomStringConvertible {
     self.problem = problem
   }
 
-  /// Finds the first value of a well-formed text that a decoder refuses, for decoders whose errors name no field. It
-  /// searches for the shortest refused beginning of the text.
-  ///
-  /// - Returns: a name such as `entries.2.path`; empty for the outermost value.
-  package static func refusedField(in bytes: [UInt8], isAccepted: ([UInt8]) -> Bool) -> String {
-    guard let root = try? JSONParser.parse(bytes) else { return "" }
-    var (low, high, field) = (root.source.startIndex, root.source.endIndex, "")
-    while low < high {
-      let middle = (low + high) / 2
-      let cut = self.cut(root, at: middle)
-      if isAccepted(Array(bytes[..<cut.end]) + cut.brackets) {
-        low = middle + 1
-      } else {
-        (high, field) = (middle, cut.path.joined(separator: "."))
-      }
-    }
-    return field
-  }
-
-  /// Cuts a text after the last value that begins at `offset` or before. An object or array is left empty.
-  ///
-  /// - Returns: the path to that value, the position of the cut, and the brackets that must follow it.
-  private static func cut(_ value: JSONValue, at offset: Int) -> (path: [String], end: Int, brackets: [UInt8]) {
-    let child: (name: String, value: JSONValue)?
-    switch value.content {
-    case .object(let members):
-      child = members.last { $0.value.source.startIndex <= offset }.map { (String(utf8: $0.key), $0.value) }
-    case .array(let elements):
-      child = elements.lastIndex { $0.source.startIndex <= offset }.map { ("\($0)", elements[$0]) }
-    default: return ([], value.source.endIndex, [])
-    }
-    let bracket = Array(value.source.suffix(1))
-    guard let child else { return ([], value.source.startIndex + 1, bracket) }
-    let inner = self.cut(child.value, at: offset)
-    return ([child.name] + inner.path, inner.end, inner.brackets + bracket)
-  }
-
   /// Why a decoder refused a text: the first syntax error, or else the missing or invalid value.
   package static func explain(_ error: any Error, in bytes: some Sequence<UInt8>) -> String {
     if let fault = JSONFault(in: Array(bytes)) { return "\(fault)" }

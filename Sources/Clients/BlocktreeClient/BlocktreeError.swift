@@ -147,7 +147,7 @@ public struct BlocktreeError: Error, Hashable, Sendable, CustomStringConvertible
     if self.followsLostAnswer { return true }
     switch self.reason {
     case .messageExpired, .actorStopped: return true
-    case .peerUnreachable, .peerNotTrusted, .mailboxFull: return false
+    case .peerUnreachable, .peerNotTrusted, .mailboxFull, .notExposed: return false
     default:
       return !self.hadNoEffect
         && [.unavailable, .deadlineExceeded, .cancelled, .unknown, .internalError].contains(self.code)

@@ -16,7 +16,8 @@ struct Btrpc: AsyncParsableCommand {
       A path is /a/b in the profile's domain, or bt://DOMAIN/a/b. Where a local file is expected, - stands for standard \
       input or output. The profile is the directory named by --profile, by $BLOCKTREE_PROFILE, or ~/.config/blocktree.
 
-      Exit status: 0 done, 1 failed, 64 wrong usage.
+      Exit status: 0 done, 1 failed, 64 wrong usage. With --json, each failure is an object on standard error, with \
+      code, reason, message, metadata and mayBeDone.
 
       EXAMPLES:
         btrpc ls -l /
@@ -102,13 +103,20 @@ struct Btrpc: AsyncParsableCommand {
       CommandOutput.flushQuietly()
       // The parser handles usage errors, help and requested exit statuses.
       let code = self.exitCode(for: error)
+      if FailureOutput.isJSON, code == .validationFailure, !(error is ExitCode) {
+        FailureOutput.printUsageError(self.message(for: error))
+        Glibc.exit(code.rawValue)
+      }
+      if FailureOutput.isJSON, code != .success, error is ExitCode {
+        FailureOutput.printUnlessPrinted(status: code.rawValue)
+      }
       if code == .validationFailure, let word = self.arguments.first, self.isUnknownCommand(word) {
         CommandOutput.printError(Terminal.escaped("btrpc: '\(word)' is not a command"))
         CommandOutput.printError("Usage: btrpc <command>; 'btrpc help' lists all commands")
         Glibc.exit(code.rawValue)
       }
       if code != .failure || error is ExitCode { self.exit(withError: error) }
-      CommandOutput.printError(ErrorText.line(for: error))
+      FailureOutput.print(error)
       Glibc.exit(1)
     }
   }

@@ -26,6 +26,6 @@ enum ContinueOnError {
   static func report(_ failure: PathFailure) throws {
     guard let error = failure.error as? BlocktreeError else { throw failure.error }
     guard error.affectsOneFile else { throw failure }
-    CommandOutput.printNote(ErrorText.text(for: failure))
+    FailureOutput.print(failure)
   }
 }

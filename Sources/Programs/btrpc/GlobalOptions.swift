@@ -114,8 +114,7 @@ extension ClientCommand {
         try await body(path)
       } catch {
         if error is CancellationError || error is PipeClosed || paths.count == 1 { throw error }
-        CommandOutput.flushQuietly()
-        CommandOutput.printError(ErrorText.line(for: error))
+        FailureOutput.print(error)
         ContinueOnError.hasFailedPath.set()
       }
     }

@@ -6,7 +6,7 @@ public import SwiftProtobuf
 /// The schema's own description, for server reflection and for calls that are typed only at run time.
 public enum SchemaDescriptors {
   /// The serialized `google.protobuf.FileDescriptorSet` of all schema files and their imports. Each file follows the
-  /// files that it imports. Comments are not included.
+  /// files that it imports. Comments are included.
   public static let serialized: [UInt8] = base64DescriptorSet.withUTF8Buffer { digits in
     // `scripts/generate` wrote this text, so only a broken generator could make it invalid, and the tests would fail.
     [UInt8](Data(base64Encoded: Data(digits)) ?? Data())

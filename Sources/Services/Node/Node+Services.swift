@@ -59,7 +59,8 @@ extension Node {
       services.append(
         BackgroundJob(name: "MessageHubService") {
           await clients.hub.waitUntilEnding()
-        } end: {
+        } end: { [gracePeriod = self.configuration.gracePeriod] in
+          await clients.hub.drain(within: gracePeriod)
           await clients.hub.end()
         })
       // This is one of the first services to end, because releasing locks needs the earlier ones.

@@ -31,6 +31,7 @@ package final class MessageHub: Sendable {
   /// The actors of the process: attached programs, and actors of other modules. They end with the hub.
   package let runtime: ActorRuntime
   private let state = Mutex(State())
+  private let calls: RunningCalls = RunningCalls()
   /// Limits that principals share at this process: attached programs, memory for messages
   /// in flight, and actors whose end is awaited.
   private let programLimit = SharedLimit(MessageLimits.programsMax, ownMax: MessageLimits.programsOfPrincipalMax)
@@ -57,6 +58,9 @@ package final class MessageHub: Sendable {
     for waiter in waiters { waiter.resume() }
     await self.runtime.shutdown()
   }
+
+  /// Lets the running calls finish. Call this before ``end()``.
+  package func drain(within gracePeriod: Duration) async { await self.calls.drain(within: gracePeriod) }
 
   /// Returns as soon as the hub begins to end, or the task is cancelled. Programs may still be attached then.
   package func waitUntilEnding() async { await self.state.wait { $0.hasEnded } }
@@ -160,7 +164,9 @@ package final class MessageHub: Sendable {
     switch destination {
     case .service(let service, let scope):
       // Services of other directories are not hosted here.
-      guard scope == self.processDirectory, let group = self.state.withLock({ $0.groups[service] }) else {
+      guard scope == self.processDirectory, !self.calls.refusesNewOnes,
+        let group = self.state.withLock({ $0.groups[service] })
+      else {
         throw .noSuchService
       }
       return group.membersInOfferOrder
@@ -229,6 +235,8 @@ package final class MessageHub: Sendable {
   ) async throws -> MessagePayload {
     let receiver = try self.reserveReceiver(destination, from: sender)
     let message = try self.makeMessage(destination, from: sender, payload, until: .now + patience)
+    let ticket: RunningCalls.Ticket = self.calls.begin()
+    defer { self.calls.end(ticket) }
     let result: Result<ProgramReply, AskError>
     do throws(AskError) {
       result = .success(
@@ -252,8 +260,10 @@ package final class MessageHub: Sendable {
     do throws(MessageError) {
       let receiver = try self.reserveReceiver(destination, from: sender)
       let message = try self.makeMessage(destination, from: sender, payload, until: .now + patience)
-      receiver.actor.ask(message, within: patience, as: { MailboxMessage.call($0, receiver.place) }) {
+      let ticket: RunningCalls.Ticket = self.calls.begin()
+      receiver.actor.ask(message, within: patience, as: { MailboxMessage.call($0, receiver.place) }) { [calls] in
         handle(Self.payloadResult($0, of: destination))
+        calls.end(ticket)
       }
     } catch {
       handle(.failure(error))

@@ -104,11 +104,13 @@ struct ExposureTests {
       try await withClient(caller) { client in
         try await client.withExposedServer("stock", scope: "/") { server in
           try await server.call(
-            self.health, metadata: interrupt == nil ? [:] : ["endless": "1"], timeout: nil, next: { nil },
-            answered: { bytes in
-              answer.withLock { $0 = bytes }
-              try await interrupt?()
-            })
+            self.health,
+            ByteCall(
+              metadata: interrupt == nil ? [:] : ["endless": "1"], timeout: nil, next: { nil },
+              answered: { bytes in
+                answer.withLock { $0 = bytes }
+                try await interrupt?()
+              }))
         }
       }
     } catch {

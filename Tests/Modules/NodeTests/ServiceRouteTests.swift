@@ -31,7 +31,8 @@ struct ServiceRouteTests {
               group.addTask {
                 do {
                   try await stock.call(
-                    Self.method, metadata: ["endless": "1"], timeout: nil, next: { nil }, answered: { sink.yield($0) })
+                    Self.method,
+                    ByteCall(metadata: ["endless": "1"], timeout: nil, next: { nil }, answered: { sink.yield($0) }))
                 } catch {
                   sink.finish(throwing: error)
                 }

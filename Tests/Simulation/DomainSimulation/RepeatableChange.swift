@@ -63,11 +63,10 @@ extension Client {
   {
     let unsent = Mutex<Request?>(request)
     let received = Mutex<Answer?>(nil)
-    try await self.call(method, Request.self, Answer.self) {
-      unsent.withLock { $0.take() }
-    } answered: { answer in
-      received.withLock { $0 = answer }
-    }
+    let call = ByteCall(
+      timeout: self.timeout, next: { try unsent.withLock { $0.take() }?.serializedBytes() },
+      answered: { bytes in try received.withLock { $0 = try Answer(serializedBytes: bytes) } })
+    try await RoutedAPI(self).call(method, call)
     guard let answer = received.withLock({ $0 }) else { throw SimulationError("\(method) ended without an answer") }
     return answer
   }

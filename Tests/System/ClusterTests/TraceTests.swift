@@ -4,8 +4,12 @@ import BlocktreeClient
 import BlocktreeSchema
 import DaemonClusters
 import EmbeddedClusters
+import Foundation
+import GRPCCore
+import SwiftProtobuf
 import TestSupport
 import Testing
+import Transport
 
 @Suite("The traces of a cluster", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct TraceTests {
@@ -38,10 +42,18 @@ struct TraceTests {
       let place = ["--profile", cluster.profileDirectory, "--address", "\(address)"]
       try await Program.succeed("btrpc", arguments + place, environment: environment)
     }
-    let write = #"{"header": {"path": "/secret", "writeMode": "WRITE_MODE_REPLACE"}, "data": "aGVsbG8="}"#
-    try await btrpc("rpc", "blocktree.v1.FilesystemService/Write", write, environment: [:])
+    // Our clients would take the write to the leader.
+    func write(_ metadata: Metadata) async throws {
+      _ = try await cluster.withConnection(to: follower) { connection in
+        try await Blocktree_V1_FilesystemService.Client(wrapping: connection.client).write(metadata: metadata) {
+          try await $0.write(
+            .with { ($0.header.path, $0.header.writeMode, $0.data) = ("/secret", .replace, Data([1])) })
+        }
+      }
+    }
+    try await write([:])
     #expect(collector.spans.isEmpty)
-    try await btrpc("rpc", "blocktree.v1.FilesystemService/Write", write, environment: Self.environment)
+    try await write(["traceparent": "00-\(Self.trace)-\(Self.caller)-01"])
     try await btrpc("cat", "/secret", environment: Self.environment)
     let status = try await cluster.status(of: leader)
     guard status.role == .leader, status.term == term else { return false }

@@ -443,9 +443,13 @@ struct CommandTests {
       ("rpc blocktree.v1.FilesystemService/Stat '{'", "the JSON does not fit"),
       ("rpc blocktree.v1.FilesystemService/Stat '{\"path\": \"/missing\"}'", "the file does not exist"),
     ] {
-      let end = try await self.run("btrpc --json \(line)")
+      let end = try await self.run("btrpc \(line)")
       #expect(end.status == 1 && end.errors.contains(text), "\(line): \(end)")
       #expect(end.errors.hasPrefix("btrpc: ") && end.errors.dropLast().allSatisfy { $0 != "\n" }, "\(line): \(end)")
+      let json = try await self.run("btrpc --json \(line)")
+      let failure = try JSONSerialization.jsonObject(with: Data(json.errors.utf8)) as? [String: Any]
+      #expect(json.status == 1 && end.errors == "btrpc: \(failure?["message"] as? String ?? "")\n", "\(line): \(json)")
+      #expect(failure?["code"] is String && failure?["mayBeDone"] != nil, "\(line): \(json)")
     }
     // One failure does not keep btrpc from the other files.
     let some = try await self.run("btrpc cat /missing /kept/file")

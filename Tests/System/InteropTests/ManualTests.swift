@@ -21,7 +21,7 @@ struct ManualTests {
 
   @Test(
     "the commands of a page work as they stand, and print what the page shows",
-    .needs("python", "curl", "grpcurl", "recent-rclone"), arguments: pages)
+    .needs("python", "curl", "grpcurl", "grpc-ruby", "recent-rclone"), arguments: pages)
   func page(name: String) async throws {
     let steps = try ManualStep.all(of: Installed.page(name))
     try #require(!steps.isEmpty)
@@ -73,8 +73,6 @@ private struct ManualStep: Equatable {
         isLastSection = line.lowercased().split(separator: " ").dropFirst().joined(separator: "-") == section
       } else if line.hasPrefix("Start from ["), let link = line.firstMatch(of: /\]\(([^)#]+)(?:#([^)]+))?/) {
         steps = try self.all(of: folder.appending(path: String(link.1)), through: link.2) + steps
-      } else if line.hasPrefix("Save the files of ["), let link = line.firstMatch(of: /\]\(([^)#]+)/) {
-        steps += try self.all(of: folder.appending(path: String(link.1))).filter { $0.command.hasPrefix("cat > ") }
       } else if line.hasPrefix("```") {
         if isProgram, let last = steps.indices.last { steps[last].command += "\nEND" }
         isInside = line == "```console"
@@ -158,7 +156,10 @@ private struct ManualShell {
     try files.copyItem(atPath: Installed.schema, toPath: "\(folder)/Schema")
     let python = URL(filePath: Installed.python).deletingLastPathComponent().deletingLastPathComponent()
     let programs = try URL(filePath: Program.path(of: "btrpc")).deletingLastPathComponent()
-    let links = ["Tests": Installed.page("Tests"), ".build/python": python, ".build/release": programs]
+    let links = [
+      "Sources": Installed.page("Sources"), "Tests": Installed.page("Tests"), ".build/python": python,
+      ".build/release": programs,
+    ]
     for (link, place) in links {
       try files.createSymbolicLink(atPath: "\(folder)/\(link)", withDestinationPath: place.path())
     }

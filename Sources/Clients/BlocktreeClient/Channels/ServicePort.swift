@@ -15,7 +15,7 @@ package struct ServicePort: Sendable {
   }
 
   /// How long running calls may continue after the request to stop.
-  private static let gracePeriod: Duration = .seconds(5)
+  package var gracePeriod: Duration = .seconds(5)
 
   private let address: LocalAddress
 
@@ -38,7 +38,7 @@ package struct ServicePort: Sendable {
     let route: ServiceRoute = try ServiceRoute(to: service, in: scope, client)
     try await route.run { outcomes in
       let listener: LocalListener
-      do { listener = try await LocalListener(self.address, for: route.entrance, on: client.eventLoop) } catch {
+      do { listener = try await LocalListener(self.address, on: client.eventLoop, serve: route.entrance.serve) } catch {
         throw PortForwarder.CannotListen(reason: ReadableErrorText.of(error))
       }
       do {
@@ -48,7 +48,7 @@ package struct ServicePort: Sendable {
         await listener.close(within: .zero)
         throw error
       }
-      await listener.close(within: Self.gracePeriod)
+      await listener.close(within: self.gracePeriod)
     }
   }
 

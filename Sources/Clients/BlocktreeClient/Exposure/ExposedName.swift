@@ -33,8 +33,7 @@ struct ExposedName: Sendable {
   }
 
   func processes(refresh: Bool = false) async throws -> [FoundProcess] {
-    let result = try await self.client.find(.contained, service: nil, scope: self.scope.description, refresh: refresh)
-    return result.found.processes.filter { !$0.isProgram }
+    try await self.client.nodes(of: self.scope.description, refresh: refresh).processes.filter { !$0.isProgram }
   }
 
   func connection(to process: FoundProcess) async throws -> NodeConnection {

@@ -35,9 +35,9 @@ package struct ServerExposure: Sendable {
   private static let searchInterval: Duration = .seconds(5)
   /// The pause between searches until one has succeeded.
   private static let firstSearchInterval: Duration = .milliseconds(250)
-  /// How long running calls may continue after the request to stop.
-  private static let gracePeriod: Duration = .seconds(5)
 
+  /// How long running calls may continue after the request to stop.
+  private let gracePeriod: Duration
   private let name: ExposedName
   private let allowed: [String]
   private let backend: ProxyBackend
@@ -45,7 +45,11 @@ package struct ServerExposure: Sendable {
   /// - Parameters:
   ///   - address: of the server: `host:port` or `unix:PATH`.
   ///   - allowed: the principals that may call, or directories above them; empty for all principals.
-  package init(_ client: Client, address: String, service: String, scope: String, allowed: [String] = []) throws {
+  package init(
+    _ client: Client, address: String, service: String, scope: String, allowed: [String] = [],
+    gracePeriod: Duration = .seconds(5)
+  ) throws {
+    self.gracePeriod = gracePeriod
     self.name = try ExposedName(service, in: scope, client)
     self.allowed = try allowed.map { try client.treePath($0) }
     guard let parsed = ProxyBackend.Address(parsing: address) else {
@@ -101,7 +105,7 @@ package struct ServerExposure: Sendable {
       case .server(let condition):
         try Self.event(for: condition, after: health).map(report)
         health = condition.health
-      case .stop: return try await Self.drain(links.values.map(\.link))
+      case .stop: return try await self.drain(links.values.map(\.link))
       }
       for entry in links.values { entry.link.setHealth(health) }
     }
@@ -133,7 +137,7 @@ package struct ServerExposure: Sendable {
     }
   }
 
-  private static func drain(_ links: [ExposureLink]) async throws {
+  private func drain(_ links: [ExposureLink]) async throws {
     for link in links { link.setHealth(.stopping) }
     // Let the pause arrive first. A process of an earlier release does not retry a refused call.
     try await Task.sleep(for: .milliseconds(100))

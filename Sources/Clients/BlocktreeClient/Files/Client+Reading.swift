@@ -228,7 +228,7 @@ extension Client {
     return try await self.performRead(request, body)
   }
 
-  private func performRead<Result: Sendable>(
+  func performRead<Result: Sendable>(
     _ request: Blocktree_V1_ReadRequest, _ body: @Sendable @escaping (FileReadStream) async throws -> Result
   ) async throws -> Result {
     var request = request

@@ -37,12 +37,26 @@ extension Client {
     _ path: String, recursive: Bool = false, after position: WatchPosition? = nil,
     _ body: @Sendable @escaping (WatchEvents) async throws -> Void
   ) async throws {
-    let progress = WatchProgress(position)
-    let path = try self.treePath(path)
+    var request: Blocktree_V1_WatchRequest = .init()
+    (request.path, request.recursive, request.position) = (
+      try self.treePath(path), recursive, Data(position?.bytes ?? [])
+    )
+    try await self.watch(request) { message in
+      let report: WatchEvents = try WatchEvents(message)
+      // The caller's code may compute for long, which must not delay the connection.
+      try await withTaskExecutorPreference(globalConcurrentExecutor) { try await body(report) }
+    }
+  }
+
+  /// Watches with the schema's messages.
+  func watch(
+    _ request: Blocktree_V1_WatchRequest, _ body: @Sendable @escaping (Blocktree_V1_WatchResponse) async throws -> Void
+  ) async throws {
+    let progress = WatchProgress(request.position)
     var backoff = Self.watchBackoff
     while true {
       do {
-        return try await self.watchOnce(path, recursive, progress, body)
+        return try await self.watchOnce(request, progress, body)
       } catch {
         // Errors of `body` belong to the caller.
         if let bodyError = progress.state.withLock({ $0.bodyError }) { throw bodyError }
@@ -66,19 +80,18 @@ extension Client {
 
   /// Watches until the connection breaks.
   private func watchOnce(
-    _ path: String, _ recursive: Bool, _ progress: WatchProgress,
-    _ body: @Sendable @escaping (WatchEvents) async throws -> Void
+    _ original: Blocktree_V1_WatchRequest, _ progress: WatchProgress,
+    _ body: @Sendable @escaping (Blocktree_V1_WatchResponse) async throws -> Void
   ) async throws {
+    let path: String = original.path
     try await self.core.performRouted(path, timeout: nil, isMutation: false) { attempt in
       let (asked, cluster) = (attempt.path, attempt.cluster)
       try await attempt.call(isReplayable: { progress.state.withLock { $0.bodyError == nil } }) { connection, options in
         let request = progress.state.withLock { state in
-          Blocktree_V1_WatchRequest.with {
-            $0.path = asked
-            $0.recursive = recursive
-            $0.position = Data(state.position?.bytes ?? [])
-            $0.anyMember = state.acceptsAnyMember
-          }
+          var request: Blocktree_V1_WatchRequest = original
+          (request.path, request.position) = (asked, state.position)
+          if state.acceptsAnyMember { request.anyMember = true }
+          return request
         }
         try await cluster.watchConnections.run(near: connection) { connection in
           try await connection.filesystem.watch(request, options: options) { response in
@@ -101,7 +114,7 @@ extension Client {
 /// The state of a watch, which continues over several connections.
 private final class WatchProgress: Sendable {
   struct State {
-    var position: WatchPosition?
+    var position: Data
     /// Whether a process has answered.
     var hasBegun = false
     /// Whether a process has answered since the last break.
@@ -113,7 +126,7 @@ private final class WatchProgress: Sendable {
 
   let state: Mutex<State>
 
-  init(_ position: WatchPosition?) { self.state = Mutex(State(position: position)) }
+  init(_ position: Data) { self.state = Mutex(State(position: position)) }
 
   /// Calls `body` with the changes, and stores their position.
   ///
@@ -122,16 +135,11 @@ private final class WatchProgress: Sendable {
   ///   - path: the path that the caller knows.
   func handle(
     _ message: Blocktree_V1_WatchResponse, at asked: String, insteadOf path: String,
-    _ body: @Sendable @escaping (WatchEvents) async throws -> Void
+    _ body: @Sendable @escaping (Blocktree_V1_WatchResponse) async throws -> Void
   ) async throws {
-    let received = try WatchEvents(message)
-    let report = WatchEvents(
-      events: asked == path ? received.events : received.events.map { $0.moved(from: asked, to: path) },
-      position: received.position)
-    do {
-      // The caller's code may compute for long, which must not delay the connection.
-      try await withTaskExecutorPreference(globalConcurrentExecutor) { try await body(report) }
-    } catch {
+    var report: Blocktree_V1_WatchResponse = message
+    if asked != path { report.events = message.events.map { $0.moved(from: asked, to: path) } }
+    do { try await body(report) } catch {
       self.state.withLock { $0.bodyError = error }
       throw error
     }
@@ -142,16 +150,17 @@ private final class WatchProgress: Sendable {
   }
 }
 
-extension WatchEvent {
+extension Blocktree_V1_WatchEvent {
   /// This change, with paths below `newRoot` instead of `root`.
-  fileprivate func moved(from root: String, to newRoot: String) -> WatchEvent {
+  fileprivate func moved(from root: String, to newRoot: String) -> Self {
     func moved(_ path: String) -> String {
       if path == root { return newRoot }
       guard path.hasPrefix(root) else { return path }
       return (newRoot == "/" ? "" : newRoot) + path.dropFirst(root == "/" ? 0 : root.count)
     }
-    return WatchEvent(
-      self.kind, path: moved(self.path), formerPath: self.formerPath.map(moved), id: self.id, type: self.type,
-      version: self.version)
+    var event: Self = self
+    event.path = moved(self.path)
+    if !self.formerPath.isEmpty { event.formerPath = moved(self.formerPath) }
+    return event
   }
 }

@@ -204,6 +204,6 @@ extension Client {
     if keptSeconds > 0, header.writeMode != .append, header.writeMode != .atOffset {
       (header.replacedToTrash, header.keptSeconds) = (true, keptSeconds)
     }
-    return try await StreamedWrite(header, from: source, isWholeFile: writeMode.isRepeatable, self).run()
+    return try await FileInfo(StreamedWrite(header, from: source, isWholeFile: writeMode.isRepeatable, self).run())
   }
 }

@@ -148,11 +148,10 @@ private final class HostedInvitation: Sendable {
         // Processes accept at most one day.
         $0.invitation.lifetimeMs = UInt32(clamping: min(limit.components.seconds, 86_400) * 1_000)
       })
-    do {
-      try await self.client.call(
-        Blocktree_V1_InvitationService.Method.Invite.descriptor, Blocktree_V1_InviteRequest.self,
-        Blocktree_V1_InviteResponse.self, next: { await source.next() }
-      ) { response in
+    let call: ByteCall = ByteCall(
+      timeout: nil, next: { try await source.next()?.serializedBytes() },
+      answered: { bytes in
+        let response: Blocktree_V1_InviteResponse = try Blocktree_V1_InviteResponse(serializedBytes: bytes)
         switch response.response {
         case .opened(let place): try self.handleOpened(place)
         case .call(let call):
@@ -166,7 +165,9 @@ private final class HostedInvitation: Sendable {
           if self.state.withLock({ $0.isDone || $0.failure != nil }) { outgoing.finish() }
         case nil: throw BlocktreeError.malformedAnswer("response")
         }
-      }
+      })
+    do {
+      try await RoutedAPI(self.client).call(Blocktree_V1_InvitationService.Method.Invite.descriptor, call)
     } catch let error as BlocktreeError where error.isUnknownCall {
       throw InvitationError.noMeetingPoint
     } catch {

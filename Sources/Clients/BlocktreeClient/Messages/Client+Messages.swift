@@ -226,7 +226,7 @@ extension Client {
     // Processes that could not be reached. One of them may host the service.
     var missed: [FoundProcess] = []
     for _ in 0..<Self.serviceSearchDirectoriesMax {
-      let found = try await self.find(kind, service: nil, scope: next).found
+      let found = try await self.nodes(kind, of: next)
       guard let directory = found.directory else { break }
       for process in LocalProcesses.localFirst(found.processes.filter { !$0.isProgram }.shuffled()) {
         guard let connection = try await self.connection(to: process) else {
@@ -260,7 +260,7 @@ extension Client {
   func processConnection(to path: String, refresh: Bool = false) async throws -> NodeConnection {
     let path = try self.treePath(path)
     let parent = (try? TreePath(parsing: path))?.parent ?? .root
-    let found = try await self.find(.contained, service: nil, scope: parent.description, refresh: refresh).found
+    let found = try await self.nodes(of: parent.description, refresh: refresh)
     guard let process = found.processes.first(where: { $0.path.utf8.elementsEqual(path.utf8) }) else {
       throw BlocktreeError(
         code: .notFound, reason: .peerUnreachable,
@@ -363,7 +363,7 @@ extension Client {
     while true {
       let isAttached = Mutex(false)
       do {
-        let found = try await self.find(.contained, service: nil, scope: scope, refresh: !hasFoundProcess).found
+        let found = try await self.nodes(of: scope, refresh: !hasFoundProcess)
         guard hasFoundProcess || found.processes.contains(where: { !$0.isProgram }) else {
           throw BlocktreeError(
             code: .notFound, reason: .peerUnreachable,

@@ -45,7 +45,7 @@ extension Client {
   package func listHosts(
     of service: String?, in scope: String, withServers: Bool
   ) async throws -> Blocktree_V1_ListHostsResponse {
-    let found = try await self.find(.contained, service: nil, scope: scope).found
+    let found = try await self.nodes(of: scope)
     let request = Blocktree_V1_ListHostsRequest.with {
       $0.scope = found.directory ?? ""
       $0.service = service ?? ""

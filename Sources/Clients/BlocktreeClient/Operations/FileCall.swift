@@ -39,8 +39,9 @@ protocol FileCall: FileMessage {
   mutating func setOrigin(_ origin: RequestOrigin)
 
   /// Performs the operation at the cluster that serves its paths.
-  func performRouted(by router: ClientRouter, timeout: Duration?, _ attempt: FileRequest.Attempt) async throws
-    -> FileResponse
+  func performRouted<Result>(
+    by router: ClientRouter, timeout: Duration?, _ attempt: FileRequest.Attempt<Result>
+  ) async throws -> Result
 }
 
 extension FileCall {

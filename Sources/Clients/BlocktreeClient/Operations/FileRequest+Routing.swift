@@ -8,13 +8,13 @@ package import Trust
 
 extension FileRequest {
   /// Performs a request at one cluster.
-  typealias Attempt = (FileRequest, inout ClusterAttempt) async throws -> FileResponse
+  typealias Attempt<Result> = (FileRequest, inout ClusterAttempt) async throws -> Result
 }
 
 extension OnePathCall {
-  func performRouted(
-    by router: ClientRouter, timeout: Duration?, _ attempt: FileRequest.Attempt
-  ) async throws -> FileResponse {
+  func performRouted<Result>(
+    by router: ClientRouter, timeout: Duration?, _ attempt: FileRequest.Attempt<Result>
+  ) async throws -> Result {
     try await router.performRouted(
       self.routingPath, levels: Self.levelsAbovePath, timeout: timeout, isMutation: self.isMutation
     ) { now in
@@ -26,18 +26,18 @@ extension OnePathCall {
 }
 
 extension TwoNameCall {
-  func performRouted(
-    by router: ClientRouter, timeout: Duration?, _ attempt: FileRequest.Attempt
-  ) async throws -> FileResponse {
+  func performRouted<Result>(
+    by router: ClientRouter, timeout: Duration?, _ attempt: FileRequest.Attempt<Result>
+  ) async throws -> Result {
     try await router.performRouted(self, timeout: timeout, attempt)
   }
 }
 
 extension ClientRouter {
   /// Performs an operation at the cluster that serves its paths.
-  func performRouted(
-    _ request: FileRequest, timeout: Duration?, _ attempt: FileRequest.Attempt
-  ) async throws -> FileResponse {
+  func performRouted<Result>(
+    _ request: FileRequest, timeout: Duration?, _ attempt: FileRequest.Attempt<Result>
+  ) async throws -> Result {
     var call = request.call
     if self.configuration.keepsReplacedFiles { call.applyTrashRuleToReplaced() }
     let minimumAge = self.configuration.minimumAgeForTrash
@@ -53,9 +53,9 @@ extension ClientRouter {
 
   /// An operation on two names goes to the processes of the nearest directory above both. If these neither serve both
   /// names nor redirect to a cluster that does, the names belong to different generations.
-  fileprivate func performRouted(
-    _ call: some TwoNameCall, timeout: Duration?, _ attempt: FileRequest.Attempt
-  ) async throws -> FileResponse {
+  fileprivate func performRouted<Result>(
+    _ call: some TwoNameCall, timeout: Duration?, _ attempt: FileRequest.Attempt<Result>
+  ) async throws -> Result {
     let deadline = timeout.map { AwakeInstant.now + $0 }
     let (first, second) = call.routingPaths
     let named = try PathPair(first, second)

@@ -4,6 +4,7 @@ internal import BlocktreeSchema
 internal import GRPCCore
 internal import Routes
 internal import SwiftProtobuf
+internal import Support
 internal import Transport
 internal import Trust
 
@@ -112,10 +113,23 @@ extension Client {
     }
   }
 
+  /// Searches without the cache, and returns the answer with all fields that the node has sent.
+  func findMessage(_ kind: FindKind, service: String?, scope: TreePath) async throws -> Blocktree_V1_FoundProcesses {
+    var messages: [String: Blocktree_V1_FoundProcesses] = [:]
+    let found: FoundProcesses = try await self.ask(kind, service, "\(scope)", scope) { message in
+      if !message.processes.isEmpty { messages[message.directory] = message }
+    }.result.found
+    var message: Blocktree_V1_FoundProcesses = found.directory.flatMap { messages[$0] } ?? .init()
+    (message.directory, message.isStale) = (found.directory ?? "", found.isStale)
+    message.lifetimeMs = UInt32(clamping: found.lifetime.wholeMilliseconds)
+    return message
+  }
+
   private func ask(
-    _ kind: FindKind, _ service: String?, _ path: String, _ parsed: TreePath
+    _ kind: FindKind, _ service: String?, _ path: String, _ parsed: TreePath,
+    received: @escaping (Blocktree_V1_FoundProcesses) -> Void = { _ in }
   ) async throws -> ProcessSearchCache.Answer {
-    var query = Query(kind: kind, service: service, path: path)
+    var query = Query(kind: kind, service: service, path: path, received: received)
     var search = RouteSearch(parsed)
     var found = try await self.ask(&query, &search)
     // A cached route has skipped the directories above, which may know the nearest processes: search again without it.
@@ -136,7 +150,7 @@ extension Client {
       let above = query.top?.parent
     {
       do {
-        let result = try await self.ask(kind, service, above.description, above).result
+        let result = try await self.ask(kind, service, above.description, above, received: received).result
         let joined = FindResult(found: result.found.following(found), steps: steps + result.steps)
         return ProcessSearchCache.Answer(result: joined, learned: nil)
       } catch let error as BlocktreeError {
@@ -159,6 +173,8 @@ extension Client {
     let kind: FindKind
     let service: String?
     let path: String
+    /// Takes each credible answer.
+    let received: (Blocktree_V1_FoundProcesses) -> Void
     var steps: [FindStep] = []
     /// The directory whose processes are being asked.
     var asked = ""
@@ -209,11 +225,13 @@ extension Client {
         if found.processes.isEmpty || !isCredible {
           query.emptyResultLifetime = min(found.lifetime, query.emptyResultLifetime ?? found.lifetime)
         }
+        if isCredible { query.received(answer) }
         return isCredible ? found : found.withoutProcesses
       case .redirect(let redirect):
         if query.kind == .nearest, redirect.hasNearestAbove {
           let nearest = try FoundProcesses(redirect.nearestAbove)
           if nearest.isCredible(from: attempt.cluster.home) {
+            query.received(redirect.nearestAbove)
             // A cluster without such processes does not hide those of a cluster further up.
             if !nearest.processes.isEmpty || query.nearestAbove?.directory == nil { query.nearestAbove = nearest }
             query.answered(by: attempt.cluster.home, at: scope)
@@ -244,6 +262,11 @@ extension Client {
   /// Reads the credential file at a path from the cluster that stores it, in the encoding of the Trust module; nil if
   /// the file does not exist.
   package func readCredential(_ path: String) async throws -> [UInt8]? {
+    let credential: [UInt8] = Array(try await self.credentialAnswer(at: path).credential)
+    return credential.isEmpty ? nil : credential
+  }
+
+  func credentialAnswer(at path: String) async throws -> Blocktree_V1_CredentialAnswer {
     let path = try self.treePath(path)
     guard let parsed = try? TreePath(parsing: path) else { throw BlocktreeError.invalidPath("malformed", path: path) }
     var search = RouteSearch(parsed)
@@ -252,7 +275,7 @@ extension Client {
         try await connection.discovery.readCredential(.with { $0.path = path }, options: options)
       }
       switch response.answer {
-      case .credential(let answer): return answer.credential.isEmpty ? nil : Array(answer.credential)
+      case .credential(let answer): return answer
       case .redirect(let redirect): throw RedirectedAnswer(redirection: try Redirection(redirect))
       case nil: throw BlocktreeError.malformedAnswer("answer")
       }

@@ -49,10 +49,10 @@ struct StreamedWrite: Sendable {
     self.needsOperationID = resumes || source.access != .once
   }
 
-  func run() async throws -> FileInfo {
+  func run() async throws -> Blocktree_V1_FileInfo {
     guard self.sender.isBuffered else { return try await self.route() }
     return try await self.client.onEventLoop {
-      try await withThrowingTaskGroup(of: FileInfo?.self) { group in
+      try await withThrowingTaskGroup(of: Blocktree_V1_FileInfo?.self) { group in
         group.addTask { try await self.route() }
         group.addTask {
           try await self.sender.fillBuffer()
@@ -64,10 +64,12 @@ struct StreamedWrite: Sendable {
     }
   }
 
-  private func route() async throws -> FileInfo {
+  private func route() async throws -> Blocktree_V1_FileInfo {
     var last: ClusterAttempt?
     do {
-      let info: FileInfo = try await self.client.core.performRouted(self.header.path, timeout: nil, isMutation: true) {
+      let info: Blocktree_V1_FileInfo = try await self.client.core.performRouted(
+        self.header.path, timeout: nil, isMutation: true
+      ) {
         attempt in
         defer { last = attempt }
         do { return try await self.perform(&attempt) } catch  where !self.sender.canRetry {
@@ -87,7 +89,7 @@ struct StreamedWrite: Sendable {
     }
   }
 
-  private func perform(_ attempt: inout ClusterAttempt) async throws -> FileInfo {
+  private func perform(_ attempt: inout ClusterAttempt) async throws -> Blocktree_V1_FileInfo {
     var header: Blocktree_V1_WriteHeader = self.header
     header.path = attempt.path
     let cluster: ClusterCaller = attempt.cluster
@@ -104,7 +106,7 @@ struct StreamedWrite: Sendable {
 
   private func sendWithOperationID(
     _ header: Blocktree_V1_WriteHeader, to cluster: ClusterCaller, _ state: inout ClusterCallState
-  ) async throws -> FileInfo {
+  ) async throws -> Blocktree_V1_FileInfo {
     var header: Blocktree_V1_WriteHeader = header
     self.sender.noteNewOperationID()
     return try await cluster.withOperationID(timeout: self.client.timeout, &state, for: .transfer) {
@@ -121,7 +123,7 @@ struct StreamedWrite: Sendable {
 
   private func send(
     _ header: Blocktree_V1_WriteHeader, to cluster: ClusterCaller, _ state: inout ClusterCallState
-  ) async throws -> FileInfo {
+  ) async throws -> Blocktree_V1_FileInfo {
     let sender: UploadSender = self.sender
     var restartCount: Int = 0
     while true {

@@ -73,7 +73,7 @@ final class UploadSender: Sendable {
   func takeProgress() -> Bool { self.shared.withLock { exchange(&$0.hasProgressed, with: false) } }
 
   func call(_ header: Blocktree_V1_WriteHeader, _ connection: NodeConnection, _ options: CallOptions) async throws
-    -> FileInfo
+    -> Blocktree_V1_FileInfo
   {
     var header: Blocktree_V1_WriteHeader = header
     header.endsExplicitly = true
@@ -88,7 +88,7 @@ final class UploadSender: Sendable {
   }
 
   private func write(_ header: Blocktree_V1_WriteHeader, _ connection: NodeConnection, _ options: CallOptions)
-    async throws -> FileInfo
+    async throws -> Blocktree_V1_FileInfo
   {
     let response: Blocktree_V1_WriteResponse = try await connection.filesystem.write(options: options) { stream in
       try await stream.write(.with { $0.header = header })
@@ -103,11 +103,11 @@ final class UploadSender: Sendable {
       self.shared.withLock { $0.hasSentAll = true }
       try await stream.write(.with { $0.totalByteCount = sent.load(ordering: .relaxed) })
     }
-    return try FileInfo(response.info)
+    return response.info
   }
 
   private func upload(_ header: Blocktree_V1_WriteHeader, _ connection: NodeConnection, _ options: CallOptions)
-    async throws -> FileInfo
+    async throws -> Blocktree_V1_FileInfo
   {
     let start: State = self.state
     let isResumed: Bool = !start.token.isEmpty
@@ -122,7 +122,7 @@ final class UploadSender: Sendable {
     let (wasAccepted, hasChanged): (Flag, Flag) = (Flag(), Flag())
     let (firstAnswer, answered): (AsyncStream<Void>, AsyncStream<Void>.Continuation) = AsyncStream.makeStream()
     do {
-      let info: FileInfo = try await connection.filesystem.upload(options: options) { stream in
+      let info: Blocktree_V1_FileInfo = try await connection.filesystem.upload(options: options) { stream in
         try await stream.write(.with { ($0.header, $0.resumeToken) = (header, start.token) })
         // After an interruption, the call may reach several members that refuse it. Send them no data.
         if isResumed || losesData {
@@ -140,11 +140,11 @@ final class UploadSender: Sendable {
         try await stream.write(.with { $0.totalByteCount = self.window.end })
       } onResponse: { response in
         defer { answered.finish() }
-        var info: FileInfo?
+        var info: Blocktree_V1_FileInfo?
         for try await message in response.messages {
           wasAccepted.set()
           answered.finish()
-          if message.hasInfo { info = try FileInfo(message.info) } else { try self.note(message) }
+          if message.hasInfo { info = message.info } else { try self.note(message) }
         }
         guard let info else { throw BlocktreeError.malformedAnswer("info") }
         return info

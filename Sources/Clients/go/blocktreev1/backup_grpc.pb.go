@@ -41,6 +41,8 @@ type BackupServiceClient interface {
 	// Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
 	// checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
 	// DATA_LOSS for a damaged index if no other member votes, with the metadata "part" and its place.
+	//
+	// For operators; only reads.
 	Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (BackupService_BackupClient, error)
 	// Sends only the data that the caller does not have from earlier backups, which may come from any member.
 	//
@@ -56,6 +58,8 @@ type BackupServiceClient interface {
 	//
 	// Callers, costs and errors are those of Backup. The two calls cannot run at the same time. In addition,
 	// INVALID_REQUEST for a request that does not match the offer.
+	//
+	// For operators; only reads.
 	BackupPieces(ctx context.Context, opts ...grpc.CallOption) (BackupService_BackupPiecesClient, error)
 }
 
@@ -158,6 +162,8 @@ type BackupServiceServer interface {
 	// Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
 	// checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
 	// DATA_LOSS for a damaged index if no other member votes, with the metadata "part" and its place.
+	//
+	// For operators; only reads.
 	Backup(*BackupRequest, BackupService_BackupServer) error
 	// Sends only the data that the caller does not have from earlier backups, which may come from any member.
 	//
@@ -173,6 +179,8 @@ type BackupServiceServer interface {
 	//
 	// Callers, costs and errors are those of Backup. The two calls cannot run at the same time. In addition,
 	// INVALID_REQUEST for a request that does not match the offer.
+	//
+	// For operators; only reads.
 	BackupPieces(BackupService_BackupPiecesServer) error
 	mustEmbedUnimplementedBackupServiceServer()
 }

@@ -21,6 +21,8 @@ type ClusterServiceClient interface {
 	// or has lost contact with the others. Only the leader knows the progress of the other members.
 	//
 	// Errors: PERMISSION_DENIED.
+	//
+	// For operators; only reads.
 	GetStatus(ctx context.Context, in *ClusterServiceGetStatusRequest, opts ...grpc.CallOption) (*ClusterServiceGetStatusResponse, error)
 	// Transfers leadership to another voter, and answers when another member is known to lead. Acknowledged changes are
 	// safe; commits in flight may need a retry. Only the leader accepts the call, from the owner of the directory that
@@ -33,12 +35,16 @@ type ClusterServiceClient interface {
 	// - UNFIT: the target does not vote or cannot write, or no other member can lead.
 	// - TIMEOUT: the target did not take over in time, and this member still leads.
 	// - LEADERSHIP_LOST: this member no longer leads, and the new leader is not known yet.
+	//
+	// For operators; changes state.
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error)
 	// Makes the answering member verify all data that it stores, and repair damage from the other members. Answers when
 	// the pass has begun; GetStatus returns its progress. A pass that is already running is cancelled. Only for the owner
 	// of the directory that the cluster serves, the owner of the root directory, and the cluster's own processes.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST for a rate that is too high; NOT_SERVING.
+	//
+	// For operators; changes state.
 	Scrub(ctx context.Context, in *ScrubRequest, opts ...grpc.CallOption) (*ScrubResponse, error)
 	// Makes the answering member the only one of its cluster, after the majority was lost permanently. This begins a new
 	// incarnation of the cluster, with all data in this member's log. Members of the former incarnation are refused from
@@ -53,6 +59,8 @@ type ClusterServiceClient interface {
 	// - LEADER_KNOWN: the cluster has a leader.
 	// - WRONG_MEMBER: the warrant is for another member.
 	// - NOT_NEWER: the warrant's incarnation is not higher than the present one.
+	//
+	// For operators; changes state.
 	Recover(ctx context.Context, in *RecoverRequest, opts ...grpc.CallOption) (*RecoverResponse, error)
 	// Raises the format level of the cluster. The new level is durable when the leader answers. From then on, the cluster
 	// may store data in formats that earlier releases cannot read, and earlier releases refuse to open its stores. The
@@ -64,6 +72,8 @@ type ClusterServiceClient interface {
 	// - TOO_OLD: the processes in "processes" do not support the level.
 	// - UNREACHABLE: the processes in "processes" do not answer, so the leader does not know which levels they support.
 	// - CHANGING: the membership is changing.
+	//
+	// For operators; changes state.
 	RaiseFormatLevel(ctx context.Context, in *RaiseFormatLevelRequest, opts ...grpc.CallOption) (*RaiseFormatLevelResponse, error)
 	// Limits the disk space that this cluster uses for everything below a directory, or for all files of an owner. The
 	// limit is durable when the leader answers. It applies as soon as the cluster has counted the existing files in the
@@ -73,10 +83,14 @@ type ClusterServiceClient interface {
 	// Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; LIMIT_REACHED for more than 1,024 limits; NOT_FOUND and
 	// WRONG_GENERATION if the cluster does not store the directory; UNSUPPORTED_VERSION with the metadata "format_level"
 	// if the cluster needs that format level.
+	//
+	// For operators; changes state.
 	SetQuota(ctx context.Context, in *SetQuotaRequest, opts ...grpc.CallOption) (*SetQuotaResponse, error)
 	// Lists all limits on space in this cluster. The owners who may call SetQuota may make this call.
 	//
 	// Errors: PERMISSION_DENIED; NOT_LEADER while no leader is known.
+	//
+	// For operators; only reads.
 	ListQuotas(ctx context.Context, in *ListQuotasRequest, opts ...grpc.CallOption) (*ListQuotasResponse, error)
 }
 
@@ -159,6 +173,8 @@ type ClusterServiceServer interface {
 	// or has lost contact with the others. Only the leader knows the progress of the other members.
 	//
 	// Errors: PERMISSION_DENIED.
+	//
+	// For operators; only reads.
 	GetStatus(context.Context, *ClusterServiceGetStatusRequest) (*ClusterServiceGetStatusResponse, error)
 	// Transfers leadership to another voter, and answers when another member is known to lead. Acknowledged changes are
 	// safe; commits in flight may need a retry. Only the leader accepts the call, from the owner of the directory that
@@ -171,12 +187,16 @@ type ClusterServiceServer interface {
 	// - UNFIT: the target does not vote or cannot write, or no other member can lead.
 	// - TIMEOUT: the target did not take over in time, and this member still leads.
 	// - LEADERSHIP_LOST: this member no longer leads, and the new leader is not known yet.
+	//
+	// For operators; changes state.
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error)
 	// Makes the answering member verify all data that it stores, and repair damage from the other members. Answers when
 	// the pass has begun; GetStatus returns its progress. A pass that is already running is cancelled. Only for the owner
 	// of the directory that the cluster serves, the owner of the root directory, and the cluster's own processes.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST for a rate that is too high; NOT_SERVING.
+	//
+	// For operators; changes state.
 	Scrub(context.Context, *ScrubRequest) (*ScrubResponse, error)
 	// Makes the answering member the only one of its cluster, after the majority was lost permanently. This begins a new
 	// incarnation of the cluster, with all data in this member's log. Members of the former incarnation are refused from
@@ -191,6 +211,8 @@ type ClusterServiceServer interface {
 	// - LEADER_KNOWN: the cluster has a leader.
 	// - WRONG_MEMBER: the warrant is for another member.
 	// - NOT_NEWER: the warrant's incarnation is not higher than the present one.
+	//
+	// For operators; changes state.
 	Recover(context.Context, *RecoverRequest) (*RecoverResponse, error)
 	// Raises the format level of the cluster. The new level is durable when the leader answers. From then on, the cluster
 	// may store data in formats that earlier releases cannot read, and earlier releases refuse to open its stores. The
@@ -202,6 +224,8 @@ type ClusterServiceServer interface {
 	// - TOO_OLD: the processes in "processes" do not support the level.
 	// - UNREACHABLE: the processes in "processes" do not answer, so the leader does not know which levels they support.
 	// - CHANGING: the membership is changing.
+	//
+	// For operators; changes state.
 	RaiseFormatLevel(context.Context, *RaiseFormatLevelRequest) (*RaiseFormatLevelResponse, error)
 	// Limits the disk space that this cluster uses for everything below a directory, or for all files of an owner. The
 	// limit is durable when the leader answers. It applies as soon as the cluster has counted the existing files in the
@@ -211,10 +235,14 @@ type ClusterServiceServer interface {
 	// Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; LIMIT_REACHED for more than 1,024 limits; NOT_FOUND and
 	// WRONG_GENERATION if the cluster does not store the directory; UNSUPPORTED_VERSION with the metadata "format_level"
 	// if the cluster needs that format level.
+	//
+	// For operators; changes state.
 	SetQuota(context.Context, *SetQuotaRequest) (*SetQuotaResponse, error)
 	// Lists all limits on space in this cluster. The owners who may call SetQuota may make this call.
 	//
 	// Errors: PERMISSION_DENIED; NOT_LEADER while no leader is known.
+	//
+	// For operators; only reads.
 	ListQuotas(context.Context, *ListQuotasRequest) (*ListQuotasResponse, error)
 	mustEmbedUnimplementedClusterServiceServer()
 }

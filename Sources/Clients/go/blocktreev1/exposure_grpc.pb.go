@@ -28,10 +28,14 @@ type ExposureServiceClient interface {
 	// Each request is answered when it has taken effect. The stream ends when the reverse connection closes.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NOT_EXPOSED if the token has no open connection.
+	//
+	// For applications; changes state.
 	Expose(ctx context.Context, opts ...grpc.CallOption) (ExposureService_ExposeClient, error)
 	// Succeeds if the answering process would now pass a call of this caller on. The server gets no call.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; REDIRECTED; NOT_EXPOSED; LIMIT_REACHED.
+	//
+	// For applications; only reads.
 	CheckExposed(ctx context.Context, in *CheckExposedRequest, opts ...grpc.CallOption) (*CheckExposedResponse, error)
 }
 
@@ -98,10 +102,14 @@ type ExposureServiceServer interface {
 	// Each request is answered when it has taken effect. The stream ends when the reverse connection closes.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NOT_EXPOSED if the token has no open connection.
+	//
+	// For applications; changes state.
 	Expose(ExposureService_ExposeServer) error
 	// Succeeds if the answering process would now pass a call of this caller on. The server gets no call.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; REDIRECTED; NOT_EXPOSED; LIMIT_REACHED.
+	//
+	// For applications; only reads.
 	CheckExposed(context.Context, *CheckExposedRequest) (*CheckExposedResponse, error)
 	mustEmbedUnimplementedExposureServiceServer()
 }

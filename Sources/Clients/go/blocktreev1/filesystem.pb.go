@@ -5843,7 +5843,8 @@ type StatFilesystemResponse struct {
 	TrashBytes uint64 `protobuf:"varint,9,opt,name=trash_bytes,json=trashBytes,proto3" json:"trash_bytes,omitempty"`
 	// Number of removed files and directories in the trash, at the last count. 0 if the process does not know.
 	TrashItems uint64 `protobuf:"varint,10,opt,name=trash_items,json=trashItems,proto3" json:"trash_items,omitempty"`
-	// The limits on space that cover the path or the caller, innermost directory first. Empty from earlier releases.
+	// The limits on space that cover the path or the caller, innermost directory first. For a file that the caller may
+	// write, its owner's limit replaces the caller's. Empty from earlier releases.
 	Limits []*SpaceLimit `protobuf:"bytes,11,rep,name=limits,proto3" json:"limits,omitempty"`
 	// Number of items in the trash that were deleted before their time to make room. The count returns to 0 after seven
 	// days without such a deletion. 0 if the process does not know.

@@ -18,39 +18,55 @@ const _ = grpc.SupportPackageIsVersion7
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 type FilesystemServiceClient interface {
 	// Describes a file or directory. The caller must be allowed to pass all directories above it.
+	//
+	// For applications; only reads. Local endpoint: routed.
 	Stat(ctx context.Context, in *StatRequest, opts ...grpc.CallOption) (*StatResponse, error)
 	// Lists a directory, one page at a time. Needs permission to read the directory. Entries that exist the whole time
 	// are listed exactly once, even if others are added or removed meanwhile.
+	//
+	// For applications; only reads. Local endpoint: routed.
 	List(ctx context.Context, in *ListRequest, opts ...grpc.CallOption) (*ListResponse, error)
 	// Creates a directory. Needs permission to write the parent directory.
 	//
 	// Errors: ALREADY_EXISTS.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	MakeDirectory(ctx context.Context, in *MakeDirectoryRequest, opts ...grpc.CallOption) (*MakeDirectoryResponse, error)
 	// Creates a symbolic link. Needs permission to write the parent directory.
 	//
 	// Errors: ALREADY_EXISTS.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	MakeSymbolicLink(ctx context.Context, in *MakeSymbolicLinkRequest, opts ...grpc.CallOption) (*MakeSymbolicLinkResponse, error)
 	// Returns the target of a symbolic link.
 	//
 	// Errors: WRONG_TYPE for other files.
+	//
+	// For applications; only reads. Local endpoint: routed.
 	ReadSymbolicLink(ctx context.Context, in *ReadSymbolicLinkRequest, opts ...grpc.CallOption) (*ReadSymbolicLinkResponse, error)
 	// Gives a file another name (a hard link). Needs permission to write the directory of the new name. The caller must
 	// also own the file, or have permission to write it. A former version cannot get another name.
 	//
 	// Errors: ALREADY_EXISTS; IS_DIRECTORY; WRONG_TYPE for a credential file; CROSS_GENERATION; MORE_READERS;
 	// LIMIT_REACHED for more than 1,000 names.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	MakeLink(ctx context.Context, in *MakeLinkRequest, opts ...grpc.CallOption) (*MakeLinkResponse, error)
 	// Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
 	// version, even if the file changes meanwhile.
 	//
 	// Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the process does
 	// not store the file, and the file changes during a read of more than 1 MiB. Read it again then.
+	//
+	// For applications; only reads. Local endpoint: routed.
 	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (FilesystemService_ReadClient, error)
 	// Writes a file. The first message has the header, and can have data; the other messages have no header. Needs
 	// permission to write the file, or to write the directory if the file is new.
 	//
 	// Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE; for an open file
 	// NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	Write(ctx context.Context, opts ...grpc.CallOption) (FilesystemService_WriteClient, error)
 	// Writes a whole file as Write does, and keeps the stored pieces if the call breaks. A new call continues with the
 	// last `resume_token`, at any process of the cluster. The client must read responses while it sends.
@@ -62,13 +78,19 @@ type FilesystemServiceClient interface {
 	// A client that gives up calls CancelUpload. Earlier releases answer UNIMPLEMENTED: use Write then.
 	//
 	// Errors: those of Write; UPLOAD_GONE; BUSY if another call has taken over the upload.
+	//
+	// For applications; changes state. Local endpoint: one node.
 	Upload(ctx context.Context, opts ...grpc.CallOption) (FilesystemService_UploadClient, error)
 	// Deletes the stored pieces of an upload at once. End the Upload call first. Does nothing if the upload is complete,
 	// gone, or that of another credential.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	CancelUpload(ctx context.Context, in *CancelUploadRequest, opts ...grpc.CallOption) (*CancelUploadResponse, error)
 	// Sets the size of a file, in one atomic step. Added bytes read as zeros. Needs permission to write the file.
 	//
 	// Errors: IS_DIRECTORY; WRONG_TYPE; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR and FENCED.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	Truncate(ctx context.Context, in *TruncateRequest, opts ...grpc.CallOption) (*TruncateResponse, error)
 	// Renames or moves a file or directory atomically, and replaces an existing file or empty directory of the new name.
 	// Needs permission to write both parent directories. In a directory with the sticky bit, the caller must own the file
@@ -76,6 +98,8 @@ type FilesystemServiceClient interface {
 	//
 	// Errors: ALREADY_EXISTS; IS_DIRECTORY; NOT_EMPTY; CROSS_GENERATION; MORE_READERS; LOOP for a directory that would be
 	// moved into itself; WRONG_TYPE for credential files and directories that contain one.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	Rename(ctx context.Context, in *RenameRequest, opts ...grpc.CallOption) (*RenameResponse, error)
 	// Removes the name of a file, symbolic link or empty directory. A file is deleted with its last name. Needs
 	// permission to write the parent directory; if that has the sticky bit, the caller must own the file or the
@@ -85,6 +109,8 @@ type FilesystemServiceClient interface {
 	// DELEGATED.
 	//
 	// People can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	Remove(ctx context.Context, in *RemoveRequest, opts ...grpc.CallOption) (*RemoveResponse, error)
 	// Opens a file at the answering process. Stat, Read, Write, Truncate, SetAttributes and the calls for locks and
 	// extended attributes accept its address instead of a path. They then mean this very file, even after it was renamed
@@ -100,39 +126,57 @@ type FilesystemServiceClient interface {
 	// A principal can have 8,192 files open at a process, and all principals together 16,384.
 	//
 	// Errors: as for Read and Write; LIMIT_REACHED; ALREADY_EXISTS. Anonymous callers get PERMISSION_DENIED.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	OpenFile(ctx context.Context, in *OpenFileRequest, opts ...grpc.CallOption) (*OpenFileResponse, error)
 	// Renews the leases of open files. Call it every third of a lease, unless another actor owns the files. Only for the
 	// principal that has opened them.
+	//
+	// For applications; changes state. Local endpoint: by handle.
 	KeepFiles(ctx context.Context, in *KeepFilesRequest, opts ...grpc.CallOption) (*KeepFilesResponse, error)
 	// Locks or unlocks a range of an open file. Locks are advisory: they exclude conflicting locks at all processes, but
 	// not reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
 	//
 	// Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED.
+	//
+	// For applications; changes state. Local endpoint: by handle.
 	LockFile(ctx context.Context, in *LockFileRequest, opts ...grpc.CallOption) (*LockFileResponse, error)
 	// Returns the lock that conflicts with a lock that an open file could request, if there is one. Locks nothing.
 	//
 	// Errors: NO_SUCH_ACTOR.
+	//
+	// For applications; only reads. Local endpoint: by handle.
 	FindFileLock(ctx context.Context, in *FindFileLockRequest, opts ...grpc.CallOption) (*FindFileLockResponse, error)
 	// Closes open files, and releases their locks. Ignores files that are closed already.
+	//
+	// For applications; changes state. Local endpoint: by handle.
 	CloseFiles(ctx context.Context, in *CloseFilesRequest, opts ...grpc.CallOption) (*CloseFilesResponse, error)
 	// Sets mode, owner, group, access list, times, trash rule or Unix attributes. The file's owner may set everything but
 	// the owner. The owner of the root directory may also set the owner, and the permissions of credential files. Callers
 	// with permission to write the file may set times.
 	//
 	// Errors: NO_SUCH_ACTOR; LIMIT_REACHED.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	SetAttributes(ctx context.Context, in *SetAttributesRequest, opts ...grpc.CallOption) (*SetAttributesResponse, error)
 	// Returns the extended attributes of a file or directory. Needs permission to read it.
 	//
 	// Errors: NO_SUCH_ACTOR; WRONG_TYPE for other types.
+	//
+	// For applications; only reads. Local endpoint: routed.
 	ReadExtendedAttributes(ctx context.Context, in *ReadExtendedAttributesRequest, opts ...grpc.CallOption) (*ReadExtendedAttributesResponse, error)
 	// Sets or removes an extended attribute of a file or directory. Needs permission to write it. All attributes of a
 	// file together have at most 16 KiB.
 	//
 	// Errors: TOO_LARGE for a value that never fits; LIMIT_REACHED when there is no room left; ALREADY_EXISTS;
 	// NO_SUCH_ATTRIBUTE; NO_SUCH_ACTOR; WRONG_TYPE for other types.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	ChangeExtendedAttribute(ctx context.Context, in *ChangeExtendedAttributeRequest, opts ...grpc.CallOption) (*ChangeExtendedAttributeResponse, error)
 	// Returns how much disk space the cluster of the answering process has and uses. The caller must be allowed to pass
 	// all directories above the path.
+	//
+	// For applications; only reads. Local endpoint: routed.
 	StatFilesystem(ctx context.Context, in *StatFilesystemRequest, opts ...grpc.CallOption) (*StatFilesystemResponse, error)
 	// Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The process sends
 	// the first message when the watch has begun: all later changes are reported. Each message has a position. After a
@@ -149,6 +193,8 @@ type FilesystemServiceClient interface {
 	//
 	// Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the process already watches too many
 	// for other calls. PERMISSION_DENIED for anonymous callers.
+	//
+	// For applications; only reads. Local endpoint: routed.
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (FilesystemService_WatchClient, error)
 	// Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
 	// directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
@@ -167,8 +213,12 @@ type FilesystemServiceClient interface {
 	//
 	// Errors: NOT_LEADER; LIMIT_REACHED for more than 1,024 holders of a principal, or 4,096 in a cluster.
 	// PERMISSION_DENIED for anonymous callers.
+	//
+	// For applications; changes state. Local endpoint: one node.
 	HoldLeases(ctx context.Context, opts ...grpc.CallOption) (FilesystemService_HoldLeasesClient, error)
 	// Opens a session, whose operation ids make retries safe. Only for principals.
+	//
+	// For applications; changes state. Local endpoint: one node.
 	OpenSession(ctx context.Context, in *FilesystemServiceOpenSessionRequest, opts ...grpc.CallOption) (*FilesystemServiceOpenSessionResponse, error)
 	// Prevents an operation from being applied, unless it was applied already. The call can be repeated.
 	//
@@ -181,11 +231,15 @@ type FilesystemServiceClient interface {
 	//
 	// Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
 	// "records" while the leader runs an earlier release.
+	//
+	// For applications; changes state. Local endpoint: one node.
 	CancelOperation(ctx context.Context, in *CancelOperationRequest, opts ...grpc.CallOption) (*CancelOperationResponse, error)
 	// Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
 	// order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
 	// when earlier ones are answered. Only the leader of the cluster performs changes here: other processes answer them
 	// with NOT_LEADER.
+	//
+	// For applications; changes state. Local endpoint: one node.
 	Session(ctx context.Context, opts ...grpc.CallOption) (FilesystemService_SessionClient, error)
 	// Gives a principal or group permissions for a file or directory and, on request, gives a principal its key. With the
 	// key, the principal can decrypt the file, and everything below a directory, even if it gets the sectors from an
@@ -194,26 +248,36 @@ type FilesystemServiceClient interface {
 	//
 	// Errors: NOT_FOUND, also when the principal has no credential file; WRONG_TYPE for a credential file; LIMIT_REACHED
 	// for more than 64 entries or keys.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	Grant(ctx context.Context, in *GrantRequest, opts ...grpc.CallOption) (*GrantResponse, error)
 	// Removes all permissions that Grant has given. If the principal had the key, the file or directory gets a new one.
 	// The old key does not open anything that is written from now on, there or below. A background task seals existing
 	// data again; see ListTasks. Callers as for Grant, and for a file in a shared folder all writers of that folder.
 	//
 	// Errors: WRONG_TYPE for a credential file; LIMIT_REACHED for too many tasks.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	Revoke(ctx context.Context, in *RevokeRequest, opts ...grpc.CallOption) (*RevokeResponse, error)
 	// Replaces the key of a file or directory, and of everything below it, as Revoke does. Callers and errors as for
 	// Revoke.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	Rekey(ctx context.Context, in *RekeyRequest, opts ...grpc.CallOption) (*RekeyResponse, error)
 	// Cuts a directory off: gives it a new key, and does not store that in the directory above. From then on, only
 	// principals with a readcap can read the directory. Processes that serve the directories above cannot. The former key
 	// still opens older data until a Rekey of the directory has finished. Can also undo the cut. Callers as for Grant.
 	//
 	// Errors: DRAIN_REFUSED while the directory, or one below it, is being taken back from its cluster.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	CutOff(ctx context.Context, in *CutOffRequest, opts ...grpc.CallOption) (*CutOffResponse, error)
 	// Makes a directory a shared folder, changes its members, or ends the share. The directory's owner may make a share;
 	// inside another share, only that share's manager. The manager may change and end it. The owner of the root directory
 	// may do all of this. Making and ending a share set the directory's mode to 0700, and empty its access list.
 	// Errors: NOT_FOUND, NOT_DIRECTORY, PERMISSION_DENIED, SHARE_REFUSED, LIMIT_REACHED.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	ChangeShare(ctx context.Context, in *ChangeShareRequest, opts ...grpc.CallOption) (*ChangeShareResponse, error)
 	// Takes a directory back from its own cluster. A background task moves its contents to the cluster that stores the
 	// directory itself, while they are in use; see ListTasks. After that, the processes of the directory can be removed.
@@ -222,21 +286,29 @@ type FilesystemServiceClient interface {
 	//
 	// Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks, or when the contents do not fit within a limit
 	// on space; NOT_FOUND when there is no drain to cancel.
+	//
+	// For operators; changes state. Local endpoint: routed.
 	Drain(ctx context.Context, in *DrainRequest, opts ...grpc.CallOption) (*DrainResponse, error)
 	// Lists the background tasks for files and directories at or below a path. Only the leader knows their progress, so
 	// only the leader answers. Finished tasks stay in the list for a while. Only for the owner of the path and the owner
 	// of the root directory.
 	//
 	// Errors: NOT_LEADER.
+	//
+	// For applications; only reads. Local endpoint: routed.
 	ListTasks(ctx context.Context, in *ListTasksRequest, opts ...grpc.CallOption) (*ListTasksResponse, error)
 	// Lists the shared folders that the caller belongs to or manages, also in clusters below. The owner of the root
 	// directory gets all of them. Folders in the trash are left out. Not for anonymous callers.
+	//
+	// For applications; only reads. Local endpoint: routed.
 	ListShares(ctx context.Context, in *ListSharesRequest, opts ...grpc.CallOption) (*ListSharesResponse, error)
 	// Adds a credential file to the tree, or replaces an older one. An authority above its path must have signed it, and
 	// the caller needs permission to write its directory.
 	//
 	// Errors: BAD_SIGNATURE for a credential that does not verify, or is older than the present one or a removed one of
 	// the same path; ALREADY_EXISTS; FORMER_PRINCIPAL; NOT_DIRECTORY for a path with symbolic links; LIMIT_REACHED.
+	//
+	// For operators; changes state. Local endpoint: one node.
 	AddCredential(ctx context.Context, in *AddCredentialRequest, opts ...grpc.CallOption) (*AddCredentialResponse, error)
 }
 
@@ -714,39 +786,55 @@ func (c *filesystemServiceClient) AddCredential(ctx context.Context, in *AddCred
 // for forward compatibility
 type FilesystemServiceServer interface {
 	// Describes a file or directory. The caller must be allowed to pass all directories above it.
+	//
+	// For applications; only reads. Local endpoint: routed.
 	Stat(context.Context, *StatRequest) (*StatResponse, error)
 	// Lists a directory, one page at a time. Needs permission to read the directory. Entries that exist the whole time
 	// are listed exactly once, even if others are added or removed meanwhile.
+	//
+	// For applications; only reads. Local endpoint: routed.
 	List(context.Context, *ListRequest) (*ListResponse, error)
 	// Creates a directory. Needs permission to write the parent directory.
 	//
 	// Errors: ALREADY_EXISTS.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	MakeDirectory(context.Context, *MakeDirectoryRequest) (*MakeDirectoryResponse, error)
 	// Creates a symbolic link. Needs permission to write the parent directory.
 	//
 	// Errors: ALREADY_EXISTS.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	MakeSymbolicLink(context.Context, *MakeSymbolicLinkRequest) (*MakeSymbolicLinkResponse, error)
 	// Returns the target of a symbolic link.
 	//
 	// Errors: WRONG_TYPE for other files.
+	//
+	// For applications; only reads. Local endpoint: routed.
 	ReadSymbolicLink(context.Context, *ReadSymbolicLinkRequest) (*ReadSymbolicLinkResponse, error)
 	// Gives a file another name (a hard link). Needs permission to write the directory of the new name. The caller must
 	// also own the file, or have permission to write it. A former version cannot get another name.
 	//
 	// Errors: ALREADY_EXISTS; IS_DIRECTORY; WRONG_TYPE for a credential file; CROSS_GENERATION; MORE_READERS;
 	// LIMIT_REACHED for more than 1,000 names.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	MakeLink(context.Context, *MakeLinkRequest) (*MakeLinkResponse, error)
 	// Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
 	// version, even if the file changes meanwhile.
 	//
 	// Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the process does
 	// not store the file, and the file changes during a read of more than 1 MiB. Read it again then.
+	//
+	// For applications; only reads. Local endpoint: routed.
 	Read(*ReadRequest, FilesystemService_ReadServer) error
 	// Writes a file. The first message has the header, and can have data; the other messages have no header. Needs
 	// permission to write the file, or to write the directory if the file is new.
 	//
 	// Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE; for an open file
 	// NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	Write(FilesystemService_WriteServer) error
 	// Writes a whole file as Write does, and keeps the stored pieces if the call breaks. A new call continues with the
 	// last `resume_token`, at any process of the cluster. The client must read responses while it sends.
@@ -758,13 +846,19 @@ type FilesystemServiceServer interface {
 	// A client that gives up calls CancelUpload. Earlier releases answer UNIMPLEMENTED: use Write then.
 	//
 	// Errors: those of Write; UPLOAD_GONE; BUSY if another call has taken over the upload.
+	//
+	// For applications; changes state. Local endpoint: one node.
 	Upload(FilesystemService_UploadServer) error
 	// Deletes the stored pieces of an upload at once. End the Upload call first. Does nothing if the upload is complete,
 	// gone, or that of another credential.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	CancelUpload(context.Context, *CancelUploadRequest) (*CancelUploadResponse, error)
 	// Sets the size of a file, in one atomic step. Added bytes read as zeros. Needs permission to write the file.
 	//
 	// Errors: IS_DIRECTORY; WRONG_TYPE; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR and FENCED.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	Truncate(context.Context, *TruncateRequest) (*TruncateResponse, error)
 	// Renames or moves a file or directory atomically, and replaces an existing file or empty directory of the new name.
 	// Needs permission to write both parent directories. In a directory with the sticky bit, the caller must own the file
@@ -772,6 +866,8 @@ type FilesystemServiceServer interface {
 	//
 	// Errors: ALREADY_EXISTS; IS_DIRECTORY; NOT_EMPTY; CROSS_GENERATION; MORE_READERS; LOOP for a directory that would be
 	// moved into itself; WRONG_TYPE for credential files and directories that contain one.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	Rename(context.Context, *RenameRequest) (*RenameResponse, error)
 	// Removes the name of a file, symbolic link or empty directory. A file is deleted with its last name. Needs
 	// permission to write the parent directory; if that has the sticky bit, the caller must own the file or the
@@ -781,6 +877,8 @@ type FilesystemServiceServer interface {
 	// DELEGATED.
 	//
 	// People can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	Remove(context.Context, *RemoveRequest) (*RemoveResponse, error)
 	// Opens a file at the answering process. Stat, Read, Write, Truncate, SetAttributes and the calls for locks and
 	// extended attributes accept its address instead of a path. They then mean this very file, even after it was renamed
@@ -796,39 +894,57 @@ type FilesystemServiceServer interface {
 	// A principal can have 8,192 files open at a process, and all principals together 16,384.
 	//
 	// Errors: as for Read and Write; LIMIT_REACHED; ALREADY_EXISTS. Anonymous callers get PERMISSION_DENIED.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	OpenFile(context.Context, *OpenFileRequest) (*OpenFileResponse, error)
 	// Renews the leases of open files. Call it every third of a lease, unless another actor owns the files. Only for the
 	// principal that has opened them.
+	//
+	// For applications; changes state. Local endpoint: by handle.
 	KeepFiles(context.Context, *KeepFilesRequest) (*KeepFilesResponse, error)
 	// Locks or unlocks a range of an open file. Locks are advisory: they exclude conflicting locks at all processes, but
 	// not reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
 	//
 	// Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED.
+	//
+	// For applications; changes state. Local endpoint: by handle.
 	LockFile(context.Context, *LockFileRequest) (*LockFileResponse, error)
 	// Returns the lock that conflicts with a lock that an open file could request, if there is one. Locks nothing.
 	//
 	// Errors: NO_SUCH_ACTOR.
+	//
+	// For applications; only reads. Local endpoint: by handle.
 	FindFileLock(context.Context, *FindFileLockRequest) (*FindFileLockResponse, error)
 	// Closes open files, and releases their locks. Ignores files that are closed already.
+	//
+	// For applications; changes state. Local endpoint: by handle.
 	CloseFiles(context.Context, *CloseFilesRequest) (*CloseFilesResponse, error)
 	// Sets mode, owner, group, access list, times, trash rule or Unix attributes. The file's owner may set everything but
 	// the owner. The owner of the root directory may also set the owner, and the permissions of credential files. Callers
 	// with permission to write the file may set times.
 	//
 	// Errors: NO_SUCH_ACTOR; LIMIT_REACHED.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	SetAttributes(context.Context, *SetAttributesRequest) (*SetAttributesResponse, error)
 	// Returns the extended attributes of a file or directory. Needs permission to read it.
 	//
 	// Errors: NO_SUCH_ACTOR; WRONG_TYPE for other types.
+	//
+	// For applications; only reads. Local endpoint: routed.
 	ReadExtendedAttributes(context.Context, *ReadExtendedAttributesRequest) (*ReadExtendedAttributesResponse, error)
 	// Sets or removes an extended attribute of a file or directory. Needs permission to write it. All attributes of a
 	// file together have at most 16 KiB.
 	//
 	// Errors: TOO_LARGE for a value that never fits; LIMIT_REACHED when there is no room left; ALREADY_EXISTS;
 	// NO_SUCH_ATTRIBUTE; NO_SUCH_ACTOR; WRONG_TYPE for other types.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	ChangeExtendedAttribute(context.Context, *ChangeExtendedAttributeRequest) (*ChangeExtendedAttributeResponse, error)
 	// Returns how much disk space the cluster of the answering process has and uses. The caller must be allowed to pass
 	// all directories above the path.
+	//
+	// For applications; only reads. Local endpoint: routed.
 	StatFilesystem(context.Context, *StatFilesystemRequest) (*StatFilesystemResponse, error)
 	// Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The process sends
 	// the first message when the watch has begun: all later changes are reported. Each message has a position. After a
@@ -845,6 +961,8 @@ type FilesystemServiceServer interface {
 	//
 	// Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the process already watches too many
 	// for other calls. PERMISSION_DENIED for anonymous callers.
+	//
+	// For applications; only reads. Local endpoint: routed.
 	Watch(*WatchRequest, FilesystemService_WatchServer) error
 	// Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
 	// directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
@@ -863,8 +981,12 @@ type FilesystemServiceServer interface {
 	//
 	// Errors: NOT_LEADER; LIMIT_REACHED for more than 1,024 holders of a principal, or 4,096 in a cluster.
 	// PERMISSION_DENIED for anonymous callers.
+	//
+	// For applications; changes state. Local endpoint: one node.
 	HoldLeases(FilesystemService_HoldLeasesServer) error
 	// Opens a session, whose operation ids make retries safe. Only for principals.
+	//
+	// For applications; changes state. Local endpoint: one node.
 	OpenSession(context.Context, *FilesystemServiceOpenSessionRequest) (*FilesystemServiceOpenSessionResponse, error)
 	// Prevents an operation from being applied, unless it was applied already. The call can be repeated.
 	//
@@ -877,11 +999,15 @@ type FilesystemServiceServer interface {
 	//
 	// Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
 	// "records" while the leader runs an earlier release.
+	//
+	// For applications; changes state. Local endpoint: one node.
 	CancelOperation(context.Context, *CancelOperationRequest) (*CancelOperationResponse, error)
 	// Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
 	// order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
 	// when earlier ones are answered. Only the leader of the cluster performs changes here: other processes answer them
 	// with NOT_LEADER.
+	//
+	// For applications; changes state. Local endpoint: one node.
 	Session(FilesystemService_SessionServer) error
 	// Gives a principal or group permissions for a file or directory and, on request, gives a principal its key. With the
 	// key, the principal can decrypt the file, and everything below a directory, even if it gets the sectors from an
@@ -890,26 +1016,36 @@ type FilesystemServiceServer interface {
 	//
 	// Errors: NOT_FOUND, also when the principal has no credential file; WRONG_TYPE for a credential file; LIMIT_REACHED
 	// for more than 64 entries or keys.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	Grant(context.Context, *GrantRequest) (*GrantResponse, error)
 	// Removes all permissions that Grant has given. If the principal had the key, the file or directory gets a new one.
 	// The old key does not open anything that is written from now on, there or below. A background task seals existing
 	// data again; see ListTasks. Callers as for Grant, and for a file in a shared folder all writers of that folder.
 	//
 	// Errors: WRONG_TYPE for a credential file; LIMIT_REACHED for too many tasks.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	Revoke(context.Context, *RevokeRequest) (*RevokeResponse, error)
 	// Replaces the key of a file or directory, and of everything below it, as Revoke does. Callers and errors as for
 	// Revoke.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	Rekey(context.Context, *RekeyRequest) (*RekeyResponse, error)
 	// Cuts a directory off: gives it a new key, and does not store that in the directory above. From then on, only
 	// principals with a readcap can read the directory. Processes that serve the directories above cannot. The former key
 	// still opens older data until a Rekey of the directory has finished. Can also undo the cut. Callers as for Grant.
 	//
 	// Errors: DRAIN_REFUSED while the directory, or one below it, is being taken back from its cluster.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	CutOff(context.Context, *CutOffRequest) (*CutOffResponse, error)
 	// Makes a directory a shared folder, changes its members, or ends the share. The directory's owner may make a share;
 	// inside another share, only that share's manager. The manager may change and end it. The owner of the root directory
 	// may do all of this. Making and ending a share set the directory's mode to 0700, and empty its access list.
 	// Errors: NOT_FOUND, NOT_DIRECTORY, PERMISSION_DENIED, SHARE_REFUSED, LIMIT_REACHED.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	ChangeShare(context.Context, *ChangeShareRequest) (*ChangeShareResponse, error)
 	// Takes a directory back from its own cluster. A background task moves its contents to the cluster that stores the
 	// directory itself, while they are in use; see ListTasks. After that, the processes of the directory can be removed.
@@ -918,21 +1054,29 @@ type FilesystemServiceServer interface {
 	//
 	// Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks, or when the contents do not fit within a limit
 	// on space; NOT_FOUND when there is no drain to cancel.
+	//
+	// For operators; changes state. Local endpoint: routed.
 	Drain(context.Context, *DrainRequest) (*DrainResponse, error)
 	// Lists the background tasks for files and directories at or below a path. Only the leader knows their progress, so
 	// only the leader answers. Finished tasks stay in the list for a while. Only for the owner of the path and the owner
 	// of the root directory.
 	//
 	// Errors: NOT_LEADER.
+	//
+	// For applications; only reads. Local endpoint: routed.
 	ListTasks(context.Context, *ListTasksRequest) (*ListTasksResponse, error)
 	// Lists the shared folders that the caller belongs to or manages, also in clusters below. The owner of the root
 	// directory gets all of them. Folders in the trash are left out. Not for anonymous callers.
+	//
+	// For applications; only reads. Local endpoint: routed.
 	ListShares(context.Context, *ListSharesRequest) (*ListSharesResponse, error)
 	// Adds a credential file to the tree, or replaces an older one. An authority above its path must have signed it, and
 	// the caller needs permission to write its directory.
 	//
 	// Errors: BAD_SIGNATURE for a credential that does not verify, or is older than the present one or a removed one of
 	// the same path; ALREADY_EXISTS; FORMER_PRINCIPAL; NOT_DIRECTORY for a path with symbolic links; LIMIT_REACHED.
+	//
+	// For operators; changes state. Local endpoint: one node.
 	AddCredential(context.Context, *AddCredentialRequest) (*AddCredentialResponse, error)
 	mustEmbedUnimplementedFilesystemServiceServer()
 }

@@ -24,6 +24,8 @@ type InvitationServiceClient interface {
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED; MESSAGE_EXPIRED at the end of the lifetime;
 	// ACTOR_STOPPED when the process stops.
+	//
+	// For operators; changes state.
 	Invite(ctx context.Context, opts ...grpc.CallOption) (InvitationService_InviteClient, error)
 	// Sends a message to the inviter, and returns the answer. For everyone, including anonymous callers, who knows the id
 	// of an open invitation. An unknown or expired id gets PERMISSION_DENIED.
@@ -32,6 +34,8 @@ type InvitationServiceClient interface {
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED; MAILBOX_FULL for too many calls at a time;
 	// MESSAGE_EXPIRED.
+	//
+	// For operators; changes state.
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
 }
 
@@ -94,6 +98,8 @@ type InvitationServiceServer interface {
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED; MESSAGE_EXPIRED at the end of the lifetime;
 	// ACTOR_STOPPED when the process stops.
+	//
+	// For operators; changes state.
 	Invite(InvitationService_InviteServer) error
 	// Sends a message to the inviter, and returns the answer. For everyone, including anonymous callers, who knows the id
 	// of an open invitation. An unknown or expired id gets PERMISSION_DENIED.
@@ -102,6 +108,8 @@ type InvitationServiceServer interface {
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED; MAILBOX_FULL for too many calls at a time;
 	// MESSAGE_EXPIRED.
+	//
+	// For operators; changes state.
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)
 	mustEmbedUnimplementedInvitationServiceServer()
 }

@@ -28,17 +28,23 @@ type LinkServiceClient interface {
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; OFFER_REFUSED; PROCESS_NOT_CONNECTED; CONNECTION_NOT_MADE;
 	// LIMIT_REACHED.
+	//
+	// For applications; changes state.
 	Connect(ctx context.Context, in *ConnectRequest, opts ...grpc.CallOption) (*ConnectResponse, error)
 	// Lists the open connections of the answering process. Only for the owner of the directory of its credential, and the
 	// owner of the root directory.
 	//
 	// Errors: PERMISSION_DENIED.
+	//
+	// For operators; only reads.
 	ListLinks(ctx context.Context, in *ListLinksRequest, opts ...grpc.CallOption) (*ListLinksResponse, error)
 	// Says that the calling process is about to stop relaying. The answering process takes no new calls on the
 	// connections that it has made through the caller, and answers when they have closed. Only for processes of its own
 	// directory, and of those above.
 	//
 	// Errors: PERMISSION_DENIED.
+	//
+	// For nodes only; changes state.
 	DrainTunnels(ctx context.Context, in *DrainTunnelsRequest, opts ...grpc.CallOption) (*DrainTunnelsResponse, error)
 }
 
@@ -92,17 +98,23 @@ type LinkServiceServer interface {
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; OFFER_REFUSED; PROCESS_NOT_CONNECTED; CONNECTION_NOT_MADE;
 	// LIMIT_REACHED.
+	//
+	// For applications; changes state.
 	Connect(context.Context, *ConnectRequest) (*ConnectResponse, error)
 	// Lists the open connections of the answering process. Only for the owner of the directory of its credential, and the
 	// owner of the root directory.
 	//
 	// Errors: PERMISSION_DENIED.
+	//
+	// For operators; only reads.
 	ListLinks(context.Context, *ListLinksRequest) (*ListLinksResponse, error)
 	// Says that the calling process is about to stop relaying. The answering process takes no new calls on the
 	// connections that it has made through the caller, and answers when they have closed. Only for processes of its own
 	// directory, and of those above.
 	//
 	// Errors: PERMISSION_DENIED.
+	//
+	// For nodes only; changes state.
 	DrainTunnels(context.Context, *DrainTunnelsRequest) (*DrainTunnelsResponse, error)
 	mustEmbedUnimplementedLinkServiceServer()
 }

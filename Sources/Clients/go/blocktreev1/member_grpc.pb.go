@@ -29,10 +29,14 @@ type MemberServiceClient interface {
 	// - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
 	// - MEMBER_RUNS_TWICE: another process runs as the same member, from a copy of its store, and was started earlier.
 	// - NOT_SERVING: the process has no store yet, or is stopping.
+	//
+	// For nodes only; changes state.
 	Deliver(ctx context.Context, opts ...grpc.CallOption) (MemberService_DeliverClient, error)
 	// Returns the identity of a process, before it is made a member or a stream is opened to it.
 	//
 	// Errors: PERMISSION_DENIED; WRONG_GENERATION; STALE_INCARNATION as for Deliver; NOT_SERVING; INVALID_REQUEST.
+	//
+	// For nodes only; changes state.
 	Introduce(ctx context.Context, in *IntroduceRequest, opts ...grpc.CallOption) (*IntroduceResponse, error)
 	// Asks the leader whether the calling process may abandon its damaged store, and return as a new member with a new
 	// store. The leader allows that to one member at a time. All other voters must be connected, must have all entries
@@ -45,6 +49,8 @@ type MemberServiceClient interface {
 	// - CHANGING: the membership is changing.
 	// - NEEDED: no majority would be left.
 	// - LAGGING: another voter is not connected, or does not have all entries.
+	//
+	// For nodes only; changes state.
 	Release(ctx context.Context, in *ReleaseRequest, opts ...grpc.CallOption) (*ReleaseResponse, error)
 }
 
@@ -124,10 +130,14 @@ type MemberServiceServer interface {
 	// - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
 	// - MEMBER_RUNS_TWICE: another process runs as the same member, from a copy of its store, and was started earlier.
 	// - NOT_SERVING: the process has no store yet, or is stopping.
+	//
+	// For nodes only; changes state.
 	Deliver(MemberService_DeliverServer) error
 	// Returns the identity of a process, before it is made a member or a stream is opened to it.
 	//
 	// Errors: PERMISSION_DENIED; WRONG_GENERATION; STALE_INCARNATION as for Deliver; NOT_SERVING; INVALID_REQUEST.
+	//
+	// For nodes only; changes state.
 	Introduce(context.Context, *IntroduceRequest) (*IntroduceResponse, error)
 	// Asks the leader whether the calling process may abandon its damaged store, and return as a new member with a new
 	// store. The leader allows that to one member at a time. All other voters must be connected, must have all entries
@@ -140,6 +150,8 @@ type MemberServiceServer interface {
 	// - CHANGING: the membership is changing.
 	// - NEEDED: no majority would be left.
 	// - LAGGING: another voter is not connected, or does not have all entries.
+	//
+	// For nodes only; changes state.
 	Release(context.Context, *ReleaseRequest) (*ReleaseResponse, error)
 	mustEmbedUnimplementedMemberServiceServer()
 }

@@ -26,6 +26,8 @@ type RelayServiceClient interface {
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
 	// MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	Call(ctx context.Context, in *CallRequest, opts ...grpc.CallOption) (*CallResponse, error)
 	// Delivers a message without a reply. Answered when the program has received the message, which does not mean that it
 	// has handled it. If the connection to the program breaks before that, the sender gets ACTOR_STOPPED.
@@ -34,6 +36,8 @@ type RelayServiceClient interface {
 	// waiting for the program. If the message is lost after that, there is no error.
 	//
 	// Errors: as for Call. After MESSAGE_EXPIRED and ACTOR_STOPPED, the program may have received the message.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	Send(ctx context.Context, in *SendRequest, opts ...grpc.CallOption) (*SendResponse, error)
 	// Sends many messages over one stream, which is the fastest way. A client should put all waiting messages into one
 	// request. At most 256 messages and 4 MiB are in flight; the process reads further ones later. In addition, 4,096
@@ -41,6 +45,8 @@ type RelayServiceClient interface {
 	// order in which they are available. Messages to one program are delivered in order. They are never forwarded.
 	//
 	// Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+	//
+	// For applications; changes state. Local endpoint: one node.
 	Session(ctx context.Context, opts ...grpc.CallOption) (RelayService_SessionClient, error)
 	// Hosts services for as long as the stream lasts: the program gets messages, and sends replies. When the stream ends,
 	// unanswered calls and unconfirmed messages get ACTOR_STOPPED immediately.
@@ -52,11 +58,15 @@ type RelayServiceClient interface {
 	// calls at a time as it has registered for. Up to 1,024 further messages wait; after that, senders get MAILBOX_FULL.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED.
+	//
+	// For applications; changes state. Local endpoint: one node.
 	Attach(ctx context.Context, opts ...grpc.CallOption) (RelayService_AttachClient, error)
 	// Reports which actors of the answering process have ended. Answers immediately if one has ended already; otherwise
 	// when the first one ends, or after `wait_ms`. Attached programs and open files are actors.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+	//
+	// For applications; only reads. Local endpoint: by handle.
 	WatchActors(ctx context.Context, in *WatchActorsRequest, opts ...grpc.CallOption) (*WatchActorsResponse, error)
 	// Lists the programs that host services in a directory now. Any process of the directory answers, after it has asked
 	// the other ones. To send a message to all hosts, send it to each `ServiceHost.actor`.
@@ -66,11 +76,15 @@ type RelayServiceClient interface {
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; NO_SUCH_SERVICE, only for another directory; NOT_SERVING; BUSY;
 	// PARENT_UNREACHABLE.
+	//
+	// For applications; only reads. Local endpoint: routed.
 	ListHosts(ctx context.Context, in *ListHostsRequest, opts ...grpc.CallOption) (*ListHostsResponse, error)
 	// Delivers a message in the name of its sender, to a program that is attached to the answering process. Only between
 	// members of one cluster. The message is not forwarded again, and never reaches the process's own services.
 	//
 	// Errors: as for Call.
+	//
+	// For nodes only; changes state.
 	Forward(ctx context.Context, in *ForwardRequest, opts ...grpc.CallOption) (*ForwardResponse, error)
 }
 
@@ -202,6 +216,8 @@ type RelayServiceServer interface {
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
 	// MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	Call(context.Context, *CallRequest) (*CallResponse, error)
 	// Delivers a message without a reply. Answered when the program has received the message, which does not mean that it
 	// has handled it. If the connection to the program breaks before that, the sender gets ACTOR_STOPPED.
@@ -210,6 +226,8 @@ type RelayServiceServer interface {
 	// waiting for the program. If the message is lost after that, there is no error.
 	//
 	// Errors: as for Call. After MESSAGE_EXPIRED and ACTOR_STOPPED, the program may have received the message.
+	//
+	// For applications; changes state. Local endpoint: routed.
 	Send(context.Context, *SendRequest) (*SendResponse, error)
 	// Sends many messages over one stream, which is the fastest way. A client should put all waiting messages into one
 	// request. At most 256 messages and 4 MiB are in flight; the process reads further ones later. In addition, 4,096
@@ -217,6 +235,8 @@ type RelayServiceServer interface {
 	// order in which they are available. Messages to one program are delivered in order. They are never forwarded.
 	//
 	// Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+	//
+	// For applications; changes state. Local endpoint: one node.
 	Session(RelayService_SessionServer) error
 	// Hosts services for as long as the stream lasts: the program gets messages, and sends replies. When the stream ends,
 	// unanswered calls and unconfirmed messages get ACTOR_STOPPED immediately.
@@ -228,11 +248,15 @@ type RelayServiceServer interface {
 	// calls at a time as it has registered for. Up to 1,024 further messages wait; after that, senders get MAILBOX_FULL.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED.
+	//
+	// For applications; changes state. Local endpoint: one node.
 	Attach(RelayService_AttachServer) error
 	// Reports which actors of the answering process have ended. Answers immediately if one has ended already; otherwise
 	// when the first one ends, or after `wait_ms`. Attached programs and open files are actors.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+	//
+	// For applications; only reads. Local endpoint: by handle.
 	WatchActors(context.Context, *WatchActorsRequest) (*WatchActorsResponse, error)
 	// Lists the programs that host services in a directory now. Any process of the directory answers, after it has asked
 	// the other ones. To send a message to all hosts, send it to each `ServiceHost.actor`.
@@ -242,11 +266,15 @@ type RelayServiceServer interface {
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; NO_SUCH_SERVICE, only for another directory; NOT_SERVING; BUSY;
 	// PARENT_UNREACHABLE.
+	//
+	// For applications; only reads. Local endpoint: routed.
 	ListHosts(context.Context, *ListHostsRequest) (*ListHostsResponse, error)
 	// Delivers a message in the name of its sender, to a program that is attached to the answering process. Only between
 	// members of one cluster. The message is not forwarded again, and never reaches the process's own services.
 	//
 	// Errors: as for Call.
+	//
+	// For nodes only; changes state.
 	Forward(context.Context, *ForwardRequest) (*ForwardResponse, error)
 	mustEmbedUnimplementedRelayServiceServer()
 }

@@ -20,6 +20,8 @@ type RepairServiceClient interface {
 	// Returns sectors and tree nodes, if this member has them with the wanted checksums.
 	//
 	// Errors: PERMISSION_DENIED; WRONG_GENERATION; NOT_SERVING; INVALID_REQUEST; TOO_LARGE.
+	//
+	// For nodes only; only reads.
 	FetchBlocks(ctx context.Context, in *FetchBlocksRequest, opts ...grpc.CallOption) (*FetchBlocksResponse, error)
 }
 
@@ -47,6 +49,8 @@ type RepairServiceServer interface {
 	// Returns sectors and tree nodes, if this member has them with the wanted checksums.
 	//
 	// Errors: PERMISSION_DENIED; WRONG_GENERATION; NOT_SERVING; INVALID_REQUEST; TOO_LARGE.
+	//
+	// For nodes only; only reads.
 	FetchBlocks(context.Context, *FetchBlocksRequest) (*FetchBlocksResponse, error)
 	mustEmbedUnimplementedRepairServiceServer()
 }

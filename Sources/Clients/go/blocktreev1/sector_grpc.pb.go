@@ -20,18 +20,28 @@ type SectorServiceClient interface {
 	// Reads the records of up to 256 inodes, as of one moment. The caller needs at least one permission for each inode,
 	// and must be allowed to pass the directories above it, as for access by path. Otherwise it gets PERMISSION_DENIED,
 	// whether or not the inode exists.
+	//
+	// For applications; only reads. Local endpoint: one node.
 	ReadRecords(ctx context.Context, in *ReadRecordsRequest, opts ...grpc.CallOption) (*ReadRecordsResponse, error)
 	// Reads sectors or tree nodes of one version of an inode, in the order of the request, in messages of at most 128
 	// KiB. Needs permission to read the inode; tree nodes alone can also be read with permission to write.
 	//
 	// Errors: NOT_FOUND; VERSION_GONE.
+	//
+	// For applications; only reads. Local endpoint: one node.
 	ReadSectors(ctx context.Context, in *ReadSectorsRequest, opts ...grpc.CallOption) (SectorService_ReadSectorsClient, error)
 	// Reads up to 64 certificate chains by their digests, to verify the signatures of records.
+	//
+	// For applications; only reads. Local endpoint: one node.
 	ReadCertificates(ctx context.Context, in *ReadCertificatesRequest, opts ...grpc.CallOption) (*ReadCertificatesResponse, error)
 	// Opens a session, whose operation ids make retries of commits safe.
+	//
+	// For applications; changes state. Local endpoint: one node.
 	OpenSession(ctx context.Context, in *SectorServiceOpenSessionRequest, opts ...grpc.CallOption) (*SectorServiceOpenSessionResponse, error)
 	// Reserves consecutive inode numbers that were never used before. For a principal that is not a filesystem service,
 	// the cluster remembers the last 256 ranges; older unused numbers are refused.
+	//
+	// For applications; changes state. Local endpoint: one node.
 	AllocateInodes(ctx context.Context, in *AllocateInodesRequest, opts ...grpc.CallOption) (*AllocateInodesResponse, error)
 	// Performs one commit of at most 4 MiB. Filesystem services can change everything at or below their directory. Other
 	// principals can change contents and attributes within their permissions. They can also create and delete their own
@@ -40,6 +50,8 @@ type SectorServiceClient interface {
 	// Errors: CONFLICT: read the inodes again, and retry. NOT_FOUND; BAD_SIGNATURE; INTEGRITY_MISMATCH; FENCED;
 	// FILE_OPEN; LIMIT_REACHED; SESSION_UNKNOWN; OPERATION_TOO_OLD; OPERATION_REUSED; GENERATION_UNKNOWN; for credential
 	// files also LAST_PROCESS, PROCESS_NEEDED and DELEGATED.
+	//
+	// For applications; changes state. Local endpoint: one node.
 	Commit(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error)
 	// Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
 	// order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
@@ -49,55 +61,79 @@ type SectorServiceClient interface {
 	// same message should have created, and that one failed, it is refused with CONFLICT. Different messages have no
 	// order: put a commit that depends on an unanswered one into the same message, or give it a condition with an
 	// acceptance digest.
+	//
+	// For applications; changes state. Local endpoint: one node.
 	Session(ctx context.Context, opts ...grpc.CallOption) (SectorService_SessionClient, error)
 	// Returns the stored result of an operation. For the principal that owns the session, and for filesystem services at
 	// or above everything that is stored here.
 	//
 	// Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD.
+	//
+	// For applications; only reads. Local endpoint: one node.
 	FindOperation(ctx context.Context, in *FindOperationRequest, opts ...grpc.CallOption) (*FindOperationResponse, error)
 	// Allocates a generation, which is the number of a new sector cluster. Only the root cluster does that, and only for
 	// processes with the service "sector". A number is never allocated twice. A retry with the same claim returns the
 	// same number, even from another leader. Durable when it is answered.
 	//
 	// Errors: WRONG_GENERATION at other clusters; LIMIT_REACHED for more than 64 generations of one process.
+	//
+	// For nodes only; changes state.
 	AllocateGeneration(ctx context.Context, in *AllocateGenerationRequest, opts ...grpc.CallOption) (*AllocateGenerationResponse, error)
 	// Stops or allows changes to the stored data, while it is moved to the parent cluster. Only for filesystem services
 	// above the directory that the cluster serves. Durable when it is answered, and in force for every commit that is
 	// answered later. Only the process that froze the cluster last can retire it. A retired cluster stays retired.
 	//
 	// Errors: INVALID_REQUEST if the present state does not allow the change; BUSY for RETIRED while clients hold locks.
+	//
+	// For nodes only; changes state.
 	SetFreeze(ctx context.Context, in *SetFreezeRequest, opts ...grpc.CallOption) (*SetFreezeResponse, error)
 	// Returns whether a directory, or any directory below it, contains a credential file. Directories above a credential
 	// file cannot be renamed, because the file contains its signed path. The answer is not older than the call. Only for
 	// filesystem services at or above the directory.
+	//
+	// For nodes only; only reads.
 	FindCredentials(ctx context.Context, in *FindCredentialsRequest, opts ...grpc.CallOption) (*FindCredentialsResponse, error)
 	// Locks or unlocks a range of a file. Locks are advisory: they exclude conflicting locks, and commits that depend on
 	// a lost lock; see `CommitRequest.locks`. Durable when it is answered. Retries are safe. Only for filesystem services
 	// at or above all names of the file.
 	//
 	// Errors: LOCKED; FENCED when the holder's lease had already expired; NOT_FOUND; LIMIT_REACHED.
+	//
+	// For nodes only; changes state.
 	ChangeLock(ctx context.Context, in *ChangeLockRequest, opts ...grpc.CallOption) (*ChangeLockResponse, error)
 	// Returns the lock that conflicts with a wanted one, if there is one. Locks nothing. Callers as for ChangeLock.
 	//
 	// Errors: NOT_LEADER.
+	//
+	// For nodes only; only reads.
 	FindLock(ctx context.Context, in *FindLockRequest, opts ...grpc.CallOption) (*FindLockResponse, error)
 	// Renews the leases of locks and of open files. Only for filesystem services at or below the directory that the
 	// cluster serves, or above it. To report an open file, the service must be at or above all names of the file.
 	//
 	// Errors: LIMIT_REACHED.
+	//
+	// For nodes only; changes state.
 	KeepLocks(ctx context.Context, in *KeepLocksRequest, opts ...grpc.CallOption) (*KeepLocksResponse, error)
 	// Stores or removes a background task, which the filesystem service of the leader performs. Only for filesystem
 	// services at or above everything that is stored here; they must check their own caller's permission. Durable when it
 	// is answered. Retries are safe.
+	//
+	// For nodes only; changes state.
 	SetTask(ctx context.Context, in *SetTaskRequest, opts ...grpc.CallOption) (*SetTaskResponse, error)
 	// Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for processes with the
 	// service "sector". Retries are safe.
 	//
 	// Errors: NOT_LEADER; SHARING_REFUSED.
+	//
+	// For nodes only; changes state.
 	PrepareSharing(ctx context.Context, in *PrepareSharingRequest, opts ...grpc.CallOption) (*PrepareSharingResponse, error)
 	// Finds the shared folders that the cluster stores at or below the caller's directory. Only for filesystem services.
+	//
+	// For nodes only; only reads.
 	FindShares(ctx context.Context, in *FindSharesRequest, opts ...grpc.CallOption) (*FindSharesResponse, error)
 	// Returns the state of the service.
+	//
+	// For applications; only reads. Local endpoint: one node.
 	Status(ctx context.Context, in *SectorServiceStatusRequest, opts ...grpc.CallOption) (*SectorServiceStatusResponse, error)
 }
 
@@ -323,18 +359,28 @@ type SectorServiceServer interface {
 	// Reads the records of up to 256 inodes, as of one moment. The caller needs at least one permission for each inode,
 	// and must be allowed to pass the directories above it, as for access by path. Otherwise it gets PERMISSION_DENIED,
 	// whether or not the inode exists.
+	//
+	// For applications; only reads. Local endpoint: one node.
 	ReadRecords(context.Context, *ReadRecordsRequest) (*ReadRecordsResponse, error)
 	// Reads sectors or tree nodes of one version of an inode, in the order of the request, in messages of at most 128
 	// KiB. Needs permission to read the inode; tree nodes alone can also be read with permission to write.
 	//
 	// Errors: NOT_FOUND; VERSION_GONE.
+	//
+	// For applications; only reads. Local endpoint: one node.
 	ReadSectors(*ReadSectorsRequest, SectorService_ReadSectorsServer) error
 	// Reads up to 64 certificate chains by their digests, to verify the signatures of records.
+	//
+	// For applications; only reads. Local endpoint: one node.
 	ReadCertificates(context.Context, *ReadCertificatesRequest) (*ReadCertificatesResponse, error)
 	// Opens a session, whose operation ids make retries of commits safe.
+	//
+	// For applications; changes state. Local endpoint: one node.
 	OpenSession(context.Context, *SectorServiceOpenSessionRequest) (*SectorServiceOpenSessionResponse, error)
 	// Reserves consecutive inode numbers that were never used before. For a principal that is not a filesystem service,
 	// the cluster remembers the last 256 ranges; older unused numbers are refused.
+	//
+	// For applications; changes state. Local endpoint: one node.
 	AllocateInodes(context.Context, *AllocateInodesRequest) (*AllocateInodesResponse, error)
 	// Performs one commit of at most 4 MiB. Filesystem services can change everything at or below their directory. Other
 	// principals can change contents and attributes within their permissions. They can also create and delete their own
@@ -343,6 +389,8 @@ type SectorServiceServer interface {
 	// Errors: CONFLICT: read the inodes again, and retry. NOT_FOUND; BAD_SIGNATURE; INTEGRITY_MISMATCH; FENCED;
 	// FILE_OPEN; LIMIT_REACHED; SESSION_UNKNOWN; OPERATION_TOO_OLD; OPERATION_REUSED; GENERATION_UNKNOWN; for credential
 	// files also LAST_PROCESS, PROCESS_NEEDED and DELEGATED.
+	//
+	// For applications; changes state. Local endpoint: one node.
 	Commit(context.Context, *CommitRequest) (*CommitResponse, error)
 	// Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
 	// order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
@@ -352,55 +400,79 @@ type SectorServiceServer interface {
 	// same message should have created, and that one failed, it is refused with CONFLICT. Different messages have no
 	// order: put a commit that depends on an unanswered one into the same message, or give it a condition with an
 	// acceptance digest.
+	//
+	// For applications; changes state. Local endpoint: one node.
 	Session(SectorService_SessionServer) error
 	// Returns the stored result of an operation. For the principal that owns the session, and for filesystem services at
 	// or above everything that is stored here.
 	//
 	// Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD.
+	//
+	// For applications; only reads. Local endpoint: one node.
 	FindOperation(context.Context, *FindOperationRequest) (*FindOperationResponse, error)
 	// Allocates a generation, which is the number of a new sector cluster. Only the root cluster does that, and only for
 	// processes with the service "sector". A number is never allocated twice. A retry with the same claim returns the
 	// same number, even from another leader. Durable when it is answered.
 	//
 	// Errors: WRONG_GENERATION at other clusters; LIMIT_REACHED for more than 64 generations of one process.
+	//
+	// For nodes only; changes state.
 	AllocateGeneration(context.Context, *AllocateGenerationRequest) (*AllocateGenerationResponse, error)
 	// Stops or allows changes to the stored data, while it is moved to the parent cluster. Only for filesystem services
 	// above the directory that the cluster serves. Durable when it is answered, and in force for every commit that is
 	// answered later. Only the process that froze the cluster last can retire it. A retired cluster stays retired.
 	//
 	// Errors: INVALID_REQUEST if the present state does not allow the change; BUSY for RETIRED while clients hold locks.
+	//
+	// For nodes only; changes state.
 	SetFreeze(context.Context, *SetFreezeRequest) (*SetFreezeResponse, error)
 	// Returns whether a directory, or any directory below it, contains a credential file. Directories above a credential
 	// file cannot be renamed, because the file contains its signed path. The answer is not older than the call. Only for
 	// filesystem services at or above the directory.
+	//
+	// For nodes only; only reads.
 	FindCredentials(context.Context, *FindCredentialsRequest) (*FindCredentialsResponse, error)
 	// Locks or unlocks a range of a file. Locks are advisory: they exclude conflicting locks, and commits that depend on
 	// a lost lock; see `CommitRequest.locks`. Durable when it is answered. Retries are safe. Only for filesystem services
 	// at or above all names of the file.
 	//
 	// Errors: LOCKED; FENCED when the holder's lease had already expired; NOT_FOUND; LIMIT_REACHED.
+	//
+	// For nodes only; changes state.
 	ChangeLock(context.Context, *ChangeLockRequest) (*ChangeLockResponse, error)
 	// Returns the lock that conflicts with a wanted one, if there is one. Locks nothing. Callers as for ChangeLock.
 	//
 	// Errors: NOT_LEADER.
+	//
+	// For nodes only; only reads.
 	FindLock(context.Context, *FindLockRequest) (*FindLockResponse, error)
 	// Renews the leases of locks and of open files. Only for filesystem services at or below the directory that the
 	// cluster serves, or above it. To report an open file, the service must be at or above all names of the file.
 	//
 	// Errors: LIMIT_REACHED.
+	//
+	// For nodes only; changes state.
 	KeepLocks(context.Context, *KeepLocksRequest) (*KeepLocksResponse, error)
 	// Stores or removes a background task, which the filesystem service of the leader performs. Only for filesystem
 	// services at or above everything that is stored here; they must check their own caller's permission. Durable when it
 	// is answered. Retries are safe.
+	//
+	// For nodes only; changes state.
 	SetTask(context.Context, *SetTaskRequest) (*SetTaskResponse, error)
 	// Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for processes with the
 	// service "sector". Retries are safe.
 	//
 	// Errors: NOT_LEADER; SHARING_REFUSED.
+	//
+	// For nodes only; changes state.
 	PrepareSharing(context.Context, *PrepareSharingRequest) (*PrepareSharingResponse, error)
 	// Finds the shared folders that the cluster stores at or below the caller's directory. Only for filesystem services.
+	//
+	// For nodes only; only reads.
 	FindShares(context.Context, *FindSharesRequest) (*FindSharesResponse, error)
 	// Returns the state of the service.
+	//
+	// For applications; only reads. Local endpoint: one node.
 	Status(context.Context, *SectorServiceStatusRequest) (*SectorServiceStatusResponse, error)
 	mustEmbedUnimplementedSectorServiceServer()
 }

@@ -41,6 +41,8 @@ type SnapshotServiceClient interface {
 	//   - NOT_NEEDED: the receiver has the log up to the snapshot's index already.
 	//   - DATA_LOSS: items are damaged, or together are not a valid snapshot. Metadata: "part"; and "fault", if they break
 	//     a rule of snapshots.
+	//
+	// For nodes only; changes state.
 	Install(ctx context.Context, opts ...grpc.CallOption) (SnapshotService_InstallClient, error)
 }
 
@@ -111,6 +113,8 @@ type SnapshotServiceServer interface {
 	//   - NOT_NEEDED: the receiver has the log up to the snapshot's index already.
 	//   - DATA_LOSS: items are damaged, or together are not a valid snapshot. Metadata: "part"; and "fault", if they break
 	//     a rule of snapshots.
+	//
+	// For nodes only; changes state.
 	Install(SnapshotService_InstallServer) error
 	mustEmbedUnimplementedSnapshotServiceServer()
 }

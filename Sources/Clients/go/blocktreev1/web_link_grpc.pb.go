@@ -21,15 +21,23 @@ type WebLinkServiceClient interface {
 	// format level 3. Errors: NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory
 	// without a symbolic link; NO_KEY in a directory that is cut off; LIMIT_REACHED at 256 links of a person, or at its
 	// fair share of the domain's 2,048.
+	//
+	// For applications; changes state.
 	MakeWebLink(ctx context.Context, in *MakeWebLinkRequest, opts ...grpc.CallOption) (*MakeWebLinkResponse, error)
 	// Lists the links at, above and below a path. The caller sees the links that it may withdraw, and those that open a
 	// file which it owns or may write.
+	//
+	// For applications; only reads.
 	ListWebLinks(ctx context.Context, in *ListWebLinksRequest, opts ...grpc.CallOption) (*ListWebLinksResponse, error)
 	// Ends a link. For its maker, the target's owner, the manager of the target's share, and the owner of "/". Changes
 	// nothing if the link does not exist. Errors: PERMISSION_DENIED.
+	//
+	// For applications; changes state.
 	WithdrawWebLink(ctx context.Context, in *WithdrawWebLinkRequest, opts ...grpc.CallOption) (*WithdrawWebLinkResponse, error)
 	// Finds a file through one of the caller's own links. Errors: NOT_FOUND if the link has ended, or does not lead to a
 	// file or directory that its maker may read now.
+	//
+	// For applications; only reads.
 	OpenWebLink(ctx context.Context, in *OpenWebLinkRequest, opts ...grpc.CallOption) (*OpenWebLinkResponse, error)
 }
 
@@ -85,15 +93,23 @@ type WebLinkServiceServer interface {
 	// format level 3. Errors: NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory
 	// without a symbolic link; NO_KEY in a directory that is cut off; LIMIT_REACHED at 256 links of a person, or at its
 	// fair share of the domain's 2,048.
+	//
+	// For applications; changes state.
 	MakeWebLink(context.Context, *MakeWebLinkRequest) (*MakeWebLinkResponse, error)
 	// Lists the links at, above and below a path. The caller sees the links that it may withdraw, and those that open a
 	// file which it owns or may write.
+	//
+	// For applications; only reads.
 	ListWebLinks(context.Context, *ListWebLinksRequest) (*ListWebLinksResponse, error)
 	// Ends a link. For its maker, the target's owner, the manager of the target's share, and the owner of "/". Changes
 	// nothing if the link does not exist. Errors: PERMISSION_DENIED.
+	//
+	// For applications; changes state.
 	WithdrawWebLink(context.Context, *WithdrawWebLinkRequest) (*WithdrawWebLinkResponse, error)
 	// Finds a file through one of the caller's own links. Errors: NOT_FOUND if the link has ended, or does not lead to a
 	// file or directory that its maker may read now.
+	//
+	// For applications; only reads.
 	OpenWebLink(context.Context, *OpenWebLinkRequest) (*OpenWebLinkResponse, error)
 	mustEmbedUnimplementedWebLinkServiceServer()
 }

@@ -160,6 +160,7 @@ final class CallDispatcher: Sendable {
     }
     let port = method.isDirect ? StreamPort(stream, on: eventLoop) : nil
     let call = ServedCall(stream, method.descriptor, port: port, observer: self.callHooks.observer, on: eventLoop)
+    call.learnsOfDraining = self.callHooks.announcesDraining
     stream.owningCall = call
     let access = ThreadSafeStream(stream, on: eventLoop)
     let inbound = RequestPartReader(metadata: stream.head.metadata, streamUnlessDirect: port == nil ? access : nil)

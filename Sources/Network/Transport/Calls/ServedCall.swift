@@ -19,6 +19,8 @@ final class ServedCall: HTTP2Call {
   /// Serves a call that takes one message, once the whole request has arrived.
   private var serveCompleteRequest: (() -> Void)?
   private let start = ContinuousClock.now
+  /// False for a handler that cannot tell a shutdown from its caller's cancellation.
+  var learnsOfDraining: Bool = true
 
   init(
     _ stream: HTTP2Stream, _ method: MethodDescriptor, port: StreamPort?, observer: (any CallObserver)?,
@@ -76,7 +78,7 @@ final class ServedCall: HTTP2Call {
 
   func streamBecameWritable() { self.port?.writabilityChanged() }
 
-  func connectionBeganDraining() { self.cancel() }
+  func connectionBeganDraining() { if self.learnsOfDraining { self.cancel() } }
 }
 
 extension HTTP2Stream {

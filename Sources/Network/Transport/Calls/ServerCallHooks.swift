@@ -7,6 +7,8 @@ package import GRPCCore
 /// They are not interceptors, because the runtime wraps every call in generic closures for those, which takes longer
 /// than most small calls.
 package struct ServerCallHooks: Sendable {
+  /// Whether handlers get a cancellation when the grace period begins, so that endless calls can end early.
+  var announcesDraining: Bool = true
   /// Runs before the handler of a call, and refuses the call by throwing.
   package var admit: (@Sendable (ServerContext) async throws -> Void)?
   /// Turns an error thrown by ``admit`` or by the handler of a ``SingleRequestMethod`` into a status.

@@ -3,7 +3,7 @@
 package import NIOCore
 internal import NIOPosix
 
-/// Accepts the connections of gRPC clients on this machine for a ``ProxyEntrance``.
+/// Accepts the connections of gRPC clients on this machine.
 package struct LocalListener: Sendable {
   private static let connectionCountMax: Int = 1_024
 
@@ -13,11 +13,14 @@ package struct LocalListener: Sendable {
   private let file: PrivateSocketFile?
   private let accepted: OpenChannels = OpenChannels(countMax: Self.connectionCountMax)
 
-  package init(_ address: LocalAddress, for entrance: ProxyEntrance, on eventLoop: any EventLoop) async throws {
+  /// - Parameter serve: sets up a connection, on its event loop.
+  package init(
+    _ address: LocalAddress, on eventLoop: any EventLoop, serve: @escaping @Sendable (any Channel) throws -> Void
+  ) async throws {
     let bootstrap: ServerBootstrap = ServerBootstrap(group: eventLoop).childChannelInitializer { [accepted] channel in
       channel.eventLoop.makeCompletedFuture {
         guard accepted.add(channel) else { throw ConnectionError.tooManyConnections }
-        try entrance.serve(channel)
+        try serve(channel)
       }
     }
     switch address {

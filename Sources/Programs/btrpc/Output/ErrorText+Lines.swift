@@ -6,8 +6,10 @@ internal import Glibc
 
 extension ErrorText {
   /// The line for standard error.
-  package static func line(for error: any Error) -> String {
-    Terminal.escaped("btrpc: \((error as? FUSEMountError).map(self.mountText) ?? self.text(for: error))")
+  package static func line(for error: any Error) -> String { Terminal.escaped("btrpc: \(self.message(for: error))") }
+
+  static func message(for error: any Error) -> String {
+    (error as? FUSEMountError).map(self.mountText) ?? self.text(for: error)
   }
 
   private static func mountText(for error: FUSEMountError) -> String {

@@ -73,7 +73,7 @@ final class ExposedCallRouter: ProxyRouter {
       }
       return try self.localRoute(to: service, for: caller, avoiding: refused)
     }
-    switch try await self.discovery.find(FindQuery(kind: .contained, service: nil, scope: scope), by: caller) {
+    switch try await self.findProcesses(in: scope, for: caller) {
     case .redirect(let next):
       throw FilesystemError.redirected(
         Redirection(directory: next.directory, processes: next.processes, lifetime: next.lifetime))
@@ -82,6 +82,20 @@ final class ExposedCallRouter: ProxyRouter {
       let processes = found.processes.filter { !$0.addresses.isEmpty || $0.hosts(.sector) || $0.hosts(.filesystem) }
       guard !processes.isEmpty else { throw ProxyError.scopeWithoutProcesses }
       throw FilesystemError.redirected(Redirection(directory: scope, processes: processes, lifetime: found.lifetime))
+    }
+  }
+
+  /// A call needs no permission to read its scope. Without it, the caller gets the redirect that every principal gets
+  /// for a name below a site.
+  private func findProcesses(in scope: TreePath, for caller: Caller) async throws -> FindAnswer {
+    do {
+      return try await self.discovery.find(FindQuery(kind: .contained, service: nil, scope: scope), by: caller)
+    } catch .permissionDenied {
+      guard let below = try? scope.appending("_") else { throw DiscoveryError.permissionDenied }
+      let query: FindQuery = FindQuery(kind: .contained, service: nil, scope: below)
+      let answer: FindAnswer = try await self.discovery.find(query, by: caller)
+      guard case .redirect = answer else { throw DiscoveryError.permissionDenied }
+      return answer
     }
   }
 

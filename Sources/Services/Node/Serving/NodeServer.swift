@@ -129,7 +129,7 @@ extension Node {
     var router: RPCRouter<NodeServerTransport> = RPCRouter()
     for handler in handlers { handler.registerMethods(with: &router) }
     let names: Set<String> = Set(router.methods.map(\.service.fullyQualifiedService))
-    let reflection = try ReflectionService(hosted: Array(names))
+    let reflection = ReflectionService(reflection: try SchemaReflection(hosted: Array(names)))
     return [
       HealthService(state: components.health, services: names), reflection,
       AlphaReflectionService(service: reflection),

@@ -65,14 +65,17 @@ package final class CopyResults: Sendable {
   private let state = Mutex(State())
   private let backupID: @Sendable (FileID) -> String?
   package let note: @Sendable (String) -> Void
+  private let failed: @Sendable (any Error) -> Void
 
   /// - Parameters:
   ///   - note: shows a sentence to the user.
+  ///   - failed: shows the error of one file.
   ///   - backupID: the backup that a file comes from; nil for a file of the domain.
   package init(
-    note: @escaping @Sendable (String) -> Void, backupID: @escaping @Sendable (FileID) -> String? = { _ in nil }
+    note: @escaping @Sendable (String) -> Void, failed: @escaping @Sendable (any Error) -> Void,
+    backupID: @escaping @Sendable (FileID) -> String? = { _ in nil }
   ) {
-    (self.note, self.backupID) = (note, backupID)
+    (self.note, self.failed, self.backupID) = (note, failed, backupID)
   }
 
   /// The files that were copied.
@@ -102,7 +105,7 @@ package final class CopyResults: Sendable {
     try Task.checkCancellation()
     self.outages.notice(error)
     self.state.withLock { $0.hasFailed = true }
-    self.note(ErrorText.text(for: error))
+    self.failed(error)
   }
 
   /// Runs a copy, and ends it with a report if none of its top paths can be reached any more.

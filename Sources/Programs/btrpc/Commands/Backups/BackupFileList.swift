@@ -121,7 +121,7 @@ struct BackupFileList: Sendable {
         continue
       } catch let error as BlocktreeError where error.isBackupDamage {
         // Other backups may have the file.
-        CommandOutput.printError(ErrorText.line(for: PathFailure(path: self.path.text, error: error)))
+        FailureOutput.print(PathFailure(path: self.path.text, error: error))
         isIncomplete = true
         continue
       }

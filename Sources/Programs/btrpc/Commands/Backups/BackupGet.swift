@@ -77,7 +77,7 @@ struct BackupGet: AsyncParsableCommand {
     let pairs = try await DownloadCopy.pairs(sources, to: destination) { path in
       try await withErrorPath(path.text) { try await source.stat(path.text, followsLink: true).type == .directory }
     }
-    let results = CopyResults(note: CommandOutput.printNote) { file in
+    let results = CopyResults(note: CommandOutput.printNote, failed: FailureOutput.print) { file in
       tree.usedBackups.first { $0.generation == file.generation }?.id
     }
     let progress = Progress(sources.count == 1 ? sources[0].name ?? "/" : "get", total: nil, isQuiet: self.quiet)

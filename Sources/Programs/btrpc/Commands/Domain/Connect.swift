@@ -10,18 +10,22 @@ internal import Trees
 struct ConnectCommand: ClientCommand {
   static let configuration: CommandConfiguration = CommandConfiguration(
     commandName: "connect",
-    abstract: "Give an exposed service a local address, for any gRPC client.",
+    abstract: "Give Blocktree's own API, or an exposed service, a local address for any gRPC client.",
     discussion: """
-      Clients call the address without TLS or metadata, and the server sees the profile's principal. btrpc finds the \
-      processes of the scope, also behind routers, and moves to another one when one fails. It sends a call again only \
-      if no server can have begun it.
+      Clients call the address without TLS or metadata, and act as the profile's principal. btrpc finds the right \
+      nodes, also behind NAT, and moves to another one when one fails.
+
+      Without --service, the address serves the filesystem, discovery, relay and sector services, with health and \
+      reflection. It has all of your rights, so it must be a Unix socket. A change by path is applied once, or its error has \
+      the trailer blocktree-may-be-done. A message is never sent twice.
+
+      With --scope and --service, the address leads to a server of 'btrpc expose'. btrpc sends a call again only if no \
+      server can have begun it. It waits for a domain that is down, and prints the address when a node has answered.
 
       Only your user can use a Unix socket. Every user of this machine can use a port.
 
-      btrpc waits for a domain that is down, and prints the address when a process has answered. After Ctrl-C or \
-      SIGTERM, running calls have five seconds to finish.
-
       EXAMPLES:
+        btrpc connect unix:blocktree.sock
         btrpc connect --scope /site --service stock unix:stock.sock
         btrpc connect --scope /site --service etcd 127.0.0.1:2379
       """)
@@ -31,21 +35,31 @@ struct ConnectCommand: ClientCommand {
   @Option(
     help: ArgumentHelp("The directory in which the service is exposed.", valueName: "path"),
     completion: RemotePath.completion, transform: RemotePath.parse)
-  var scope: RemotePath
+  var scope: RemotePath?
 
   @Option(help: ArgumentHelp("The service, as it was named for 'btrpc expose'.", valueName: "name"))
-  var service: String
+  var service: String?
+
+  @OptionGroup var grace: GraceOption
 
   @Argument(help: "Listen at unix:PATH, PORT, or a loopback address such as 127.0.0.1:PORT. Port 0 picks a free one.")
   var address: String
 
   private struct Report: Encodable {
-    var scope: String
-    var service: String
+    var scope: String?
+    var service: String?
     var address: String
   }
 
-  func validate() throws { _ = try self.port() }
+  func validate() throws {
+    guard (self.scope == nil) == (self.service == nil) else {
+      throw ValidationError("Name an exposed service with both --scope and --service.")
+    }
+    guard self.service != nil || self.address.hasPrefix("unix:") else {
+      throw ValidationError("The address must be unix:PATH, because its callers get all of your rights.")
+    }
+    _ = try self.port()
+  }
 
   private func port() throws -> ServicePort {
     if let port = ServicePort(at: LocalNameEncoding.decodeArgument(self.address)) { return port }
@@ -55,36 +69,47 @@ struct ConnectCommand: ClientCommand {
   }
 
   func run(_ client: Client) async throws {
-    let port: ServicePort = try self.port()
-    guard let principal = client.profile.path else {
-      throw CommandFailure("anonymous callers cannot call exposed services; use a profile with a credential")
-    }
-    if port.isOpenToAllUsers {
-      CommandOutput.printNote(
-        "every user of this machine can call \(self.service) as \(principal) at this port; a Unix socket is private")
-    }
     // Handle signals before the socket exists, so that they do not leave it behind.
     let signals: AsyncStream<Int32> = Signals.receivedNumbers(
       [SIGINT, SIGTERM, SIGHUP].filter { !Signals.isIgnored($0) })
+    let stop: @Sendable () async -> Void = { for await _ in signals { return } }
     do {
-      try await withErrorPath(self.scope.text) {
-        try await port.run(to: self.service, scope: self.scope.text, client) {
-          for await _ in signals { return }
-        } report: {
-          try self.print($0)
-        }
+      if let service, let scope { return try await self.connect(to: service, in: scope.text, client, until: stop) }
+      let address: String = LocalNameEncoding.decodeArgument(self.address)
+      try await APIEndpoint(client).run(
+        at: String(address.trimmingPrefix("unix:")), gracePeriod: self.grace.period, until: stop
+      ) {
+        try self.print(.listening(address: address), of: "the API, as \(client.profile.path ?? "an anonymous caller")")
       }
     } catch let error as PortForwarder.CannotListen {
       throw CommandFailure("cannot listen at \(self.address): \(error.reason)")
     }
   }
 
-  private func print(_ event: ServicePort.Event) throws {
-    let name: String = "\(self.service) in \(self.scope.text)"
+  private func connect(
+    to service: String, in scope: String, _ client: Client, until stop: @escaping @Sendable () async -> Void
+  ) async throws {
+    var port: ServicePort = try self.port()
+    port.gracePeriod = self.grace.period
+    guard let principal = client.profile.path else {
+      throw CommandFailure("anonymous callers cannot call exposed services; use a profile with a credential")
+    }
+    if port.isOpenToAllUsers {
+      CommandOutput.printNote(
+        "every user of this machine can call \(service) as \(principal) at this port; a Unix socket is private")
+    }
+    try await withErrorPath(scope) {
+      try await port.run(to: service, scope: scope, client, until: stop) {
+        try self.print($0, of: "\(service) in \(scope)")
+      }
+    }
+  }
+
+  private func print(_ event: ServicePort.Event, of name: String) throws {
     switch event {
     case .listening(let address):
       if self.options.json {
-        let report: Report = Report(scope: self.scope.text, service: self.service, address: address)
+        let report: Report = Report(scope: self.scope?.text, service: self.service, address: address)
         try CommandOutput.write(try JSONOutput.text(report, pretty: false) + "\n")
       } else {
         try CommandOutput.printLine("listening at \(address) for \(name)")

@@ -21,8 +21,7 @@ struct ExposeCommand: ClientCommand {
       btrpc calls grpc.health.v1.Health/Check every second; the server need not implement it. A server that reports \
       NOT_SERVING gets no new calls. One that does not answer gets them only if no other server answers.
 
-      btrpc prints one line when calls pass, and waits for a server or a domain that is down. After Ctrl-C or \
-      SIGTERM, running calls have five seconds to finish.
+      btrpc prints one line when calls pass, and waits for a server or a domain that is down.
 
       For ten seconds after the only 'btrpc expose' that allows a caller has ended, that caller gets NOT_EXPOSED \
       instead of PERMISSION_DENIED, so its calls outlast a restart.
@@ -52,6 +51,8 @@ struct ExposeCommand: ClientCommand {
       valueName: "path"), completion: RemotePath.completion, transform: RemotePath.parse)
   var allow: [RemotePath] = []
 
+  @OptionGroup var grace: GraceOption
+
   @Argument(help: "The server: HOST:PORT, or unix:PATH.")
   var address: String
 
@@ -63,7 +64,8 @@ struct ExposeCommand: ClientCommand {
 
   func run(_ client: Client) async throws {
     let exposure = try ServerExposure(
-      client, address: self.address, service: self.service, scope: self.scope.text, allowed: self.allow.map(\.text))
+      client, address: self.address, service: self.service, scope: self.scope.text, allowed: self.allow.map(\.text),
+      gracePeriod: self.grace.period)
     try await withErrorPath(self.scope.text) {
       try await exposure.run {
         for await _ in Signals.receivedNumbers([SIGINT, SIGTERM, SIGHUP].filter { !Signals.isIgnored($0) }) { return }

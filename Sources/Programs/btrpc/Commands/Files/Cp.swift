@@ -84,7 +84,7 @@ struct Cp: ClientCommand {
       case .failed(let error):
         progress.finish()
         ContinueOnError.hasFailedPath.set()
-        CommandOutput.printNote(ErrorText.text(for: error))
+        FailureOutput.print(error)
       }
     }
     (copy.isRecursive, copy.preserves) = (self.recursive, self.recursive || self.preserve)

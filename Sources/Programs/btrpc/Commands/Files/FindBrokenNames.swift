@@ -249,7 +249,7 @@ private struct TreeCheck: Sendable {
       // If the path still leads nowhere, it is a link to the name.
       if error.reason == .fileChanged { return (try? await self.client.stat(path.text)) == nil ? false : nil }
       CommandOutput.flushQuietly()
-      CommandOutput.printError(ErrorText.line(for: PathFailure(path: path.text, error: error)))
+      FailureOutput.print(PathFailure(path: path.text, error: error))
       return false
     }
   }

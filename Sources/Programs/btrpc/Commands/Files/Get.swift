@@ -100,7 +100,7 @@ struct Get: ClientCommand {
       guard self.recursive else { return false }
       return try await withErrorPath(source.text) { try await client.stat(source.text).type == .directory }
     }
-    let results = CopyResults(note: CommandOutput.printNote)
+    let results = CopyResults(note: CommandOutput.printNote, failed: FailureOutput.print)
     if self.recursive, self.selecting.skipsUnchanged, pairs.count == 1, pairs[0].local != destination {
       await Self.warnOfNesting(pairs[0], in: destination, client)
     }

@@ -54,7 +54,10 @@ struct LockCommand: ClientCommand {
   @TaskLocal private static var commandToRun: SupervisedCommand?
 
   func run() async throws {
-    guard let keeper = LockKeeper() else { return try await LockKeeper.run() }
+    guard let keeper = LockKeeper() else {
+      FailureOutput.leaveToChild()
+      return try await LockKeeper.run()
+    }
     let (command, signals) = (SupervisedCommand(in: keeper.commandGroup), keeper.signals())
     try await race {
       try await Self.$commandToRun.withValue(command) { try await self.connectAndRun() }

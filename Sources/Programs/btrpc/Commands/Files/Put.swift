@@ -97,7 +97,7 @@ struct Put: ClientCommand {
   private func copy(_ client: Client) async throws {
     guard let destination = self.paths.last.flatMap({ RemotePath(argument: $0) }) else { return }
     let sources = Array(self.paths.dropLast())
-    let results = CopyResults(note: CommandOutput.printNote)
+    let results = CopyResults(note: CommandOutput.printNote, failed: FailureOutput.print)
     if sources == ["-"] {
       let mode = self.mode?.applied(to: 0o644, isDirectory: false) ?? 0o644
       let progress = Progress("standard input", total: nil, isQuiet: self.quiet)

@@ -52,7 +52,7 @@ struct UmountCommand: AsyncParsableCommand {
             Terminal.escaped("btrpc: warning: \(folder): \(count) files were still to be copied to this machine"))
         }
       } catch {
-        CommandOutput.printError(ErrorText.line(for: error))
+        FailureOutput.print(error)
         hasFailed = true
       }
     }

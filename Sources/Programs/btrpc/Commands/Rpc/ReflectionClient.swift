@@ -43,12 +43,14 @@ actor ReflectionClient {
       let answer = Mutex<[UInt8]?>(nil)
       do {
         try await self.server.call(
-          method, metadata: self.metadata, timeout: self.timeout, next: { unsent.withLock { $0.take() } },
-          answered: { bytes in answer.withLock { $0 = bytes } })
+          method,
+          ByteCall(
+            metadata: self.metadata, timeout: self.timeout, next: { unsent.withLock { $0.take() } },
+            answered: { bytes in answer.withLock { $0 = bytes } }))
         self.methods = [method]
         return answer.withLock { $0 }
       } catch let error as RPCError {
-        guard error.code == .unimplemented else { throw Self.failure(try ExposedCall.statusText(error)) }
+        guard error.code == .unimplemented else { throw Self.failure(try JSONCall.statusText(error)) }
       }
     }
     throw CommandFailure("the server has no reflection; enable it, or use --descriptors")

@@ -7,7 +7,7 @@ internal import ProtobufJSON
 internal import SwiftProtobuf
 internal import Trees
 
-/// The descriptors of an exposed server: read from a file, or fetched by reflection when they are needed.
+/// The descriptors of a server: Blocktree's own, read from a file, or fetched by reflection when they are needed.
 actor ServerSchema {
   private static let queryCountMax: Int = 1_024
 
@@ -22,6 +22,14 @@ actor ServerSchema {
     self.pool = try Self.link([])
   }
 
+  init(_ files: [Google_Protobuf_FileDescriptorProto]) throws {
+    self.reflection = nil
+    self.pool = try Self.link(files)
+    self.files = Dictionary(files.map { ($0.name, $0) }) { first, _ in first }
+  }
+
+  var comments: [String: [String]] { SourceComments(self.files.values).lines }
+
   /// Reads a `FileDescriptorSet`. Blocks.
   init(contentsOf path: String) throws {
     let descriptor = try LocalFile.open(path, 0)
@@ -32,8 +40,7 @@ actor ServerSchema {
     guard let files = try? Google_Protobuf_FileDescriptorSet(serializedBytes: bytes).file, !files.isEmpty else {
       throw CommandFailure("\(path) is not a descriptor set; make one with 'protoc --include_imports -o FILE'")
     }
-    self.reflection = nil
-    self.pool = try Self.link(files)
+    try self.init(files)
   }
 
   /// The methods of all services that the server lists, or that the file has.

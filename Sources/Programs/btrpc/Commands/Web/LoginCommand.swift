@@ -106,7 +106,7 @@ struct LoginRemove: AsyncParsableCommand {
           let names = try await withErrorPath(person.text) { try await self.remove(person, Devices(client), store) }
           report.logins += names.map { .init(person: person.pathInDomain, device: $0) }
         } catch {
-          CommandOutput.printError(ErrorText.line(for: error))
+          FailureOutput.print(error)
           hasFailed = true
         }
       }

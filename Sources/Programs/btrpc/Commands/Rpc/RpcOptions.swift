@@ -5,8 +5,8 @@ internal import FoundationEssentials
 internal import GRPCCore
 internal import Trees
 
-/// The options of `btrpc rpc` for a server that `btrpc expose` has put into the domain.
-struct ExposedCallOptions: ParsableArguments {
+/// The options of `btrpc rpc` that choose the server, its types and the metadata.
+struct RpcOptions: ParsableArguments {
   @Option(
     help: ArgumentHelp("The directory in which the service is exposed.", valueName: "path"),
     completion: RemotePath.completion, transform: RemotePath.parse)
@@ -40,8 +40,7 @@ struct ExposedCallOptions: ParsableArguments {
   ]
 
   func validate() throws {
-    let hasOptions = (self.service ?? self.descriptors ?? self.describe ?? self.metadata.first) != nil
-    if self.scope == nil ? hasOptions || self.showMetadata : self.service == nil {
+    if self.scope == nil ? (self.service ?? self.descriptors) != nil : self.service == nil {
       throw ValidationError("Name an exposed service with --scope and --service.")
     }
     _ = try self.requestMetadata()

@@ -1,13 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
+internal import BlocktreeSchema
 internal import GRPCCore
 internal import JSONSyntax
 internal import ProtobufJSON
 internal import Trees
 
-/// One call of an exposed server, with requests and answers in JSON.
-actor ExposedCall {
+/// One call of Blocktree or of an exposed server, with requests and answers in JSON.
+actor JSONCall {
   private let method: DescriptorPool.Method
   private let schema: ServerSchema
   private let requests: JSONRequestReader
@@ -27,22 +28,28 @@ actor ExposedCall {
   }
 
   /// - Parameter timeout: for unary calls. Streams have no time limit.
-  func run(at server: ExposedServer, options: ExposedCallOptions, timeout: Duration?) async throws {
+  func run(at server: some ByteCallee, options: RpcOptions, timeout: Duration?) async throws {
     let method = self.method
     if !method.takesStream || !self.requests.readsInput {
       self.firstRequest = try await self.nextRequest()
       guard self.firstRequest != nil else { throw CommandFailure("standard input has no request") }
     }
     let showsMetadata = options.showMetadata
+    let untyped: MethodDescriptor = MethodDescriptor(fullyQualifiedService: method.service, method: method.name)
     do {
       try await server.call(
-        MethodDescriptor(fullyQualifiedService: method.service, method: method.name),
-        metadata: options.requestMetadata(), timeout: method.takesStream || method.answersStream ? nil : timeout,
-        received: { if showsMetadata { Self.print($0) } }, next: { try await self.nextRequest() },
-        answered: { try await self.print(answer: $0) })
+        server is RoutedAPI ? SchemaCall.named(method.fullName)?.descriptor ?? untyped : untyped,
+        ByteCall(
+          metadata: options.requestMetadata(), timeout: method.takesStream || method.answersStream ? nil : timeout,
+          received: { if showsMetadata { Self.print($0) } }, next: { try await self.nextRequest() },
+          answered: { try await self.print(answer: $0) }))
     } catch let error as RPCError {
       if showsMetadata { Self.print(error.metadata) }
-      throw CommandFailure("\(method.fullName): \(try Self.statusText(error))\(try await self.detailsText(error))")
+      throw StatusFailure(
+        status: try BlocktreeError(thrown: error),
+        description: "\(method.fullName): \(try Self.statusText(error))\(try await self.detailsText(error))")
+    } catch let error as BlocktreeError where server is RoutedAPI {
+      throw PathFailure(path: method.fullName, error: error)
     }
     guard method.answersStream || self.answerCount == 1 else {
       throw CommandFailure("\(method.fullName): the server has sent \(self.answerCount) answers instead of one")
@@ -73,7 +80,7 @@ actor ExposedCall {
     if let request = self.firstRequest.take() { return request }
     guard let text = try await self.requests.next() else { return nil }
     self.requestCount += 1
-    let (json, type) = (Array(text.utf8), self.method.requestType)
+    let (json, type) = (Array(text.utf8.trimmingPrefix("\u{feff}".utf8)), self.method.requestType)
     do {
       return try await self.schema.binary(json, as: type)
     } catch let error where error is MappingError || error is JSONFault {

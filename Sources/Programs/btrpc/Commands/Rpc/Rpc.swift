@@ -1,0 +1,150 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Trees
+internal import ArgumentParser
+internal import BlocktreeClient
+internal import BlocktreeSchema
+internal import GRPCCore
+internal import ProtobufJSON
+internal import SwiftProtobuf
+
+/// `btrpc rpc`
+struct Rpc: ClientCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "rpc",
+    abstract: "Make any call of the schema or of an exposed service, in JSON.",
+    discussion: """
+      Messages are in protobuf's JSON: bytes are base64, 64-bit numbers may be strings. For a call that takes a \
+      stream, standard input has one message after the other, on a line each or pretty-printed. Answers are printed \
+      one per line. --describe shows a call with its comments, its types and a request to start from.
+
+      Blocktree's own calls are routed by their path or scope, as with 'btrpc connect', and a change is applied once.
+
+      btrpc never sends a call of an exposed service twice. If the call fails, btrpc prints gRPC's code, the message \
+      and the details, and exits with 1. --timeout is the deadline of a unary call; streams have none. --timeout and \
+      --metadata also apply to each reflection query.
+
+      EXAMPLES:
+        btrpc rpc --list
+        btrpc rpc --describe blocktree.v1.FilesystemService/Stat
+        btrpc rpc blocktree.v1.FilesystemService/Stat '{"path": "/"}'
+        btrpc rpc grpc.health.v1.Health/Check
+        btrpc rpc blocktree.v1.FilesystemService/Write - < messages.jsonl
+        btrpc rpc --scope /site --service stock --describe shop.Stock/Get
+        btrpc rpc --scope /site --service stock shop.Stock/Get '{"id": 7}'
+      """)
+
+  @OptionGroup var options: GlobalOptions
+
+  @OptionGroup var call: RpcOptions
+
+  @Flag(help: "List all calls.")
+  var list = false
+
+  @Argument(
+    help: ArgumentHelp("The call, as SERVICE/METHOD.", valueName: "service/method"),
+    completion: .list(SchemaCall.all.map(\.descriptor.fullyQualifiedMethod)))
+  var method: String?
+
+  @Argument(help: ArgumentHelp("The request, or - for standard input.", valueName: "json"))
+  var request: String = "{}"
+
+  func validate() throws {
+    let taskCount: Int = [self.list, self.method != nil, self.call.describe != nil].count { $0 }
+    // For Blocktree's own calls, --list has always ignored the name of a call.
+    guard taskCount == 1 || self.list && self.call.service == nil else {
+      throw ValidationError("Name a call, or use either --list or --describe.")
+    }
+    guard self.call.service == nil, !self.list, let method, SchemaCall.named(method) == nil else { return }
+    throw ValidationError("The call \(Terminal.escaped(method)) does not exist; see btrpc rpc --list.")
+  }
+
+  private struct Description: Encodable {
+    let methods: [Method]
+    let types: [TypeDescription]
+  }
+
+  struct Method: Encodable {
+    var name: String
+    var request: String
+    var response: String
+    var takesStream: Bool
+    var answersStream: Bool
+    /// Only with --describe.
+    var comment: String?
+    var requestTemplate: String?
+
+    init(_ method: DescriptorPool.Method) {
+      (self.name, self.request, self.response) = (method.fullName, method.requestType, method.responseType)
+      (self.takesStream, self.answersStream) = (method.takesStream, method.answersStream)
+    }
+
+    /// The call in the syntax of a schema file.
+    var signature: String {
+      "\(self.name) (\(self.takesStream ? "stream " : "")\(self.request)) returns "
+        + "(\(self.answersStream ? "stream " : "")\(self.response))"
+    }
+  }
+
+  func run() async throws {
+    guard self.call.service == nil, self.list || self.call.describe != nil else {
+      return try await self.connectAndRun()
+    }
+    try await self.show(ServerSchema(SchemaDescriptors.fileSet.file))
+  }
+
+  func run(_ client: Client) async throws {
+    guard let service = self.call.service, let scope = self.call.scope?.text else {
+      return try await self.run(at: RoutedAPI(client), ServerSchema(SchemaDescriptors.fileSet.file))
+    }
+    try await withErrorPath(scope) {
+      do {
+        try await client.withExposedServer(service, scope: scope) { try await self.run(at: $0, self.schema(of: $0)) }
+      } catch let error as BlocktreeError where error.reason == .notExposed {
+        throw StatusFailure(status: error, description: error.message)
+      }
+    }
+  }
+
+  private var timeout: Duration? { self.options.clientConfiguration.timeout }
+
+  private func schema(of server: ExposedServer) async throws -> ServerSchema {
+    if let path = self.call.descriptors { return try await LocalFile.onThread { try ServerSchema(contentsOf: path) } }
+    return try ServerSchema(ReflectionClient(server, metadata: self.call.requestMetadata(), timeout: self.timeout))
+  }
+
+  private func run(at server: some ByteCallee, _ schema: ServerSchema) async throws {
+    guard let name = self.method else { return try await self.show(schema) }
+    guard name.dropFirst().contains("/"), let method = try await schema.methods(named: name).first else {
+      throw CommandFailure("the call \(name) does not exist; see --list")
+    }
+    try await JSONCall(method, request: LocalNameEncoding.decodeArgument(self.request), schema: schema)
+      .run(at: server, options: self.call, timeout: self.timeout)
+  }
+
+  private func show(_ schema: ServerSchema) async throws {
+    if !self.list, let name = self.call.describe { return try await self.describe(name, schema) }
+    let methods: [Method] = try await schema.allMethods().map(Method.init)
+    if self.options.json { return try JSONOutput.print(methods) }
+    for method in methods { try CommandOutput.printLine(method.signature) }
+  }
+
+  private func describe(_ name: String, _ schema: ServerSchema) async throws {
+    var methods: [Method] = try await schema.methods(named: name).map(Method.init)
+    let (pool, comments): (DescriptorPool, [String: [String]]) = await (schema.pool, schema.comments)
+    let types: [TypeDescription] = TypeDescription.all(
+      from: [name] + methods.flatMap { [$0.request, $0.response] }, in: pool, comments: comments)
+    if methods.isEmpty, types.isEmpty { throw CommandFailure("\(name) does not exist; see --list") }
+    for index in methods.indices {
+      methods[index].comment = comments[methods[index].name]?.joined(separator: "\n")
+      methods[index].requestTemplate = RequestTemplate(pool).json(of: methods[index].request)
+    }
+    if self.options.json { return try JSONOutput.print(Description(methods: methods, types: types)) }
+    var lines: [String] = methods.flatMap { TypeDescription.commentLines($0.comment) + [$0.signature] }
+    lines += types.flatMap(\.lines)
+    if methods.count == 1, let template = methods.first?.requestTemplate {
+      lines += ["// Request template:", template]
+    }
+    for line in lines { try CommandOutput.printLine(line) }
+  }
+}

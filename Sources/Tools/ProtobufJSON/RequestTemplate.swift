@@ -1,0 +1,37 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import SwiftProtobuf
+
+/// Writes a request in JSON with all of its fields, for a user to fill in. Unchanged, it equals an empty request,
+/// except that a message in the first field is present, because such a header usually has the important fields.
+package struct RequestTemplate {
+  private let pool: DescriptorPool
+
+  package init(_ pool: DescriptorPool) { self.pool = pool }
+
+  /// Nil for an unknown type, and for a well-known one, which has its own form.
+  package func json(of type: String) -> String? { self.object(type, showsHeader: true) }
+
+  private func object(_ type: String, showsHeader: Bool) -> String? {
+    guard !WellKnownTypes.contains(type), let message = self.pool.messages[type] else { return nil }
+    let fields: [Field] = message.fields.values.sorted { $0.number < $1.number }
+    let members: [String] = fields.map { field in
+      let isHeader: Bool = showsHeader && field.number == 1 && !field.isRepeated && field.oneof == nil
+      return
+        "\"\(field.jsonName)\": \((isHeader ? self.object(field.typeName, showsHeader: false) : nil) ?? self.value(field))"
+    }
+    return "{\(members.joined(separator: ", "))}"
+  }
+
+  private func value(_ field: Field) -> String {
+    if field.isRepeated { return self.pool.mapEntry(of: field) == nil ? "[]" : "{}" }
+    if field.hasPresence { return "null" }
+    switch field.type {
+    case .string, .bytes: return "\"\""
+    case .bool: return "false"
+    case .enum:
+      return self.pool.enums[field.typeName]?.numbers.filter { $0.value == 0 }.keys.min().map { "\"\($0)\"" } ?? "0"
+    default: return "0"
+    }
+  }
+}
