@@ -4,6 +4,8 @@ package blocktree
 
 import (
 	"context"
+	"errors"
+	"path"
 	"time"
 
 	"example.org/blocktree/blocktreev1"
@@ -123,7 +125,26 @@ func (c *Client) members(ctx context.Context, directory string) ([]*process, err
 }
 
 // find returns the processes in or nearest to a scope, and their directory, which is empty if there are none.
+//
+// The call Find needs permission to read the scope, but a message does not. So after a refusal, find returns the
+// processes that the profile or a redirect has named.
 func (c *Client) find(ctx context.Context, scope string, kind blocktreev1.FindKind) (string, []*process, error) {
+	directory, processes, err := c.ask(ctx, scope, kind)
+	var refusal *Error
+	if !errors.As(err, &refusal) || refusal.Code != codes.PermissionDenied {
+		return directory, processes, err
+	}
+	// Every principal is redirected for a name below a site.
+	_, _, _ = c.ask(ctx, path.Join(scope, "_"), kind)
+	known := c.route(scope)
+	if known.directory == scope || kind == blocktreev1.FindKind_FIND_KIND_NEAREST && isWithin(scope, known.directory) {
+		return known.directory, known.all(), nil
+	}
+	return "", nil, err
+}
+
+// ask calls Find.
+func (c *Client) ask(ctx context.Context, scope string, kind blocktreev1.FindKind) (string, []*process, error) {
 	if !isClean(scope) {
 		return "", nil, newScopeError(scope)
 	}

@@ -8,12 +8,13 @@ import functools
 import inspect
 import logging
 import math
+import posixpath
 import queue
 import random
 import time
 import weakref
 from collections.abc import Awaitable, Callable, Iterable
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from typing import Any, Union
 
@@ -124,7 +125,12 @@ class Services:
 
     def find(self, directory: str) -> list[Process]:
         """The processes in a directory, in no particular order, with all of their addresses."""
-        processes: list[discovery.FoundProcess] = self.contained(directory)
+        try:
+            processes: list[discovery.FoundProcess] = self.contained(directory)
+        except PermissionError:
+            if self._known_directory(directory) != directory:
+                raise
+            return list(self._router.cluster(directory).processes)
         random.shuffle(processes)
         return [place for process in processes for place in self._places(process.path, process.addresses)]
 
@@ -139,6 +145,17 @@ class Services:
             return answer.found
 
         return list(self._router.call(directory, send, self._timeout).processes)
+
+    def _known_directory(self, scope: str) -> str:
+        """The closest directory at or above a path whose processes the profile or a redirect names; "" if none.
+
+        `Find` needs permission to read its scope, but a call does not. Every principal is redirected for a name below
+        a site.
+        """
+        with suppress(Error):
+            self.contained(posixpath.join(scope, "_"))
+        directory: str = self._router.cluster(scope).directory
+        return directory if is_within(scope, directory) else ""
 
     def _places(self, path: str, addresses: Iterable[str]) -> list[Process]:
         """A process at each of its addresses.
@@ -211,7 +228,12 @@ class Services:
             if answer.HasField("redirect"):
                 raise Redirected(Redirect.from_message(answer.redirect))
 
-        self._router.call(scope, send, self._timeout)
+        try:
+            self._router.call(scope, send, self._timeout)
+        except PermissionError:
+            if not (directory := self._known_directory(scope)):
+                raise
+            named.append(directory)
         return max((name for name in named if name and is_within(scope, name)), key=depth, default="")
 
     @staticmethod
