@@ -55,7 +55,7 @@ class Domain:
 
     def close(self) -> None:
         for process in list(self._running):
-            self._kill(process)
+            self.kill(process)
 
     def copy_profile(self, target: Path) -> None:
         shutil.copytree(self._folder / self._CLIENT_PROFILE, target, ignore=shutil.ignore_patterns("*members.json*"))
@@ -117,7 +117,7 @@ class Domain:
         eventually(f"{process} is ready", lambda: "\nready " in "\n" + log.read_text() or node.poll() is not None)
         expect(node.poll() is None, f"{process} has ended: {log.read_text()[-500:]}")
 
-    def _kill(self, process: str) -> None:
+    def kill(self, process: str) -> None:
         node = self._running.pop(process)
         node.kill()
         node.wait()
@@ -161,7 +161,7 @@ class HiddenDomain(Domain):
         self._join("/site/node2", "--advertise", f"{self._host}:{DEAD_PORT}")
 
     def restart_site(self) -> None:
-        self._kill("/site/node2")
+        self.kill("/site/node2")
         self.repair()
 
 
@@ -179,10 +179,10 @@ class ReplicatedDomain(Domain):
     def copy_profile(self, target: Path) -> None:
         """The profile names the leader first, so that the client notices its loss, and no process of /site."""
         super().copy_profile(target)
-        name_processes(target, {path: self._addresses[path] for path in (self._leader(), *self.MEMBERS)})
+        name_processes(target, {path: self._addresses[path] for path in (self.leader(), *self.MEMBERS)})
 
     def kill_leader(self) -> None:
-        self._kill(self._leader())
+        self.kill(self.leader())
 
     def kill_busiest(self) -> None:
         """Kills the member that has received the most bytes on an open connection of a client."""
@@ -191,9 +191,9 @@ class ReplicatedDomain(Domain):
             links = self.query("links", member)["connections"]
             return max(link["receivedBytes"] for link in links if link.get("peer") == "/owner")
 
-        self._kill(max(self.MEMBERS, key=byte_count))
+        self.kill(max(self.MEMBERS, key=byte_count))
 
-    def _leader(self) -> str:
+    def leader(self) -> str:
         def probe() -> str | None:
             status = self.query("cluster", "status")
             voters = [member for member in status["members"] if member["vote"] == "voter"]

@@ -35,7 +35,8 @@ def main() -> int:
     parser.add_argument("--programs", type=Path, required=True, metavar="DIR", help="the folder of btnode and btrpc")
     parser.add_argument("--only", default="", metavar="PATTERN", help="a regular expression for names of scenarios")
     parser.add_argument("--member", metavar="PATTERN", help="repeat these scenarios as a member of a share")
-    parser.add_argument("drivers", nargs="+", type=shlex.split, metavar="DRIVER", help="a command that starts a driver")
+    parser.add_argument("--endpoint", type=shlex.split, metavar="DRIVER", help="a driver that uses `btrpc connect`")
+    parser.add_argument("drivers", nargs="*", type=shlex.split, metavar="DRIVER", help="a command that starts a driver")
     options = parser.parse_args()
     chosen = [scenario for scenario in TABLE if re.search(options.only, scenario.play.__name__)]
     if not chosen:
@@ -43,18 +44,23 @@ def main() -> int:
     if options.member is not None:
         repeated = [each for each in chosen if each.suits_member and re.search(options.member, each.play.__name__)]
         chosen += [dataclasses.replace(each, domain=SharingDomain) for each in repeated]
+    cells = list(itertools.product(options.drivers, chosen))
+    cells += [(options.endpoint, each) for each in chosen if options.endpoint and each.suits_endpoint]
+    if not cells:
+        parser.error("name a driver")
     signal.signal(signal.SIGTERM, signal.default_int_handler)
 
     outcomes = []
     with tempfile.TemporaryDirectory() as scratch, contextlib.ExitStack() as cleanup:
         # Mounts must not store their copies and logs in the user's home.
         os.environ.update(XDG_STATE_HOME=scratch, XDG_DATA_HOME=scratch)
+        os.environ["PATH"] = f"{options.programs.resolve()}:{os.environ['PATH']}"
         domains = {}
         for kind in {scenario.domain for scenario in chosen}:
             domains[kind] = kind(options.programs.resolve(), Path(scratch, kind.__name__))
             cleanup.callback(domains[kind].close)
             domains[kind].create()
-        for number, (command, scenario) in enumerate(itertools.product(options.drivers, chosen)):
+        for number, (command, scenario) in enumerate(cells):
             start = time.monotonic()
             outcomes.append(play(scenario, domains[scenario.domain], Path(scratch, f"scene{number}"), command))
             name = f"{Path(command[-1]).name}: {scenario.play.__name__} {scenario.domain.TOP}".strip()

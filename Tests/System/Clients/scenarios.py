@@ -32,13 +32,21 @@ class Scenario:
     play: Play
     domain: type[Domain]
     suits_member: bool
+    #: False for duties that the local endpoint leaves to its caller.
+    suits_endpoint: bool
 
 
 TABLE: list[Scenario] = []
 
 
-def scenario(domain: type[Domain] = ProxiedDomain, *, needs_owner: bool = False) -> Callable[[Play], None]:
-    return lambda play: TABLE.append(Scenario(play, domain, domain is ProxiedDomain and not needs_owner))
+def scenario(
+    domain: type[Domain] = ProxiedDomain, *, needs_owner: bool = False, needs_library: bool = False
+) -> Callable[[Play], None]:
+    def add(play: Play) -> None:
+        suits_endpoint = not needs_library and not play.__name__.startswith("channel_")
+        TABLE.append(Scenario(play, domain, domain is ProxiedDomain and not needs_owner, suits_endpoint))
+
+    return add
 
 
 # Paths and redirects
@@ -352,7 +360,7 @@ def uploads_resume(scene: Scene, client: Driver) -> None:
         client.do("remove", scene.file, permanent=True)
 
 
-@scenario()
+@scenario(needs_library=True)
 def changed_source_is_not_joined_to_its_beginning(scene: Scene, client: Driver) -> None:
     source, content = scene.source(BEYOND_WINDOW + 8 * MIB)
     scene.put(scene.file, FORMER)
@@ -488,7 +496,7 @@ def locks_exclude_and_tokens_grow(scene: Scene, client: Driver) -> None:
     expect_equal(scene.content(scene.file), FORMER)
 
 
-@scenario()
+@scenario(needs_library=True)
 def waiter_locks_the_file_that_has_the_path_now(scene: Scene, client: Driver) -> None:
     scene.put(scene.file, FORMER)
     first = lock(client, scene.file)
@@ -527,7 +535,7 @@ def watch_reports_changes_of_an_outage(scene: Scene, client: Driver) -> None:
     expect(watch.events("changed")[0] in (scene.file, scene.directory), "the watch reports another path")
 
 
-@scenario(ReplicatedDomain)
+@scenario(ReplicatedDomain, needs_library=True)
 def watch_lock_and_service_survive_the_leader(scene: Scene, client: Driver) -> None:
     scene.put(scene.file, FORMER)
     held = lock(client, scene.file)
@@ -604,12 +612,12 @@ def service_survives_an_orderly_restart(scene: Scene, client: Driver) -> None:
     eventually("the service answers", lambda: client.do("call", "/", service=scene.service, text="again"))
 
 
-@scenario(needs_owner=True)
+@scenario(needs_owner=True, needs_library=True)
 def hosting_needs_a_process(scene: Scene, client: Driver) -> None:
     client.start("host", scene.directory, service=scene.service).fails("PEER_UNREACHABLE")
 
 
-@scenario(ReplicatedDomain)
+@scenario(ReplicatedDomain, needs_library=True)
 def messages_reach_the_nearest_host(scene: Scene, client: Driver) -> None:
     scope, message = scene.site_directory() + "/missing", {"service": scene.service, "nearest": True}
     client.start("call", scope, text="none", **message).fails("NO_SUCH_SERVICE")
@@ -622,7 +630,7 @@ def messages_reach_the_nearest_host(scene: Scene, client: Driver) -> None:
     expect_equal(far.events("handled", 2), ["ready", "far"])
 
 
-@scenario(ReplicatedDomain)
+@scenario(ReplicatedDomain, needs_library=True)
 def messages_reach_all_hosts_once(scene: Scene, client: Driver) -> None:
     def outcomes(op: str, text: str) -> list[str]:
         return [outcome for _, outcome in client.do(op, "/", service=scene.service, text=text)]
@@ -634,6 +642,14 @@ def messages_reach_all_hosts_once(scene: Scene, client: Driver) -> None:
     expect_equal(outcomes("send_all", "send"), [""] * 3)
     for host in hosts:
         expect_equal(host.events("handled", 2), ["call", "send"])
+
+
+@scenario(ReplicatedDomain)
+def messages_reach_a_private_site(scene: Scene, client: Driver) -> None:
+    scene.host(client, "/site")
+    guest = scene.guest_of_private_site()
+    guest.start("list", "/site").fails("PERMISSION_DENIED")
+    expect_equal(guest.do("call", "/site", service=scene.service, text="hello"), "hello")
 
 
 # Profiles
@@ -784,6 +800,12 @@ def channel_follows_redirects(scene: Scene, client: Driver) -> None:
     expect_equal(server.texts(), [texts] + [texts for texts, _ in ECHOES.values()])
 
 
+@scenario(ReplicatedDomain)
+def channel_reaches_a_private_site(scene: Scene, _: Driver) -> None:
+    scene.exposed_server("/site")
+    check_echo(scene, scene.guest_of_private_site(), "Unary", "/site")
+
+
 @scenario(HiddenDomain)
 def channel_reaches_a_hidden_process(scene: Scene, client: Driver) -> None:
     server = scene.server()
@@ -845,7 +867,7 @@ def channel_reports_a_refused_caller(scene: Scene, client: Driver) -> None:
 # Mounts show the client's data
 
 
-@scenario()
+@scenario(needs_library=True)
 def sendfile_in_a_mount_sends_appended_data(scene: Scene, client: Driver) -> None:
     client.do("write", scene.file, text="line\n")
     copy = scene.folder / "copy"
@@ -864,7 +886,7 @@ def sendfile_in_a_mount_sends_appended_data(scene: Scene, client: Driver) -> Non
             expect_equal(copy.read_bytes(), b"line\n" * (count + 1))
 
 
-@scenario()
+@scenario(needs_library=True)
 def saved_file_is_whole_offline(scene: Scene, client: Driver) -> None:
     def keeps(count: int) -> bool:
         status = scene.domain.run("btrpc", "mount", "--status", folder).decode()

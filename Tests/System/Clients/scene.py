@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from domains import name_processes
 from driver import Driver, Request
 from expectations import eventually, expect_equal
 
@@ -39,6 +40,15 @@ class Scene(contextlib.ExitStack):
         """Creates a directory that only a redirect leads to."""
         self.domain.btrpc("mkdir", "/site" + self.directory)
         return "/site" + self.directory
+
+    def guest_of_private_site(self) -> Driver:
+        """Closes /site, and starts a driver for a new user, whose profile names no process of the site."""
+        self.profile = self.folder / "guest"
+        self.domain.btrpc("user", "add", f"/guest-{self.service}", "--create-profile", self.profile)
+        name_processes(self.profile, {member: self.domain.address(member) for member in self.domain.MEMBERS})
+        self.domain.btrpc("chmod", "700", "/site")
+        self.callback(self.domain.btrpc, "chmod", "755", "/site")
+        return self.connect()
 
     def source(self, size: int) -> tuple[str, bytes]:
         """Creates a local file, and returns its path and content."""

@@ -7,7 +7,7 @@ import Testing
 /// Runs the table of `Tests/System/Clients`. One run serves all clients, so that they share its clusters.
 @Suite("The duties of a client", .needsMake, .needs("python", "grpc-go", "fuse"), .timeLimit(.minutes(20)), .timed)
 struct ClientScenarioTests {
-  @Test("the clients for Swift, Python and Go pass all scenarios")
+  @Test("the clients for Swift, Python and Go, and the local endpoint, pass all scenarios")
   func table() async throws {
     func path(_ name: String) -> String { Built.package.appending(path: name).path() }
     let python = Installed.python
@@ -18,13 +18,27 @@ struct ClientScenarioTests {
     ]
     let programs = try URL(filePath: Program.path(of: "btnode")).deletingLastPathComponent().path()
     let commands = drivers.map { words in words.map { "\"\($0)\"" }.joined(separator: " ") }
+    let endpoint = ["--endpoint", "\"\(python)\" \"\(path("Tests/System/Clients/drivers/endpoint.py"))\""]
     let asMember = usually("refusals|names_once|all_sizes|kept|permanent|unchanged|locks|outage|offline", soak: ".")
     let end = try await Program(
-      python, [path("Tests/System/Clients/run.py"), "--programs", programs, "--member", asMember] + commands,
+      python,
+      [path("Tests/System/Clients/run.py"), "--programs", programs, "--member", asMember] + endpoint + commands,
       environment: ["PYTHONDONTWRITEBYTECODE": "1", "GRPC_VERBOSITY": "NONE"]
     ).end(within: .seconds(18 * 60))
     let report = end.lines.filter { !$0.hasPrefix("ok ") }.joined(separator: "\n")
     print(report)
     #expect(end.status == 0, "\(report)\n\(end.errors.suffix(4_000))")
+  }
+
+  @Test(
+    "the examples work at a site behind NAT, and a Ruby client's changes happen once through three killed leaders",
+    .needs("grpc-ruby", "jq"))
+  func examples() async throws {
+    let programs = try URL(filePath: Program.path(of: "hello")).deletingLastPathComponent().path()
+    let script = Built.package.appending(path: "Tests/System/Clients/examples.py").path()
+    let end = try await Program(
+      Installed.python, [script, programs, usually("400", soak: "1000")], environment: ["PYTHONDONTWRITEBYTECODE": "1"]
+    ).end(within: .seconds(10 * 60))
+    #expect(end.status == 0, "\(end.errors.suffix(4_000))")
   }
 }

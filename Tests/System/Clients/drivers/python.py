@@ -53,8 +53,11 @@ class Request:
         try:
             self._print(value=getattr(self, op)(**fields))
         except BaseException as error:
-            reason, may_be_done = getattr(error, "reason", ""), getattr(error, "may_be_done", False)
-            self._print(error={"reason": reason or "", "may_be_done": may_be_done, "text": repr(error)})
+            self._print(error=self.describe(error))
+
+    def describe(self, error: BaseException) -> dict[str, Any]:
+        reason, may_be_done = getattr(error, "reason", ""), getattr(error, "may_be_done", False)
+        return {"reason": reason or "", "may_be_done": may_be_done, "text": repr(error)}
 
     def _print(self, **fields: Any) -> None:
         with output_lock:
@@ -185,7 +188,7 @@ def describe(results: list[blocktree.HostResult]) -> list[list[str]]:
     return [[host.process, host.error.reason if host.error else host.data.decode()] for host in results]
 
 
-def main() -> None:
+def main(kind: type[Request] = Request) -> None:
     requests: dict[int, Request] = {}
     # A forked worker closes sys.stdin, and would wait forever if this thread were reading from that object.
     with open(os.dup(sys.stdin.fileno())) as lines:
@@ -195,7 +198,7 @@ def main() -> None:
             if fields["op"] == "resume":
                 requests[number].resumed.release()
             else:
-                requests[number] = Request(number)
+                requests[number] = kind(number)
                 threading.Thread(target=requests[number].perform, kwargs=fields, daemon=True).start()
 
 

@@ -1,0 +1,52 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Checks of the local endpoint that no scenario for libraries covers. examples.py runs them."""
+
+import os
+from collections.abc import Iterator
+from typing import Any
+
+import grpc
+from blocktree.v1 import filesystem_pb2 as fs
+from domains import Domain
+from expectations import eventually, expect, expect_equal
+
+MIB = 1 << 20
+
+
+def handles_of_two_nodes(files: Any) -> None:
+    requests = [fs.OpenFileRequest(path=path, writes=True, creates=True) for path in ["/open", "/site/open"]]
+    handles = [files.OpenFile(request).open_file for request in requests]
+
+    def open_states() -> list[bool]:
+        return [kept.lease_ms > 0 for kept in files.KeepFiles(fs.KeepFilesRequest(open_files=handles)).files]
+
+    expect_equal(open_states(), [True, True])
+    files.CloseFiles(fs.CloseFilesRequest(open_files=handles[1:]))
+    expect_equal(open_states(), [True, False])
+    handles[1] = files.OpenFile(requests[1]).open_file
+    files.CloseFiles(fs.CloseFilesRequest(open_files=handles))
+    expect_equal(open_states(), [False, False])
+
+
+def refused_append_says_whether_a_part_may_be_stored(domain: Domain, files: Any) -> None:
+    header = fs.WriteHeader(path="/appended", write_mode=fs.WRITE_MODE_APPEND, ends_explicitly=True)
+    for count, may_be_done in [(1, False), (4, True)]:
+        messages = [fs.WriteRequest(header=header), *[fs.WriteRequest(data=bytes(MIB))] * count]
+        error = files.Write.future(iter(messages)).exception()
+        expect_equal(error.code(), grpc.StatusCode.INVALID_ARGUMENT)
+        expect_equal("blocktree-may-be-done" in dict(error.trailing_metadata()), may_be_done)
+        expect(may_be_done or b"appended" not in domain.btrpc("ls", "/"), "a refused small append was stored")
+
+
+def running_write_survives_an_orderly_stop(domain: Domain, files: Any, endpoint: Any, socket: str) -> None:
+    def messages() -> Iterator[fs.WriteRequest]:
+        yield fs.WriteRequest(header=fs.WriteHeader(path="/late", write_mode=fs.WRITE_MODE_CREATE), data=b"a")
+        # The answer proves that the endpoint has the write, too, which uses the same connection.
+        files.Stat(fs.StatRequest(path="/"))
+        endpoint.terminate()
+        eventually("the endpoint stops", lambda: not os.path.exists(socket))
+        domain.btrpc("ls", "/")
+        yield fs.WriteRequest(data=b"b")
+
+    files.Write(messages())
+    expect_equal(domain.btrpc("cat", "/late"), b"ab")
