@@ -38,7 +38,7 @@ const (
 
 // The result of one run.
 type result struct {
-	// Calls that were answered; of a download, bytes.
+	// Calls that were answered; of a transfer, bytes.
 	Count   int     `json:"count"`
 	Seconds float64 `json:"seconds"`
 }
@@ -48,7 +48,8 @@ func main() {
 	plainAddress := flag.String("plain-address", "", "host:port at which to serve without TLS, too")
 	scope := flag.String("scope", "", "of an exposed server")
 	service := flag.String("service", "", "the name of an exposed server")
-	operation := flag.String("operation", "serve", "serve; call, small; and of a btnode: health, stat, read, download")
+	operation := flag.String("operation", "serve", "serve; call, small; and of a btnode: health, stat, read, download, upload")
+	size := flag.Int("size", 0, "of the file to upload")
 	name := flag.String("name", "", "of the process in TLS, where that is not its address")
 	path := flag.String("path", "", "of a file")
 	inFlight := flag.Int("in-flight", 1, "calls at the same time")
@@ -76,6 +77,7 @@ func main() {
 		"stat":     {method: "/blocktree.v1.FilesystemService/Stat", question: question},
 		"read":     {method: "/blocktree.v1.FilesystemService/Read", question: question, isStream: true, answerByteCount: answerByteCount},
 		"download": {method: "/blocktree.v1.FilesystemService/Read", question: question, isStream: true},
+		"upload":   {method: "/blocktree.v1.FilesystemService/Write", question: header(question), uploadByteCount: *size},
 	}[*operation]
 	if load.method == "" {
 		check(fmt.Errorf("there is no operation %q", *operation))
@@ -90,7 +92,13 @@ func main() {
 		check(err)
 		transport = grpc.WithTransportCredentials(security)
 	}
-	check(run(*address, transport, load, *inFlight, time.Duration(*milliseconds)*time.Millisecond, *operation == "download"))
+	isTransfer := *operation == "download" || *operation == "upload"
+	check(run(*address, transport, load, *inFlight, time.Duration(*milliseconds)*time.Millisecond, isTransfer))
+}
+
+// header returns the first message of a write that replaces a file. It takes the encoded path.
+func header(path []byte) []byte {
+	return append(append([]byte{10, byte(len(path) + 2)}, path...), 16, 1)
 }
 
 // A kind of call. Messages are bytes, so that decoding them takes the same for all.
@@ -101,10 +109,33 @@ type load struct {
 	isStream bool
 	// An answer has at least so many bytes.
 	answerByteCount int
+	uploadByteCount int
+}
+
+// upload returns the number of bytes that were stored.
+func (l load) upload(connection *grpc.ClientConn) (int, error) {
+	stream, err := connection.NewStream(l.ctx, &grpc.StreamDesc{ClientStreams: true}, l.method)
+	if err != nil {
+		return 0, err
+	}
+	const pieceByteCount = 128 << 10
+	// The field data, with that length.
+	piece := append([]byte{18, 0x80, 0x80, 8}, noise(pieceByteCount)...)
+	count := 0
+	for err = stream.SendMsg(&l.question); err == nil && count < l.uploadByteCount; count += pieceByteCount {
+		err = stream.SendMsg(&piece)
+	}
+	// RecvMsg returns the cause of any failure.
+	_ = stream.CloseSend()
+	var answer []byte
+	return count, stream.RecvMsg(&answer)
 }
 
 // call returns the number of bytes in the answer.
 func (l load) call(connection *grpc.ClientConn) (int, error) {
+	if l.uploadByteCount > 0 {
+		return l.upload(connection)
+	}
 	var answer []byte
 	if !l.isStream {
 		err := connection.Invoke(l.ctx, l.method, &l.question, &answer)
@@ -172,7 +203,7 @@ func serve(address string, options ...grpc.ServerOption) {
 
 func run(
 	address string, transport grpc.DialOption, load load, inFlight int, duration time.Duration,
-	isDownload bool) error {
+	isTransfer bool) error {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	connection, err := grpc.DialContext(ctx, address, transport, grpc.WithBlock(),
@@ -181,7 +212,7 @@ func run(
 		return err
 	}
 	start := time.Now()
-	if isDownload {
+	if isTransfer {
 		count, err := load.call(connection)
 		if err != nil {
 			return err

@@ -19,7 +19,7 @@ struct NodeBench: Bench {
       SystemComparison("start of btrpc", CommandStartBench.figureName),
       SystemComparison("one process: large file, written", "transfer.write"),
       SystemComparison("one process: large file, read", "transfer.read", beside: files),
-    ] + ExposedCallLoads.comparisons
+    ] + ExposedCallLoads.comparisons + EndpointLoads.comparisons
   }
 
   private static var smallCallComparisons: [SystemComparison] {
@@ -98,6 +98,9 @@ struct NodeBench: Bench {
         try await ExposedCallLoads(
           clients: loads, btrpcPath: self.setup.btrpcPath, directory: "\(self.setup.workDirectory)/exposed"
         ).measure(&figures)
+      case .endpoint:
+        let endpoint: EndpointLoads = EndpointLoads(clients: loads, btrpcPath: self.setup.btrpcPath)
+        try await site.withSmallFile { try await endpoint.measure(smallFile: $0, &figures) }
       case .transfer: try await site.fileLoads.measureLargeFile(&figures)
       case .tls, .grpc, .start: break
       }
@@ -119,7 +122,7 @@ struct NodeBench: Bench {
     case .start:
       try await CommandStartBench(btrpcPath: self.setup.btrpcPath, log: "\(self.setup.workDirectory)/start.log")
         .measure(&figures)
-    case .clients, .exposed, .transfer: break
+    case .clients, .exposed, .endpoint, .transfer: break
     }
   }
 }

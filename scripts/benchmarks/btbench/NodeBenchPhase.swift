@@ -14,6 +14,8 @@ enum NodeBenchPhase: String, BenchPart {
   case clients
   /// Calls to a server behind `btrpc expose`, and behind nginx.
   case exposed
+  /// Calls from a Go client through `btrpc connect`, beside direct calls and `btrpc`.
+  case endpoint
   /// A large file, written to the node and read.
   case transfer
 
@@ -21,7 +23,7 @@ enum NodeBenchPhase: String, BenchPart {
   var usesNode: Bool {
     switch self {
     case .tls, .grpc, .start: false
-    case .clients, .exposed, .transfer: true
+    case .clients, .exposed, .endpoint, .transfer: true
     }
   }
 }
