@@ -10,38 +10,48 @@ internal import Trust
 struct Restore: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "restore",
-    abstract: "Restores a node from a backup, as the first process of its cluster.",
+    abstract: "Restore a node from a backup, as the first node of its cluster.",
     discussion: """
-      Use this if a cluster has lost its disks. Changes made after the backup are lost. First stop all programs that \
-      synchronize with the domain: they would undo newer work in their own copies, too.
+      EXAMPLES:
+        btnode restore --dir home --backup cluster.backup --root-key root-key.pem
 
-      On a new machine, you only need the backup and the root principal's key (--root-key). The command creates DIR, \
-      with new keys for the process that made the backup, and with a profile of the domain's owner. The owner's old \
-      profile keeps working if it is beside the root key, or named with --profile. Otherwise the owner gets new keys, \
-      and the old ones are refused. The root key does not open cut-off directories: they need the owner's old \
-      profile, or another holder of their key, which you name with --key-from.
+      Use this if a cluster has lost its disks. To get back only some files, use 'btrpc backup get' instead.
 
-      If the process's directory was not lost, the command uses it, but it must not contain a store (generation-1): \
-      move a damaged store away first.
+      Changes made after the backup are lost. First stop any two-way sync with the domain: it would undo the newer \
+      work in its own copy, too.
 
-      The other processes of the cluster may have changes that are not in the backup. With the root principal's key, \
-      the restored process begins a new incarnation of the cluster: the others discard their state as soon as they \
-      reach it, and join again by themselves. The key is the file from 'btnode setup'. It is used if it is still \
-      in the directory, or named with --root-key. Without it, move the stores of all other processes away before you \
-      start the node again.
+      On a new machine, you need only the backup and the root key, which is the file root-key.pem from 'btnode setup'. \
+      The command checks the whole backup. Then it creates DIR, with new keys for the node that made the backup, and \
+      with a profile for the domain's owner. Start the node with 'btnode run'.
 
-      To try a backup while the cluster is running, use 'btrpc backup verify', or restore it on a machine that cannot \
-      reach the cluster. --apart works only in a process's existing directory.
+      The backup is a file ID.backup in a folder of 'btrpc backup', or a file from 'btrpc cluster backup'. With \
+      --backup -, the command reads standard input.
 
-      The backup still has principals that were removed, or got new keys, after it was made. The node's directory \
-      remembers them, and keeps them out. A new directory does not know them, so the command lists all principals of \
-      the backup. Name those to keep out with --except. The node replaces the keys that such people and devices held.
+      DETAILS:
+      The owner's old profile keeps working if it is beside the root key, or if you name it with --profile. Otherwise \
+      the owner gets new keys, and the old ones are refused.
 
-      Permissions and members of shared folders are those of the backup. Restoring the root cluster ends all links \
-      for outsiders.
+      The root key cannot decrypt key-isolated directories (see 'btrpc help revoke'). For those, you need the owner's \
+      old profile, or another holder of their key, which you name with --key-from.
 
-      FILE was made by 'btrpc cluster backup', or is a file ID.backup in a folder of 'btrpc backup'; - is standard \
-      input. The whole backup is checked before the store is created.
+      If the node's directory still exists, the command uses it, along with the root key if that is still there. The \
+      directory must not contain a store (generation-1), so move a damaged store away first.
+
+      The cluster's other nodes may have changes that the backup lacks. With the root key, the restored node begins a \
+      new incarnation of the cluster: the other nodes discard their data as soon as they reach it, and rejoin \
+      automatically. Without the root key, you must move the stores of all other nodes away before you start the \
+      restored node.
+
+      To test a backup while the cluster is running, use 'btrpc backup verify', or restore it on a machine that cannot \
+      reach the cluster. --apart works only in a node's existing directory.
+
+      A backup still contains the users, devices and nodes that were removed or got new keys later. The node's \
+      existing directory remembers them, and keeps them locked out. A new directory cannot know them, so the command \
+      lists everyone in the backup. Use --except for each one that must stay locked out. The node then replaces the \
+      keys that those users and devices held.
+
+      Permissions and the members of shared folders return to their state in the backup. Restoring the root cluster \
+      revokes all links from 'btrpc share link'.
       """)
 
   @OptionGroup var directoryOption: DirectoryOption
@@ -51,12 +61,12 @@ struct Restore: AsyncParsableCommand {
       "A backup that 'btrpc cluster backup' or 'btrpc backup' made.", valueName: "file"), completion: .file())
   var backup: String
 
-  @Option(help: ArgumentHelp("The root principal's key.", valueName: "file"), completion: .file())
+  @Option(help: ArgumentHelp("The root key.", valueName: "file"), completion: .file())
   var rootKey: String?
 
   @Flag(
     name: .customLong("apart"),
-    help: "Do not begin a new incarnation of the cluster, even if the root principal's key is available.")
+    help: "Do not begin a new incarnation of the cluster, even if the root key is available.")
   var keepsIncarnation = false
 
   @Flag(
@@ -66,25 +76,25 @@ struct Restore: AsyncParsableCommand {
   @Option(
     name: .customLong("except"),
     help: ArgumentHelp(
-      "Keep out the principal with this path in the backup; may be repeated.", valueName: "path"))
+      "Lock out this user, device or node of the backup; may be repeated.", valueName: "path"))
   var excludedPrincipals: [String] = []
 
   @Option(
     name: .customLong("readmit"),
     help: ArgumentHelp(
-      "Admit the principal with this path in the backup, even if it was removed or got new keys since then; may be "
+      "Admit this user, device or node of the backup, even if it was removed or got new keys since then; may be "
         + "repeated.", valueName: "path"))
   var readmittedPrincipals: [String] = []
 
   @Option(
     help: ArgumentHelp(
-      "On a new machine: where the process listens (default: the same as before).", valueName: "host:port"),
+      "On a new machine: where the node listens (default: the same as before).", valueName: "host:port"),
     transform: ListenAddress.parseArgument)
   var listen: ListenAddress?
 
   @Option(
     help: ArgumentHelp(
-      "On a new machine: the address that other machines connect to, if it differs from the one that the process "
+      "On a new machine: the address that other machines connect to, if it differs from the one that the node "
         + "listens on.", valueName: "host:port"),
     transform: NetworkAddress.parseArgument)
   var advertise: NetworkAddress?
@@ -98,7 +108,7 @@ struct Restore: AsyncParsableCommand {
   @Option(
     name: .customLong("key-from"),
     help: ArgumentHelp(
-      "A profile, or a process's directory, with the key of a cut-off directory; may be repeated.", valueName: "dir"),
+      "A profile, or a node's directory, with the key of a key-isolated directory; may be repeated.", valueName: "dir"),
     completion: .directory)
   var keyDirectories: [String] = []
 

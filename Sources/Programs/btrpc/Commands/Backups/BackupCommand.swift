@@ -10,18 +10,18 @@ internal import BlocktreeSchema
 struct BackupCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "backup",
-    abstract: "Make backups, now or on a schedule, and get files out of them.",
+    abstract: "Create backups, now or on a schedule, and restore files from them.",
     discussion: """
-      Backups are kept in a folder of this machine, or in a directory of another domain or cluster. Data that has not \
-      changed is neither sent nor stored again, but each backup is complete: 'btnode restore --backup \
-      TARGET/ID.backup' makes a domain of it.
-
       EXAMPLES:
-        btrpc backup schedule /mnt/disk/backups --keep-daily 7 --keep-weekly 4 --keep-monthly 12
+        btrpc backup schedule /mnt/disk/backups --keep-daily 7 --keep-weekly 4
         btrpc backup create /mnt/disk/backups
-        btrpc backup list /mnt/disk/backups
-        btrpc backup verify /mnt/disk/backups
         btrpc backup get /mnt/disk/backups /home/ann/letter.txt --at yesterday
+
+      Backups go to a target: a folder on this machine, or a directory in another domain or cluster. They are \
+      incremental, so unchanged data is neither sent nor stored again. Each backup can still be restored on its own.
+
+      To restore some files, use 'btrpc backup get'. To restore a whole domain, use 'btnode restore' with the file \
+      TARGET/ID.backup.
       """,
     subcommands: [
       BackupCreate.self, BackupList.self, BackupGet.self, BackupVerify.self, BackupPrune.self, BackupRemove.self,
@@ -33,19 +33,24 @@ struct BackupCommand: AsyncParsableCommand {
 struct BackupCreate: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "create",
-    abstract: "Make a backup now.",
+    abstract: "Create a backup now.",
     discussion: """
-      The target is created at its first use, and the profile remembers it. Later, an empty folder at its path counts as \
-      an unplugged disk. Only the owner of the directory that the cluster serves can make backups. \
-      If a backup is interrupted, the next one continues it.
-
-      A process makes one backup at a time, and aborts it if the receiver accepts nothing for a minute. In JSON, \
-      readBytes counts the data that it has read, and mayBeStale marks a backup that may lack recent changes.
-
       EXAMPLES:
         btrpc backup create /mnt/disk/backups
         btrpc backup create --path /site-b bt:///home/backups
-        btrpc backup create --target-profile ~/friend bt://DOMAIN/people/ann/backups
+
+      The first backup creates the target, and later ones add only changed data. If a backup is interrupted, the next \
+      one continues it. Only the owner of the cluster's directory can create backups.
+
+      DETAILS:
+      Your profile remembers each target. If the folder is empty later, the command assumes that the disk is \
+      unplugged, and fails. Use --new-target to start again there.
+
+      To store backups in another domain, use a target such as bt://DOMAIN/people/ann/backups, and name your profile \
+      for that domain with --target-profile.
+
+      A node serves one backup at a time, and aborts it if the receiver accepts no data for a minute. In JSON, \
+      readBytes is the amount that the node has read, and mayBeStale marks a backup that may lack recent changes.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -115,20 +120,21 @@ struct BackupCreate: ClientCommand {
 struct BackupList: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "list",
-    abstract: "List the backups at a target, the oldest first, or the files in a backup.",
+    abstract: "List the backups at a target, or the files in a backup.",
     discussion: """
-      With a path, this lists a directory as it was when the backup was made, or describes a file. You need the same keys \
-      as for 'btrpc backup get'.
-
-      Damaged and stale backups are marked, in JSON with isDamaged and mayBeStale.
-
-      Exit status: with a path, also 1 if a newer backup was skipped because it is damaged, which --id avoids, or if \
-      --versions could not search all backups.
-
       EXAMPLES:
         btrpc backup list /mnt/disk/backups
         btrpc backup list /mnt/disk/backups /home/ann --at 2026-12-20
         btrpc backup list /mnt/disk/backups /home/ann/letter.txt --versions
+
+      With only a target, the command lists its backups, oldest first. With a path, it shows that directory or file as \
+      it was in the backup. For this, you need the same keys as for 'btrpc backup get'.
+
+      DETAILS:
+      Damaged and stale backups are marked. In JSON, they have isDamaged and mayBeStale.
+
+      With a path, the exit status is also 1 if a newer backup was skipped because it is damaged, or if --versions \
+      could not search all backups. Use --id to choose a backup without skipping any.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -227,18 +233,25 @@ struct BackupList: AsyncParsableCommand {
 struct BackupVerify: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "verify",
-    abstract: "Check all backups at a target, and restore one as a trial.",
+    abstract: "Check all backups at a target, and run a test restore.",
     discussion: """
-      Reads all stored data once. Then it restores the last backup, or the one that you name, into a temporary \
-      directory, and compares the result with what the cluster had. 'btrpc doctor' reports a failed trial. No process \
-      needs to run. The trial checks sectors without keeping them, so it needs room only for the index.
+      EXAMPLES:
+        btrpc backup verify /mnt/disk/backups
+        btrpc backup verify /mnt/disk/backups 2026-12-22T02-00-05Z
 
-      Damaged pieces are set aside, so that the next backup stores them again if the cluster still has them. That \
-      repairs all backups that need these pieces. On a read-only target, damage is only reported.
+      The command reads all stored data once. Then it restores the latest backup, or the one that you name, into a \
+      temporary directory, and compares the result with what the cluster had. No node needs to run.
 
-      A read-only target records no trial. JSON lists the backups that may be stale as staleBackups.
+      The exit status is 1 if something is damaged. 'btrpc doctor' also reports a failed test restore.
 
-      Exit status: 0 when all is well, 1 when something is damaged.
+      DETAILS:
+      The test restore checks the data without keeping it, so it needs free space only for the index.
+
+      Damaged chunks are set aside. The next backup stores them again if the cluster still has the data, which repairs \
+      all backups that use them.
+
+      On a read-only target, damage is only reported, and the test restore is not recorded. In JSON, staleBackups \
+      lists the backups that may lack recent changes.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -248,7 +261,8 @@ struct BackupVerify: AsyncParsableCommand {
   var id: String?
 
   @Option(
-    help: ArgumentHelp("A directory with room for its index (default: $TMPDIR, or /var/tmp).", valueName: "dir"),
+    help: ArgumentHelp(
+      "A directory with free space for the test restore's index (default: $TMPDIR, or /var/tmp).", valueName: "dir"),
     completion: .directory)
   var temporary: String?
 
@@ -346,14 +360,16 @@ struct BackupExport: AsyncParsableCommand {
     commandName: "export",
     abstract: "Write one backup to a single, complete file.",
     discussion: """
-      Use this to carry a backup elsewhere, or to restore one that is kept in a domain, which 'btnode restore' cannot \
-      read. The file has the format of 'btrpc cluster backup'.
-
-      Exit status: also 1 if the file was written, but a newer backup was skipped because it is damaged.
-
       EXAMPLES:
-        btrpc backup export bt:///home/backups saved
-        btrpc backup export /mnt/disk/backups --id 2026-12-22T02-00-05Z - | zstd > saved.zst
+        btrpc backup export bt:///home/backups saved.backup
+        btrpc backup export /mnt/disk/backups - | zstd > saved.zst
+
+      Use this to carry a backup elsewhere. You also need it to restore a backup that is stored in a domain, because \
+      'btnode restore' reads only local files. The command exports the latest backup, unless you use --id.
+
+      DETAILS:
+      The file has the format of 'btrpc cluster backup'. If a newer backup was skipped because it is damaged, the file \
+      is still written, but the exit status is 1.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -8,30 +8,32 @@ internal import BlocktreeClient
 struct BackupGet: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "get",
-    abstract: "Copy files and directories out of a backup.",
+    abstract: "Restore files and directories from a backup to this machine.",
     usage: "btrpc backup get <target> <path> ... [<local>] [--at <time>]",
     discussion: """
-      This changes nothing in the domain, and needs no running process. Directories are copied with everything in them, \
-      and with the permissions and modification times from the backup. Existing directories of this machine keep their \
-      permissions. The command reads only the parts of the backup that it needs.
-
-      You need a key for the files: the owner of / has a key for all files, and 'btrpc grant --key' gives other users a \
-      key. File permissions are not checked.
-
-      The target can also be a single file from 'btrpc cluster backup' or 'btrpc backup export'.
-
-      Finding a path needs the key of /. With only a directory's key, use --directory; without that option, the \
-      command searches all records, and lists the possible ids.
-
-      A day or minute in --at means its end. The times that --json prints work, too.
-
-      Exit status: 1 if a file could not be copied, or if a newer backup was skipped because it is damaged.
-
       EXAMPLES:
         btrpc backup get /mnt/disk/backups /home/ann/letter.txt --at yesterday
-        btrpc backup get /mnt/disk/backups /home/ann/photos restored --at 2026-12-20
-        btrpc backup get saved /plan.txt - | less
-        btrpc backup get bt://DOMAIN/people/ann/backups /plan.txt --target-profile ~/friend
+        btrpc backup get /mnt/disk/backups /home/ann/photos restored
+        btrpc backup get /mnt/disk/backups /plan.txt - | less
+
+      The command uses the latest backup, unless you choose another with --at or --id. It changes nothing in the \
+      domain, and needs no running node. Directories are copied with their contents, permissions and modification times.
+
+      Backups are encrypted, so you need a key. The owner of / has the key for all files, and can give other users a \
+      key with 'btrpc grant --key'. File permissions are not checked.
+
+      DETAILS:
+      The command reads only the parts of the backup that it needs. Existing local directories keep their permissions.
+
+      The target can also be a single file from 'btrpc cluster backup' or 'btrpc backup export'. For a target in \
+      another domain, add --target-profile.
+
+      Looking up a path needs the key of /. If you have only the key of a directory, name the directory and its id \
+      with --directory. Without that option, the command searches all records, and lists the possible ids.
+
+      A day or a minute in --at means the end of that day or minute. --at also accepts the times that --json prints.
+
+      The exit status is 1 if a file could not be copied, or if a newer backup was skipped because it is damaged.
       """)
 
   @OptionGroup var options: GlobalOptions

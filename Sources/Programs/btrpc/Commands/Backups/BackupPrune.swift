@@ -11,19 +11,22 @@ struct BackupPrune: AsyncParsableCommand {
     commandName: "prune",
     abstract: "Remove old backups, and the data that only they use.",
     discussion: """
-      Keeps the last backup of each hour, day, week, month or year (in UTC), for as many of them as you say; those \
-      without a backup do not count. Each cluster's backups are counted separately. The latest backup is always kept.
-
-      A site's backup also keeps the root cluster's backups just before and after it, which have its keys.
-
-      A damaged or stale backup never takes the place of a better one. The last backup that lacks no data is kept, too.
-
-      The backup that is furthest in the cluster's log is always kept. Backups that are dated in the future are \
-      counted separately, because this machine's clock may be wrong.
-
       EXAMPLES:
-        btrpc backup prune /mnt/disk/backups --keep-daily 7 --keep-weekly 4 --keep-monthly 12
+        btrpc backup prune /mnt/disk/backups --keep-daily 7 --keep-weekly 4
         btrpc backup prune /mnt/disk/backups --keep-last 3 --dry-run
+
+      The options say which backups to keep. For example, --keep-daily 7 keeps the last backup of each of the last \
+      seven days that have one. Hours, days, weeks, months and years are in UTC. The latest backup is always kept. Use \
+      --dry-run to see the result first.
+
+      DETAILS:
+      Each cluster's backups are counted separately. For each kept backup of a site (a directory with its own \
+      cluster), the root cluster's backups just before and after it are also kept, because they have the site's keys.
+
+      A damaged or stale backup is never kept in place of a better one. The last backup with no missing data is always \
+      kept, and so is the one that is furthest in the cluster's Raft log.
+
+      Backups that are dated in the future are counted separately, because this machine's clock may be wrong.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -53,7 +56,15 @@ struct BackupPrune: AsyncParsableCommand {
 /// `btrpc backup remove`
 struct BackupRemove: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "remove", abstract: "Remove backups by name, and the data that only they use.")
+    commandName: "remove",
+    abstract: "Remove backups by name, and the data that only they use.",
+    discussion: """
+      EXAMPLES:
+        btrpc backup remove /mnt/disk/backups 2026-12-22T02-00-05Z
+
+      'btrpc backup list' shows the names. The other backups stay complete. To remove old backups by a rule, use \
+      'btrpc backup prune'.
+      """)
 
   @OptionGroup var options: GlobalOptions
   @OptionGroup var target: BackupTargetOptions

@@ -19,7 +19,7 @@ struct BackupReadingOptions: ParsableArguments {
 
   @Option(
     help: ArgumentHelp(
-      "Another target to read, if it has the backups of a directory with processes of its own; may be repeated.",
+      "Another target to read, if it has the backups of a directory with nodes of its own; may be repeated.",
       valueName: "target"),
     completion: .directory)
   var with: [BackupTarget] = []

@@ -11,24 +11,26 @@ internal import Trust
 struct BackupSchedule: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "schedule",
-    abstract: "Set where backups are kept, how often they are made and how long they are kept; or list the schedules.",
+    abstract: "Schedule regular backups, or list the schedules.",
     discussion: """
-      The schedule is stored in the profile. 'btrpc backup run' carries it out, and must run every quarter of an hour. \
-      The package has a timer for this:
+      EXAMPLES:
+        btrpc backup schedule /mnt/disk/backups
+        btrpc backup schedule /mnt/disk/backups --every hour --keep-hourly 24
+        btrpc backup schedule
+
+      A schedule says where backups go, how often they are created, and how long they are kept. It is only stored in \
+      your profile: 'btrpc backup run' does the work, and must run every 15 minutes. The package has a timer for this:
 
         systemctl --user enable --now btrpc-backup.timer
 
-      Each hour, day or week (in UTC) gets one backup. A missed backup is made as soon as the machine and the target \
-      are available. If several machines have the same schedule, one of them makes the backup. 'btrpc doctor' reports \
-      problems.
+      Each hour, day or week (in UTC) gets one backup. A missed backup is created as soon as the machine and the \
+      target are available. 'btrpc doctor' reports problems.
 
-      For an existing schedule, only the options that you give change. End a rule with 0, as in --keep-weekly 0.
+      DETAILS:
+      For an existing schedule, only the options that you give change. Remove a rule with 0, as in --keep-weekly 0, \
+      and the whole schedule with --remove.
 
-      EXAMPLES:
-        btrpc backup schedule /mnt/disk/backups
-        btrpc backup schedule /mnt/disk/backups --every hour --keep-hourly 24 --keep-daily 30
-        btrpc backup schedule
-        btrpc backup schedule /mnt/disk/backups --remove
+      If several machines have the same schedule, only one of them creates each backup.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -47,20 +49,21 @@ struct BackupSchedule: AsyncParsableCommand {
   @OptionGroup var scope: ClusterScope
   @OptionGroup var creation: NewTargetOption
 
-  @Option(help: "How often to make a backup (at first: day).")
+  @Option(help: "How often to create a backup (for a new schedule: day).")
   var every: BackupPeriod?
 
   @OptionGroup var retention: RetentionOptions
 
-  @Option(help: "How often to check all backups, and to restore the last one as a trial (at first: month).")
+  @Option(help: "How often to check all backups, and to run a test restore (for a new schedule: month).")
   var verifyEvery: BackupPeriod?
 
   @Option(
-    help: ArgumentHelp("A directory with enough room for the trial (default: $TMPDIR, or /var/tmp).", valueName: "dir"),
+    help: ArgumentHelp(
+      "A directory with enough free space for the test restore (default: $TMPDIR, or /var/tmp).", valueName: "dir"),
     completion: .directory)
   var temporary: String?
 
-  @Flag(name: .customLong("remove"), help: "Make no more backups there. Existing backups stay.")
+  @Flag(name: .customLong("remove"), help: "Stop the scheduled backups to this target. Existing backups stay.")
   var removesSchedule = false
 
   func validate() throws {
@@ -197,19 +200,17 @@ struct BackupSchedule: AsyncParsableCommand {
 struct ScheduledBackupRun: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "run",
-    abstract: "Do the scheduled work that is due: backups, pruning, trials.",
+    abstract: "Run the scheduled backups, pruning and test restores that are due.",
     discussion: """
-      Run this from a timer; it does nothing when nothing is due. If one target is not available, the others still get \
-      their backups.
-
-      With --metrics, it writes a file for the node exporter of Prometheus, with the times of the last backups and \
-      trials. The package has alerts for them.
-
-      Exit status: 0 when all the work that was due is done, 1 when some of it failed.
-
       EXAMPLES:
         btrpc backup run
         btrpc backup run --metrics /var/lib/prometheus/node-exporter/backups.prom
+
+      Run this from a timer; see 'btrpc help backup schedule'. It does nothing if nothing is due. If one target is \
+      unavailable, the other targets still get their backups. The exit status is 1 if any of the work failed.
+
+      --metrics writes the times of the last backups and test restores to a file for Prometheus's node exporter. The \
+      package has alerts for them.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -9,19 +9,22 @@ internal import FoundationEssentials
 struct ClusterBackup: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "backup",
-    abstract: "Copy everything that a cluster stores to a file, while it keeps running.",
+    abstract: "Write a full backup of a running cluster to one file.",
     discussion: """
-      The file holds the state of one moment: sealed sectors, signed records and certificates, but no keys. It is \
-      written as FILE.partial, which only you can read, and renamed when it is complete and on the disk. An existing \
-      FILE is not replaced. 'btrpc cluster verify-backup' checks it, and 'btnode restore' makes a cluster of it. \
-      Restoring also needs the root principal's key, the file root-key.pem from 'btnode setup', so keep that safe, \
-      too. With these two files, you can restore the domain on any machine.
-
-      Only the owner of the directory that the cluster serves can do this.
-
       EXAMPLES:
-        btrpc cluster backup cluster-$(date +%F).backup
+        btrpc cluster backup cluster.backup
         btrpc cluster backup - | zstd > cluster.zst
+
+      The file is a consistent snapshot of the encrypted data, signed records and certificates. It contains no keys, \
+      so also keep the root key safe: the file root-key.pem from 'btnode setup'. With these two files, 'btnode \
+      restore' can restore the domain on any machine.
+
+      For regular, incremental backups, use 'btrpc backup' instead. Only the owner of the cluster's directory can do \
+      this.
+
+      DETAILS:
+      The backup is written as FILE.partial, which only you can read, and renamed when it is completely on disk. An \
+      existing FILE is not replaced. 'btrpc cluster verify-backup' checks the file.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -68,14 +71,14 @@ struct ClusterBackup: ClientCommand {
 struct ClusterVerifyBackup: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "verify-backup",
-    abstract: "Check a file that 'btrpc cluster backup' made. No process needs to run.",
+    abstract: "Check a file from 'btrpc cluster backup'.",
     discussion: """
-      Checks that the file is complete and undamaged. Signatures and keys are not checked; to check them, restore the \
-      backup and run 'btrpc sector verify'.
-
       EXAMPLES:
         btrpc cluster verify-backup cluster.backup
         zstd -d < cluster.zst | btrpc cluster verify-backup -
+
+      The command checks that the file is complete and undamaged. No node needs to run. It does not check signatures \
+      and keys. To check those, restore the backup and run 'btrpc sector verify'.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -9,34 +9,38 @@ internal import BlocktreeClient
 struct DoctorCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "doctor",
-    abstract: "Find problems of the domain, most urgent first, with the command that fixes each one.",
+    abstract: "Find problems in the domain, and show how to fix them.",
     discussion: """
-      Asks all processes at once whether they can be reached, who leads, and how their disks, data, certificates, \
-      clocks, releases and tasks are; and checks scheduled backups. It changes nothing. Replace the words in capitals \
-      in the suggested commands.
-
-      It reports certificates that expire within a month, clocks that differ by more than two seconds, and processes \
-      that only a relay reaches. Remarks cover anonymous access, exceeded quotas, and early deletions from the trash \
-      in the last seven days. Only owners see quotas and tasks.
-
-      It names background jobs that have been failing for ten seconds, unless they only wait for a leader or another \
-      process. Only owners see the errors. Gateways and earlier releases report no jobs.
-
-      It searches readable directories for processes for five seconds. Quotas and tasks that it could not list are \
-      reported on standard error, or in JSON as omissions.
-
-      Exit status: 0 when nothing is wrong, even if there are remarks; 1 when something is wrong.
-
       EXAMPLES:
         btrpc doctor
         btrpc doctor /site-b
-        btrpc --json doctor | jq -r '.findings[] | select(.severity == "critical").problem'
+        btrpc --json doctor | jq '.findings[] | select(.severity == "critical")'
+
+      Run this first when something seems wrong. It checks each node's connection, Raft role, disk, data, \
+      certificates, clock, release and tasks, and it checks scheduled backups. It changes nothing.
+
+      The most urgent problem comes first, with a command that fixes it. Replace the words in capitals before you run \
+      that command.
+
+      The exit status is 1 if something is wrong. It is 0 if there are only remarks, or none.
+
+      DETAILS:
+      The command reports certificates that expire within a month, clocks that differ by more than two seconds, and \
+      nodes that are reachable only through a relay. Remarks cover anonymous access, exceeded quotas, and files that \
+      left the trash early in the last seven days.
+
+      It also names background jobs that have been failing for ten seconds, unless they are only waiting for a leader \
+      or another node. Gateways and earlier releases report no jobs. Only owners see quotas, tasks and the errors of \
+      jobs.
+
+      To find nodes, the command searches the directories that you can read, for up to five seconds. If it cannot list \
+      some quotas or tasks, it says so on standard error, or in the JSON field omissions.
       """)
 
   @OptionGroup var options: GlobalOptions
 
   @Argument(
-    help: "Also check the processes at and below this directory, not only those in the profile (default: /).",
+    help: "Also check the nodes at and below this directory, not only those in the profile (default: /).",
     completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath?
 
