@@ -134,7 +134,7 @@ struct RenderingTests {
     #expect(html.matches(of: /name="place" value="([^"]+)"/).map { String($0.1) } == ["/d/.trash-3", "/d/.trash-1"])
     #expect(!html.contains("<script") && !html.contains("<img"))
     #expect(!source(VersionsTable(file: file, entries: entries, isReadOnly: true).html()).contains("<form"))
-    #expect(source(VersionsTable(file: file, entries: []).html()).contains("There are no former versions."))
+    #expect(source(VersionsTable(file: file, entries: []).html()).contains("There are no previous versions."))
   }
 
   @Test("The page says if it does not show all removed files")
@@ -152,9 +152,9 @@ struct RenderingTests {
 
   @Test("The page does not say that removed files are deleted if it does not know that")
   func retention() {
-    #expect(RetentionTime.sentence(nil) == "It is unknown how long files removed from here are kept.")
-    #expect(RetentionTime.sentence(0) == "Files removed from here are deleted at once.")
-    #expect(RetentionTime.sentence(86_400) == "Files removed from here are kept for 1 day.")
+    #expect(RetentionTime.sentence(nil) == "It is unknown how long deleted files stay in this trash.")
+    #expect(RetentionTime.sentence(0) == "The trash is off here: files are deleted permanently.")
+    #expect(RetentionTime.sentence(86_400) == "Deleted files stay in the trash for 1 day.")
   }
 
   @Test("Certificates that expire soon are marked")

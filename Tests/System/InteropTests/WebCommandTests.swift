@@ -451,7 +451,7 @@ struct WebCommandTests {
       mkdir -p tree/below
       echo x > tree/below/file
       btrpc put -r tree \(top)/kept
-      get --data 'place=\(top)/kept/tree/' $page/do/remove | grep --quiet 'kept for 2 days'
+      get --data 'place=\(top)/kept/tree/' $page/do/remove | grep --quiet 'trash for 2 days'
       test "$(status --data 'place=\(top)/kept/tree/&sure=1' $page/do/remove)" = 303
       curl --silent --fail --user $user:$password --upload-file jar ${dav}kept/other
       curl --silent --fail --user $user:$password --request DELETE ${dav}kept/other

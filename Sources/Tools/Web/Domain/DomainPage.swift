@@ -84,7 +84,7 @@ package struct DomainView: Sendable {
         ?? DomainStatus.Cluster(directory: "/", health: .failed, processes: []))
     for cluster in clusters { root.add(cluster) }
     return HTML(
-      "section", ["aria-label": "Processes"], HTML("h2", [:], "Processes"),
+      "section", ["aria-label": "Nodes"], HTML("h2", [:], "Nodes"),
       HTML("ul", ["class": "tree"], Self.subtree(root)))
   }
 
@@ -92,14 +92,14 @@ package struct DomainView: Sendable {
     let cluster = node.cluster
     let state =
       switch (cluster.leader, cluster.spareCount) {
-      case (nil, _) where cluster.processes.isEmpty: "no processes are known"
+      case (nil, _) where cluster.processes.isEmpty: "no nodes are known"
       case (nil, nil): "stores nothing"
       case (nil, _): "no leader"
       case (_, nil): ""
       case (_, let spare?) where spare < 0: "has stopped"
-      case (_, 0?): cluster.processes.count == 1 ? "stored by one process" : "needs all of its processes"
-      case (_, 1?): "survives the loss of one process"
-      case (_, let spare?): "survives the loss of \(spare) processes"
+      case (_, 0?): cluster.processes.count == 1 ? "stored by one node" : "needs all of its nodes"
+      case (_, 1?): "survives the loss of one node"
+      case (_, let spare?): "survives the loss of \(spare) nodes"
       }
     let directory = WebPath(tree: cluster.directory) ?? .root
     let place = WebPath(names: directory.names, meansDirectory: true)
@@ -137,7 +137,7 @@ package struct DomainView: Sendable {
         HTML("span", ["class": "hint"], .text(text)))
     }
     let end = process.certificateEnd.map {
-      HTML("span", ["class": "hint"], "certificate until ", .time($0))
+      HTML("span", ["class": "hint"], "certificate expires ", .time($0))
     }
     return HTML(
       "li", ["class": "process \(process.health.rawValue)\(isLeader ? " leader" : "")"],
@@ -183,13 +183,13 @@ package struct DomainView: Sendable {
     }
     let total = self.status.relayedByteCount
     return .all(
-      self.table("Links", ["Process", "With", "How", "Bytes", "Age"], rows),
+      self.table("Connections", ["Node", "Peer", "Type", "Bytes", "Age"], rows),
       total == 0
         ? .none
         : HTML(
           "p", [:],
           .text(
-            "Relayed for other processes since they started: \(Format.size(total))")))
+            "Relayed for other nodes since they started: \(Format.size(total))")))
   }
 
   /// Merges equal links: both processes report a link, and there may be several between two processes.

@@ -13,7 +13,7 @@ struct PeoplePage: Sendable {
   func response(_ request: RequestHead) async -> Response {
     do {
       let list = try await PeopleSearch(self.site.client).run()
-      return self.site.page(request, "People", PeopleView(list).html(now: .now))
+      return self.site.page(request, "Users", PeopleView(list).html(now: .now))
     } catch {
       return self.site.errorPage(error, about: "/", request)
     }
@@ -48,7 +48,7 @@ package struct PeopleView: Sendable {
           "td", [:],
           HTML("ul", ["class": "rights"], .all(rights), more > 0 ? HTML("li", [:], .text("and \(more) more")) : .none)))
     }
-    let heads = ["Person", "Certificate until", "Devices", "Permissions"].map {
+    let heads = ["User", "Certificate expires", "Devices", "Permissions"].map {
       HTML("th", ["scope": "col"], .text($0))
     }
     let table = HTML(
@@ -56,12 +56,12 @@ package struct PeopleView: Sendable {
     let note =
       "Everyone also has the permissions that directories give to all. Certificates that were renewed may last longer."
     return .all(
-      HTML("h1", [:], "People"), self.list.people.isEmpty ? HTML("p", [:], "There are no people yet.") : table,
+      HTML("h1", [:], "Users"), self.list.people.isEmpty ? HTML("p", [:], "There are no users yet.") : table,
       HTML("p", ["class": "hint"], .text(note)),
       .all(self.list.omissions.map { HTML("p", ["class": "hint"], .text(Terminal.escaped($0))) }),
       HTML(
-        "p", [:], "To add a person, run ", HTML("code", [:], "btrpc user invite /NAME"), ". With ",
-        HTML("code", [:], "--device laptop"), ", it adds a device of that person."))
+        "p", [:], "To add a user, run ", HTML("code", [:], "btrpc user invite /NAME"), ". With ",
+        HTML("code", [:], "--device laptop"), ", it adds a device of that user."))
   }
 
   private static func validity(_ expires: Timestamp?, _ problem: String?, now: Timestamp) -> HTML {

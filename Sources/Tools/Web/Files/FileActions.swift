@@ -38,7 +38,7 @@ struct FileActions: Sendable {
     case "undo-removal": return await self.restore(first, then: first) { try await $0.restoreContents(of: $1.text) }
     case "remove":
       guard !places.contains(where: { $0.name == nil }) else {
-        return self.noticePage(.badRequest, "The root cannot be removed.")
+        return self.noticePage(.badRequest, "The root cannot be deleted.")
       }
       return form.contains("sure")
         ? await self.remove(places, isPermanent: form.contains("permanent"))
@@ -51,7 +51,7 @@ struct FileActions: Sendable {
       return await self.changeAndRedirect(first, then: first, page: "removed") {
         let rule = TrashRule.kept(seconds: days * 86_400)
         guard try await client.setAttributes(first.text, AttributeChanges(trash: rule)).trash == rule else {
-          throw BlocktreeError(code: .unimplemented, message: "The process runs a release that has no trash.")
+          throw BlocktreeError(code: .unimplemented, message: "The node runs a release that has no trash.")
         }
       }
     case "forget":
@@ -129,33 +129,33 @@ struct FileActions: Sendable {
   private func removalConfirmationPage(_ places: [WebPath]) async -> Response {
     let list = places.prefix(100).map { HTML("li", [:], .name($0.text)) }
     let more = places.count > 100 ? HTML("li", [:], .text("and \(places.count - 100) more")) : .none
-    let credentials = "If there are credentials among them, their people and processes are locked out for good."
+    let credentials = "If there are credentials among them, their users and nodes are locked out permanently."
     // Nil if unknown.
     let seconds =
       places.count > Self.retentionCheckSelectionMax
       ? nil : try? await self.site.client.shortestRetentionSeconds(removing: places)
     let note =
       switch seconds {
-      case nil: "Only files from directories that keep removed files can be restored."
+      case nil: "Files can be restored only if their folder has its trash turned on."
       case 0: "They cannot be restored."
       case let seconds?:
-        "They are kept for \(RetentionTime.text(seconds)), and can be restored from the directory's removed files."
+        "They stay in the folder's trash for \(RetentionTime.text(seconds)), and can be restored from there."
       }
     // Offer this as well, because the trash cannot take some files, for example if the disk is full.
-    let forGood = HTML("button", ["type": "submit", "name": "permanent", "value": "1"], "Remove for good")
+    let forGood = HTML("button", ["type": "submit", "name": "permanent", "value": "1"], "Delete permanently")
     let back = "/files" + (places.first?.parent ?? .root).encoded
     return self.site.page(
-      self.request, "Remove?", HTML("h1", [:], "Remove these, with everything in them?"),
+      self.request, "Delete?", HTML("h1", [:], "Delete these, with everything in them?"),
       HTML("ul", [:], .all(list), more),
       HTML("p", [:], .text(self.site.audience == .localUser ? "\(note) \(credentials)" : note)),
       .form(
         "remove", [], Selection(places).fields, HTML("input", ["type": "hidden", "name": "sure", "value": "1"]),
-        .button("Remove", kind: "danger"), seconds == 0 ? .none : forGood,
-        HTML("a", ["class": "button", "href": back, "autofocus": ""], "Keep")))
+        .button("Delete", kind: "danger"), seconds == 0 ? .none : forGood,
+        HTML("a", ["class": "button", "href": back, "autofocus": ""], "Cancel")))
   }
 
   private func remove(_ places: [WebPath], isPermanent: Bool) async -> Response {
-    let title = places.count == 1 ? "Removing \(places[0].text)" : "Removing \(places.count) files and directories"
+    let title = places.count == 1 ? "Deleting \(places[0].text)" : "Deleting \(places.count) files and directories"
     return await self.beginJob(title, then: places.first?.parent ?? .root) { progress in
       var sentence: String?
       for place in places {

@@ -44,8 +44,8 @@ struct FilePage: Sendable {
 
   private var trashButton: HTML {
     switch self.info.type {
-    case .directory: HTML("a", ["class": "button", "href": "?removed"], "Removed files")
-    case .file: HTML("a", ["class": "button", "href": "?versions"], "Former versions")
+    case .directory: HTML("a", ["class": "button", "href": "?removed"], "Trash")
+    case .file: HTML("a", ["class": "button", "href": "?versions"], "Previous versions")
     default: .none
     }
   }
@@ -72,7 +72,7 @@ struct FilePage: Sendable {
 
   private var detailsSection: HTML {
     var rows: [(String, HTML)] = [
-      ("Kind", .text(self.info.type.description)), ("Changed", .time(self.info.modified)),
+      ("Type", .text(self.info.type.description)), ("Modified", .time(self.info.modified)),
       ("Owner", .name(self.info.owner)), ("Group", .name(self.info.group)),
       ("Mode", .text(self.info.mode.description)),
     ]
@@ -96,9 +96,9 @@ struct FilePage: Sendable {
         "label", [:], "Name, or path to move it to",
         HTML("input", ["name": "name", "required": "", "value": name, "maxlength": "4096"])), .button("Rename"))
     return HTML(
-      "section", ["class": "changes"], HTML("h2", [:], "Change"), rename,
+      "section", ["class": "changes"], HTML("h2", [:], "Actions"), rename,
       .form("move-to", [self.path], .button("Move…")), .form("copy-to", [self.path], .button("Copy…")),
-      .form("remove", [self.path], .button("Remove…", kind: "danger")))
+      .form("remove", [self.path], .button("Delete…", kind: "danger")))
   }
 }
 

@@ -53,7 +53,7 @@ struct ListingPage: Sendable {
   }
 
   private func toolbar(_ access: AccessReport?, _ query: ListingQuery, isReadOnly: Bool) async -> HTML {
-    let removed = HTML("a", ["href": "?removed"], "Removed files")
+    let removed = HTML("a", ["href": "?removed"], "Trash")
     return HTML(
       "section", ["class": "tools", "aria-label": "Tools"],
       isReadOnly ? HTML("span", ["class": "badge"], "Read-only") : self.creationForms,
@@ -71,7 +71,7 @@ struct ListingPage: Sendable {
         "input",
         [
           "name": "name", "required": "", "maxlength": "255", "placeholder": "New folder", "aria-label": "New folder",
-        ]), .button("Make"))
+        ]), .button("Create"))
     return .all(upload, make)
   }
 }

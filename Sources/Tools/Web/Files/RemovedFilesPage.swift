@@ -17,10 +17,11 @@ struct RemovedFilesPage: Sendable {
     let access: AccessReport? = try? await self.site.client.access(to: self.path.text)
     let table = RemovedFilesTable(directory: self.path, entries: entries, isReadOnly: self.site.isReadOnly)
     return self.site.page(
-      request, "Removed from \(self.path.name ?? "/")", Breadcrumbs(self.path).html(),
+      request, "Trash of \(self.path.name ?? "/")", Breadcrumbs(self.path).html(),
       HTML("p", ["class": "actions"], HTML("a", ["class": "button", "href": "/files" + self.path.encoded], "Back")),
-      HTML("h2", [:], "Removed from here"), table.html(for: self.site.audience),
-      self.site.isReadOnly ? .none : .form("undo-removal", [self.path], .button("Undo the last removal here or below")),
+      HTML("h2", [:], "Trash"), table.html(for: self.site.audience),
+      self.site.isReadOnly
+        ? .none : .form("undo-removal", [self.path], .button("Undo the last deletion here or below")),
       HTML("p", [:], .text(RetentionTime.sentence(kept))),
       self.site.isReadOnly || access?.callerMayManage == false ? .none : self.retentionForm(kept))
   }
@@ -30,11 +31,11 @@ struct RemovedFilesPage: Sendable {
       (7, "7 days"), (30, "30 days"), (90, "90 days"), (365, "a year"),
       (
         0,
-        "do not keep"
+        "turn trash off"
       ),
     ]
     // The selected option keeps the current setting.
-    let setting = currentSeconds.map { $0 == 0 ? "no time" : RetentionTime.text($0) } ?? "unknown"
+    let setting = currentSeconds.map { $0 == 0 ? "trash is off" : RetentionTime.text($0) } ?? "unknown"
     let present = HTML("option", ["value": "", "selected": ""], .text(setting))
     let options = days.filter { $0.0 * 86_400 != currentSeconds }.map { number, text in
       HTML("option", ["value": "\(number)"], .text(text))
@@ -43,9 +44,9 @@ struct RemovedFilesPage: Sendable {
       .form(
         "keep", [self.path],
         HTML(
-          "label", [:], "Keep removed files:", HTML("select", ["name": "days"], present, .all(options))),
-        .button("Set")),
-      HTML("p", ["class": "hint"], "Files that were removed longer ago are then deleted for good."))
+          "label", [:], "Keep deleted files for:", HTML("select", ["name": "days"], present, .all(options))),
+        .button("Save")),
+      HTML("p", ["class": "hint"], "Files that have been in the trash longer are then deleted permanently."))
   }
 }
 
@@ -69,13 +70,13 @@ package struct RemovedFilesTable: Sendable {
   }
 
   package func html(for audience: Audience = .localUser) -> HTML {
-    if self.entries.isEmpty { return HTML("p", ["class": "empty"], "There are no removed files to restore.") }
-    let heads = ["Name", "Size", "Removed", "Kept until"].map {
+    if self.entries.isEmpty { return HTML("p", ["class": "empty"], "The trash is empty.") }
+    let heads = ["Name", "Size", "Deleted", "Kept until"].map {
       HTML("th", ["scope": "col", "class": $0 == "Size" ? "number" : nil], .text($0))
     }
     let rows = self.entries.map { entry, item in
       let size = entry.type == .directory ? "" : entry.info.map { Format.size($0.size) + "B" } ?? ""
-      let kind: HTML = item.kind == .version ? " (former version)" : .none
+      let kind: HTML = item.kind == .version ? " (previous version)" : .none
       return HTML(
         "tr", [:], HTML("td", [:], .name(item.originalName), kind),
         HTML("td", ["class": "number"], .text(size)),
@@ -98,7 +99,7 @@ package struct RemovedFilesTable: Sendable {
       HTML(
         "input",
         ["name": "name", "required": "", "value": item.originalName, "maxlength": "4096", "aria-label": "Name"]),
-      .button("Bring back"))
+      .button("Restore"))
   }
 }
 
@@ -107,9 +108,9 @@ package enum RetentionTime {
   /// Says how long files that are removed from a directory are kept: 0 if not at all, nil if unknown.
   package static func sentence(_ seconds: UInt32?) -> String {
     switch seconds {
-    case nil: "It is unknown how long files removed from here are kept."
-    case 0: "Files removed from here are deleted at once."
-    case let seconds?: "Files removed from here are kept for \(self.text(seconds))."
+    case nil: "It is unknown how long deleted files stay in this trash."
+    case 0: "The trash is off here: files are deleted permanently."
+    case let seconds?: "Deleted files stay in the trash for \(self.text(seconds))."
     }
   }
 

@@ -16,11 +16,11 @@ struct VersionsPage: Sendable {
     let table = VersionsTable(file: file, entries: found.versions.map(\.entry), isReadOnly: self.site.isReadOnly)
     let others = HTML(
       "p", ["class": "hint"], "Other files had this name before; see ",
-      HTML("a", ["href": "/files" + (file.parent ?? .root).encoded + "?removed"], "Removed files"), ".")
+      HTML("a", ["href": "/files" + (file.parent ?? .root).encoded + "?removed"], "Trash"), ".")
     return self.site.page(
-      request, "Former versions of \(self.path.name ?? "/")", Breadcrumbs(self.path).html(),
+      request, "Previous versions of \(self.path.name ?? "/")", Breadcrumbs(self.path).html(),
       HTML("p", ["class": "actions"], HTML("a", ["class": "button", "href": "/files" + self.path.encoded], "Back")),
-      HTML("h2", [:], "Former versions"), table.html(), found.others.isEmpty ? .none : others)
+      HTML("h2", [:], "Previous versions"), table.html(), found.others.isEmpty ? .none : others)
   }
 }
 
@@ -37,8 +37,8 @@ package struct VersionsTable: Sendable {
   }
 
   package func html() -> HTML {
-    if self.versions.isEmpty { return HTML("p", ["class": "empty"], "There are no former versions.") }
-    let heads = ["Written", "Replaced", "Kept until", "Size"].map {
+    if self.versions.isEmpty { return HTML("p", ["class": "empty"], "There are no previous versions.") }
+    let heads = ["Modified", "Replaced", "Kept until", "Size"].map {
       HTML("th", ["scope": "col", "class": $0 == "Size" ? "number" : nil], .text($0))
     }
     let rows = self.versions.map { entry, item in
@@ -54,7 +54,7 @@ package struct VersionsTable: Sendable {
       HTML(
         "table", ["class": "removed"], HTML("thead", [:], HTML("tr", [:], .all(heads), HTML("td", [:]))),
         HTML("tbody", [:], .all(rows))),
-      HTML("p", ["class": "hint"], "When you restore a version, the present file becomes a version itself."))
+      HTML("p", ["class": "hint"], "When you restore a version, the current file becomes a previous version."))
   }
 
   private func restoreForm(_ item: TrashItem) -> HTML {

@@ -50,7 +50,7 @@ struct LinksPage: Sendable {
       return self.site.errorPage(error, about: self.path.text, request)
     }
     let isForAll: Bool = self.path.name == nil
-    let advice: String = isForAll ? " To make one, open a file or folder, and choose “Link…”." : ""
+    let advice: String = isForAll ? " To create one, open a file or folder, and choose “Link…”." : ""
     let list: HTML =
       links.isEmpty
       ? HTML("p", ["class": "hint"], .text("There are no links." + advice))
@@ -70,11 +70,11 @@ struct LinksPage: Sendable {
       "input", ["name": "password", "maxlength": "64", "autocomplete": "off", "autocapitalize": "none"])
     return HTML(
       "section", [:], HTML("h2", [:], "New link"),
-      HTML("p", ["class": "hint"], "People with the link can read this without a login, as long as you can."),
+      HTML("p", ["class": "hint"], "Anyone with the link can read this without a login, as long as you can."),
       HTML(
         "form", ["method": "post", "action": self.address, "class": "stack"],
         HTML("label", [:], "Expires after", HTML("select", ["name": "days"], options)),
-        HTML("label", [:], "Password (optional)", password), .button("Make link", kind: "main")))
+        HTML("label", [:], "Password (optional)", password), .button("Create link", kind: "main")))
   }
 
   private func result(_ link: WebLink, _ token: WebLinkToken, _ request: RequestHead) -> Response {
@@ -99,7 +99,7 @@ struct LinksPage: Sendable {
       .text(link.hasPassword ? ", with password" : ""), .text(link.isUsable ? "" : ", gives no access now"))
     let withdraw = HTML(
       "form", ["method": "post", "action": self.address],
-      HTML("input", ["type": "hidden", "name": "withdraw", "value": link.id]), .button("Withdraw"))
+      HTML("input", ["type": "hidden", "name": "withdraw", "value": link.id]), .button("Revoke"))
     return HTML(
       "li", [:], HTML("span", [:], target, HTML("br", [:]), details),
       link.mayWithdraw && !self.site.isReadOnly ? withdraw : .none)

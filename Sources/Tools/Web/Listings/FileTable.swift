@@ -16,7 +16,7 @@ package struct FileTable: Sendable {
       switch self {
       case .move: "Move…"
       case .copy: "Copy…"
-      case .remove: "Remove…"
+      case .remove: "Delete…"
       }
     }
   }
@@ -71,7 +71,7 @@ package struct FileTable: Sendable {
 
   private func headings(_ page: FolderPage) -> HTML {
     let query: ListingQuery = page.query
-    let orders: [HTML] = [(ListingQuery.Order.name, "Name"), (.size, "Size"), (.time, "Changed")].map { order, title in
+    let orders: [HTML] = [(ListingQuery.Order.name, "Name"), (.size, "Size"), (.time, "Modified")].map { order, title in
       let isCurrent: Bool = order == query.order
       let address: String = query.address {
         ($0.order, $0.isReversed, $0.page) = (order, isCurrent && !query.isReversed, 1)
@@ -85,10 +85,11 @@ package struct FileTable: Sendable {
     let label: HTML = HTML("span", ["class": "unseen"], "Select all")
     let isAlbum: Bool = page.layout == .album
     let layout: HTML = HTML(
-      "a", ["href": query.address { $0.layout = isAlbum ? .list : .album }], isAlbum ? "As list" : "As grid")
+      "a", ["href": query.address { $0.layout = isAlbum ? .list : .album }], isAlbum ? "List view" : "Grid view")
     return HTML(
       "tr", [:], HTML("th", ["scope": "col"], HTML("label", [:], page.digest == nil ? .none : all, label)),
-      .all(orders), self.linkAddress == nil ? HTML("th", ["scope": "col", "class": "readers"], "Who may read") : .none,
+      .all(orders),
+      self.linkAddress == nil ? HTML("th", ["scope": "col", "class": "readers"], "Who has access") : .none,
       HTML("td", [:], layout))
   }
 

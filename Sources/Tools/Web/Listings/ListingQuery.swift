@@ -50,7 +50,7 @@ package struct ListingQuery: Sendable {
       "input",
       [
         "type": "search", "id": "filter", "name": "find", "value": self.searchText, "maxlength": "255",
-        "autocomplete": "off", "placeholder": "Find a name", "aria-label": "Find a name",
+        "autocomplete": "off", "placeholder": "Search", "aria-label": "Search",
       ])
     return HTML("form", ["role": "search"], field, .all(self.settings.map { .hidden($0.name, $0.value) }))
   }

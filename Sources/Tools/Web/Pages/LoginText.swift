@@ -17,11 +17,11 @@ enum LoginText {
     switch error {
     case let failure as PathFailure
     where failure.concernsNewPath && (failure.error as? BlocktreeError)?.reason == .notFound:
-      "\(failure.path): its parent directory does not exist; make that folder first"
+      "\(failure.path): its parent directory does not exist; create that folder first"
     case let failure as PathFailure: "\(failure.path): \(self.text(for: failure.error))"
     case let error as BlocktreeError: self.replacement(forReasonOf: error)
     case TrashError.nameTaken(let path):
-      "\(path): nothing was restored, as the name is taken; rename the present file first"
+      "\(path): nothing was restored, as the name is taken; rename the current file first"
     case TrashError.parentMissing(let path): "\(path): its parent directory does not exist; restore that first"
     case TrashError.interrupted(let path, let cause):
       "\(path): only a part was restored: \(self.text(for: cause)); restore it again for the rest"
@@ -34,7 +34,7 @@ enum LoginText {
     switch error.reason {
     case .permissionDenied: "permission denied; ask the owner for access"
     case .credentialRefused: "your login has ended; ask the server's owner for a new one"
-    case .noSpace: "the storage is full; ask the server's owner to make room"
+    case .noSpace: "the storage is full; ask the server's owner to free some space"
     case .busy, .generationFrozen: "the storage is busy; try again in a moment"
     case .dataLoss: "the stored data is damaged; ask the server's owner to restore it"
     case .crossGeneration: "the two folders are stored on different machines; copy it instead"
@@ -52,7 +52,7 @@ enum LoginText {
   private static func replacement(forShareRefusal metadata: [String: String]) -> String? {
     switch metadata["cause"] {
     case "CONSENT", "SHARED_FOLDER", "OTHER_NAMES", "UNCHECKED", "SIZE", "ROOT": nil
-    case "NOT_A_PERSON": "the path \(metadata["person"] ?? "") belongs to no known person"
+    case "NOT_A_PERSON": "the path \(metadata["person"] ?? "") belongs to no known user"
     case "MANAGER": "a share needs a manager who can write"
     case "NOT_SHARED": "this is not a shared folder"
     case "GRANT": "a grant on a directory has no effect in a shared folder; share the folder instead"

@@ -12,7 +12,7 @@ struct Page: Sendable {
   let principalPath: String?
   var isLogin: Bool = false
 
-  private static let navigationLinks = [("Files", "/files/"), ("Domain", "/domain"), ("People", "/people")]
+  private static let navigationLinks = [("Files", "/files/"), ("Domain", "/domain"), ("Users", "/people")]
   private static let loginLinks: [(String, String)] = [("Files", "/"), ("Links", "/links")]
 
   func html(_ content: HTML) -> HTML {
@@ -23,7 +23,7 @@ struct Page: Sendable {
     let logout = HTML(
       "form", ["class": "logout", "method": "post", "action": LoginPage.logoutPath], .button("Log out"))
     let user = HTML("span", ["class": "user"], .name(self.principalPath ?? "anonymous"))
-    let navigation = HTML("nav", ["aria-label": "Parts"], .all(links), user, self.isLogin ? logout : .none)
+    let navigation = HTML("nav", ["aria-label": "Sections"], .all(links), user, self.isLogin ? logout : .none)
     let head = HTML(
       "head", [:], HTML("meta", ["charset": "utf-8"]),
       HTML("meta", ["name": "viewport", "content": "width=device-width, initial-scale=1"]),

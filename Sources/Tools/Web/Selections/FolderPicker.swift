@@ -38,7 +38,8 @@ struct FolderPicker: Sendable {
     return self.site.page(
       self.request, "\(self.kind.verb) to…", status: problem == nil ? .ok : .conflict,
       HTML("h1", [:], "\(self.kind.verb) ", subject, " to…"), problem.map(self.site.notice) ?? .none, browse,
-      mayWrite ? .form(self.kind.rawValue, [], fields, .hidden("make", folder.encoded), name, .button("Make")) : .none,
+      mayWrite
+        ? .form(self.kind.rawValue, [], fields, .hidden("make", folder.encoded), name, .button("Create")) : .none,
       await self.shortcuts(from: folder, isListed: isListed))
   }
 

@@ -145,7 +145,7 @@ struct Transfer: Sendable {
     }
     guard !present.opensEntries(of: step.info), self.kind == .copy || step.info.share == nil else {
       throw CommandFailure(
-        "\(step.source.text): \(step.target.text) is open to other people than this folder; keep both instead")
+        "\(step.source.text): \(step.target.text) is readable by other users than this folder; keep both instead")
     }
     var inside: Transfer = self
     inside.takenNames = nil

@@ -51,7 +51,7 @@ struct AccessActions: Sendable {
       if action == .open, let report = try? await client.access(to: path), !report.isShared, report.coversDirectories,
         report.holder(at: "/", isGroup: true)?.mayRead == false
       {
-        return ["not everyone can read it, as a directory above is closed; share its folder, or make a link"]
+        return ["not everyone can read it, as a directory above is private; share its folder, or create a link"]
       }
       return await advice.afterModeChange(path)
     case .grant:
@@ -91,7 +91,7 @@ struct AccessActions: Sendable {
     while typed.last?.isWhitespace == true { typed.removeLast() }
     guard let chosen = self.form.paths("person"), let other = WebPath(tree: "/\(typed)"),
       !chosen.isEmpty || other != .root
-    else { throw InvalidForm(sentence: "Choose a person, or type a name such as /bob.") }
+    else { throw InvalidForm(sentence: "Choose a user, or type a name such as /bob.") }
     return (chosen + (other == .root ? [] : [other])).map(\.text)
   }
 }

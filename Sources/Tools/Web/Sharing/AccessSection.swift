@@ -37,7 +37,7 @@ struct AccessSection: Sendable {
     let rows: [HTML] = self.info.access.map { entry in
       let letters = [(4, "r"), (2, "w"), (1, "x")].map { entry.permission & $0.0 != 0 ? $0.1 : "-" }.joined()
       return HTML(
-        "li", [:], HTML("span", [:], .text(letters + (entry.isGroup ? " all people in " : " ")), .name(entry.path)),
+        "li", [:], HTML("span", [:], .text(letters + (entry.isGroup ? " all users in " : " ")), .name(entry.path)),
         .form(
           "revoke", [self.path], .hidden("principal", entry.path), entry.isGroup ? .hidden("group", "1") : .none,
           .button("Revoke")))
@@ -51,9 +51,9 @@ struct AccessSection: Sendable {
     let form = HTML.form(
       "grant", [self.path],
       HTML(
-        "label", [:], self.site.audience == .login ? "Person or group" : "Person, process or group",
+        "label", [:], self.site.audience == .login ? "User or group" : "User, node or group",
         HTML("input", ["name": "principal", "required": "", "placeholder": "/bob", "autocapitalize": "none"])),
-      HTML("label", [:], HTML("input", ["type": "checkbox", "name": "group"]), "is a directory of people"),
+      HTML("label", [:], HTML("input", ["type": "checkbox", "name": "group"]), "is a group (a directory of users)"),
       HTML("label", [:], "may", HTML("select", ["name": "permission"], .all(options))),
       self.site.audience == .localUser ? key : .none, .button("Grant"))
     let note: String = "The files in this folder do not inherit a grant. To work on them together, share the folder."

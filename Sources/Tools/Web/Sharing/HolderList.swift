@@ -23,19 +23,20 @@ struct HolderList: Sendable {
     }
     var notes: [String] = self.report.notes
     if links == nil {
-      notes.append("More people may have access: the links could not be listed.")
+      notes.append("More users may have access: the links could not be listed.")
     } else if !self.report.callerMayManage {
-      notes.append("Other readers may have made links that you cannot see.")
+      notes.append("Other readers may have created links that you cannot see.")
     }
     let system: [String] = holders.filter(\.isSystem).map { "\($0.who) (\($0.rights))" }
     if !system.isEmpty {
       notes.append(
         self.site.audience == .login
-          ? "The machines that store the files, and the people who run them, have access too."
+          ? "The nodes that store the files, and their administrators, have access too."
           : "Parts of the domain itself: \(system.joined(separator: ", ")).")
     }
     return .all(
-      HTML("h2", [:], "Who may read"), HTML("ul", ["class": "holders"], people + outsiders), .all(notes.map(HTML.hint)))
+      HTML("h2", [:], "Who has access"), HTML("ul", ["class": "holders"], people + outsiders),
+      .all(notes.map(HTML.hint)))
   }
 
   private static func row(_ holder: String, _ rights: String, _ reason: HTML) -> HTML {

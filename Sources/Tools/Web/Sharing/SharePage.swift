@@ -63,12 +63,12 @@ struct SharePage: Sendable {
           [
             "type": "submit", "formaction": "/do/share", "name": "role", "value": member.mayWrite ? "reader" : "writer",
           ],
-          member.mayWrite ? "Make read-only" : "Let write"), .button("Remove", kind: "danger"))
-      return row(member.person, member.mayWrite ? "reads and writes" : "only reads", mayShare ? form : .none)
+          member.mayWrite ? "Make read-only" : "Allow writing"), .button("Remove", kind: "danger"))
+      return row(member.person, member.mayWrite ? "read and write" : "read only", mayShare ? form : .none)
     }
     return HTML(
       "section", ["id": "members"], heading,
-      HTML("ul", ["class": "rows"], row(share.manager, "chooses the members", .none), .all(rows)))
+      HTML("ul", ["class": "rows"], row(share.manager, "manager", .none), .all(rows)))
   }
 
   private func additionSection(_ report: AccessReport) async -> HTML {
@@ -82,19 +82,20 @@ struct SharePage: Sendable {
         "label", [:], HTML("input", ["type": "checkbox", "name": "person", "value": person.encoded]),
         .name(person.text))
     }
-    let roles = [("writer", "read and write"), ("reader", "only read")].map {
+    let roles = [("writer", "read and write"), ("reader", "read only")].map {
       HTML("option", ["value": $0.0], .text($0.1))
     }
     let note: String =
       "Members get everything in this folder, now and later."
-      + (report.info.share == nil ? " Sharing closes it to everyone else, except holders of a key." : "")
+      + (report.info.share == nil ? " Everyone else loses access, except holders of a key." : "")
     return HTML(
       "section", ["id": "share"], HTML("h2", [:], "Share with"), .hint(note),
       .form(
         "share", [self.path], choices.isEmpty ? .none : HTML("div", ["class": "choices"], .all(choices)),
         HTML(
-          "label", [:], choices.isEmpty ? "Person" : "Another person",
+          "label", [:], choices.isEmpty ? "User" : "Another user",
           HTML("input", ["name": "other", "maxlength": "4096", "placeholder": "/name", "autocapitalize": "none"])),
-        HTML("label", [:], "They may", HTML("select", ["name": "role"], .all(roles))), .button("Share", kind: "main")))
+        HTML("label", [:], "Permission", HTML("select", ["name": "role"], .all(roles))), .button("Share", kind: "main"))
+    )
   }
 }

@@ -29,7 +29,7 @@ function replacePart(page, id) {
   if (!part) return;
   if (!next) throw new Error(`the page has no ${id}`);
   if (next.dataset.process !== part.dataset.process) {
-    const text = "The server has restarted, so a move, copy or removal may be incomplete. Check it, and repeat it.";
+    const text = "The server has restarted, so a move, copy or deletion may be incomplete. Check it, and repeat it.";
     if (part.dataset.live) part.before(make("p", text, { class: "notice", role: "alert" }));
     part.dataset.process = next.dataset.process;
   }
