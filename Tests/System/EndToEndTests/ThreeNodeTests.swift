@@ -16,7 +16,8 @@ struct ThreeNodeTests {
     let size = try Data(contentsOf: Installed.page("docs/design.md")).count
     let steps = end.output.components(separatedBy: "\n$ ").map { $0.split(separator: "\n", maxSplits: 1) }
     for (command, response) in [
-      "FilesystemService/Stat": #""size":"\#(size)""#, "SectorService/Status": #""generation":"1""#,
+      "sed ": "message blocktree.v1.StatRequest",
+      "rpc blocktree.v1.FilesystemService/Stat": #""size":"\#(size)""#, "SectorService/Status": #""generation":"1""#,
       "DiscoveryService/Find": #""/node3""#, "RelayService/Call": Data("HELLO".utf8).base64EncodedString(),
       "btrpc cat /plan.txt": "Meet at noon.",
     ] {
