@@ -10,10 +10,15 @@ internal import Signals
 struct Demo: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "demo",
-    abstract: "Checks that Blocktree works on this machine.",
+    abstract: "Check that Blocktree works on this machine.",
     discussion: """
-      Starts a cluster in a temporary directory, stores a directory tree over mutual TLS, and reads it back. Then \
-      checks encryption, failover, permissions, relaying and the detection of damage. Everything is removed at the end.
+      EXAMPLES:
+        btnode demo
+        btnode demo --source ~/Documents --keep
+
+      The command starts a cluster in a temporary directory, stores a directory tree over mutual TLS, and reads it \
+      back. Then it checks encryption, failover, permissions, relaying and the detection of damaged data. It removes \
+      the temporary directory at the end, unless you use --keep.
       """)
 
   @Flag(help: "Keep the domain's directory at the end.")

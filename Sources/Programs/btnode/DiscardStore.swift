@@ -6,14 +6,18 @@ internal import Node
 struct DiscardStore: AsyncParsableCommand {
   static let configuration: CommandConfiguration = CommandConfiguration(
     commandName: "discard-store",
-    abstract: "Deletes a stopped process's copy of the data, if its cluster does not need it.",
+    abstract: "Delete a stopped node's copy of the data, if its cluster does not need it.",
     discussion: """
-      Use this if 'btrpc doctor' says that the process has too little room to catch up. At its next start, the process \
+      EXAMPLES:
+        btnode discard-store --dir node2
+
+      Use this if 'btrpc doctor' says that the node has too little free space to catch up. At its next start, the node \
       copies all data from the leader. Until that is complete, the cluster has one copy less.
 
-      The command asks the leader first. It deletes nothing unless all other voters are up to date, and form a \
-      majority without this process. It also keeps a store that may have changes that the cluster lacks, or the last \
-      good copy of any data. For this, the leader reads its whole store, which takes at least two hours for each TB.
+      DETAILS:
+      The command asks the leader first. It deletes nothing unless all other voting nodes are up to date, and form a \
+      quorum without this node. It also keeps a store that may have changes that the cluster lacks, or the last good \
+      copy of any data. To check this, the leader reads its whole store, which takes at least two hours per TB.
       """)
 
   @OptionGroup var directoryOption: DirectoryOption

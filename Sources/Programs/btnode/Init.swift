@@ -9,37 +9,44 @@ internal import Trust
 struct Init: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "init",
-    abstract: "Makes a new domain, with this process and the person who owns it.",
+    abstract: "Create a new domain, with its first node and its owner.",
     discussion: """
-      DIR must be empty or not exist. If the command fails, it leaves nothing behind. The owner's profile is \
-      DIR/profile.
+      EXAMPLES:
+        btnode init --dir home --listen 127.0.0.1:7777
+        btnode init --dir home --listen 0.0.0.0:7777 --user ann --trash-days 30
 
-      After a crash, .NAME.incomplete may remain beside DIR. The next 'btnode init' removes it.
+      Use this in scripts, or for options that 'btnode setup' lacks. The directory of --dir must be empty or not exist \
+      yet. The owner's profile, which btrpc uses to connect, is created in DIR/profile. Afterwards, start the node \
+      with 'btnode run'.
+
+      DETAILS:
+      If the command fails, it leaves nothing behind. After a crash, a directory .NAME.incomplete may remain beside \
+      DIR. The next 'btnode init' removes it.
       """)
 
   @OptionGroup var directoryOption: DirectoryOption
 
   @Option(
-    help: ArgumentHelp("Where the process listens; port 0 chooses a free port.", valueName: "host:port"),
+    help: ArgumentHelp("Where the node listens; port 0 chooses a free port.", valueName: "host:port"),
     transform: ListenAddress.parseArgument)
   var listen: ListenAddress
 
   @Option(
     help: ArgumentHelp(
-      "The address that other machines connect to, if it differs from the one that the process listens "
-        + "on.", valueName: "host:port"),
+      "The address that other machines connect to, if it differs from the one that the node listens on.",
+      valueName: "host:port"),
     transform: NetworkAddress.parseArgument)
   var advertise: NetworkAddress?
 
-  @Option(help: "The name of this process, in the root directory.")
+  @Option(help: "The name of this node, in the root directory.")
   var name = "node1"
 
-  @Option(help: "The name of the person, in the root directory.")
+  @Option(help: "The name of the user, in the root directory.")
   var user = "owner"
 
   @Option(
     help: ArgumentHelp(
-      "The domain's DNS name. The owner's programs use it to find processes if they can reach none that they know.",
+      "The domain's DNS name. The owner's programs use it to find nodes if they can reach none that they know.",
       valueName: "name"))
   var dns: String?
 
@@ -58,7 +65,7 @@ struct Init: AsyncParsableCommand {
 
   @Option(
     help: ArgumentHelp(
-      "How many days to keep removed and replaced files; 0 deletes them at once. 'btrpc trash keep' can change this.",
+      "How many days to keep deleted and replaced files; 0 deletes them at once. 'btrpc trash keep' can change this.",
       valueName: "days"))
   var trashDays = 0
 

@@ -7,8 +7,15 @@ internal import Node
 struct Join: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "join",
-    abstract: "Installs the credential that was issued for this process's request.",
-    discussion: "FILE is the output of 'btrpc process add'; - is standard input. It is verified completely.")
+    abstract: "Install the credential that was issued for this node's request.",
+    discussion: """
+      EXAMPLES:
+        btnode join --dir node2 --credential node2.join
+
+      This is the last step of adding a node by hand, after 'btnode request' and 'btrpc process add'. The command \
+      verifies the whole credential before it installs it. With --credential -, it reads standard input. Afterwards, \
+      start the node with 'btnode run'.
+      """)
 
   @OptionGroup var directoryOption: DirectoryOption
 

@@ -6,24 +6,32 @@ internal import Node
 struct Reattach: AsyncParsableCommand {
   static let configuration: CommandConfiguration = CommandConfiguration(
     commandName: "reattach",
-    abstract: "Brings back a site that was delegated after the backup from which its parent was restored.",
+    abstract: "Reconnect a site that its restored parent cluster does not know.",
     discussion: """
-      Stop the site's processes, and choose the one that led last. Make the site's directory private, or else its \
-      files stay hidden. Then add the process at its former path, and reattach it before you start it:
+      EXAMPLES:
+        btnode reattach --dir nas1 --root-key root-key.pem
 
-        btrpc mkdir -p SITE && btrpc chmod 0700 SITE
-        btnode request --dir DIR > request
-        btrpc process add PATH --services sector,filesystem --request request > joined
-        btnode join --dir DIR --credential joined
-        btnode reattach --dir DIR --root-key root-key.pem
+      A site is a directory with a cluster of its own. If you restore the parent cluster from a backup that is older \
+      than the site, the parent no longer knows the site. The site's nodes still have its files, and this command \
+      brings them back.
 
-      The process becomes the only member of its cluster, and the files appear within seconds after its start. Add the \
-      other processes again with empty directories.
+      Stop the site's nodes, and choose the one that was the leader last. Make the site's directory private, or else \
+      its files stay hidden. Then add the node at its previous path, and reattach it before you start it. For the node \
+      /site/nas1 in the local directory nas1:
+
+        btrpc mkdir -p /site && btrpc chmod 0700 /site
+        btnode request --dir nas1 > req
+        btrpc process add /site/nas1 --services sector,filesystem --request req > ok
+        btnode join --dir nas1 --credential ok
+        btnode reattach --dir nas1 --root-key root-key.pem
+
+      The node becomes the only member of its cluster, and the files appear within seconds after it starts. Add the \
+      other nodes again, with empty directories.
       """)
 
   @OptionGroup var directoryOption: DirectoryOption
 
-  @Option(help: ArgumentHelp("The root principal's key.", valueName: "file"), completion: .file())
+  @Option(help: ArgumentHelp("The root key.", valueName: "file"), completion: .file())
   var rootKey: String
 
   func run() async throws {

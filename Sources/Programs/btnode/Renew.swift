@@ -9,27 +9,32 @@ internal import Trust
 struct Renew: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "renew",
-    abstract: "Renews this process's certificates, even if they have expired.",
+    abstract: "Renew this node's certificates, even if they have expired.",
     discussion: """
-      This needs the profile of the domain's owner, or another one with an authority for the process, or the root \
-      principal's key. No process needs to run. If the process of DIR is running, it uses the new certificates within \
-      a minute.
+      EXAMPLES:
+        btnode renew --dir home --profile home/profile
+        btnode renew --dir node2 --root-key /media/safe/root-key.pem
 
-      If this machine has neither: run 'btnode request' here, 'btrpc process add --replace' where the authority is, \
-      and 'btnode join' here.
+      The new certificates must be signed, so you need the owner's profile, another profile with an intermediate CA \
+      for this node, or the domain's root key. No node needs to run. If this node is running, it uses the new \
+      certificates within a minute.
+
+      DETAILS:
+      If this machine has neither such a profile nor the root key, run 'btnode request' here. Then run 'btrpc process \
+      add' with --replace on a machine that has the intermediate CA, and 'btnode join' here.
       """)
 
   @OptionGroup var directoryOption: DirectoryOption
 
   @Option(
-    name: .customLong("profile"), help: ArgumentHelp("A profile that holds an authority.", valueName: "dir"),
+    name: .customLong("profile"), help: ArgumentHelp("A profile that holds an intermediate CA.", valueName: "dir"),
     completion: .directory)
   var authorityProfile: String?
 
-  @Option(help: ArgumentHelp("The root principal's key.", valueName: "file"), completion: .file())
+  @Option(help: ArgumentHelp("The root key.", valueName: "file"), completion: .file())
   var rootKey: String?
 
-  @Option(help: "How many days the certificates are valid (default: as long as the authority).")
+  @Option(help: "How many days the certificates are valid (default: as long as the intermediate CA).")
   var days: Int?
 
   func validate() throws {

@@ -8,26 +8,31 @@ internal import Trust
 struct Request: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "request",
-    abstract: "Makes the keys of a new process, and prints its request for a credential.",
+    abstract: "Create the keys of a new node, and print its request for a credential.",
     discussion: """
-      Send the request to a person with an authority, who runs 'btrpc process add PATH --services … --request FILE'. \
-      Give the output of that command to 'btnode join'. The request is not secret.
+      EXAMPLES:
+        btnode request --dir node2 --listen 10.0.0.2:7777 > node2.request
 
-      In the directory of an existing node, the request is for its present keys. Use this to renew a credential if the \
-      authority is on another machine ('btrpc process add --replace …').
+      This is the first step of adding a node without an invitation code. Send the request, which is not secret, to \
+      the domain's owner or another user with an intermediate CA. That user runs 'btrpc process add' and sends the \
+      output back. Install the output with 'btnode join'.
+
+      DETAILS:
+      If the directory already has a node, the request is for its current keys. Use this to renew a credential when \
+      the intermediate CA is on another machine. There, run 'btrpc process add' with --replace.
       """)
 
   @OptionGroup var directoryOption: DirectoryOption
 
   @Option(
-    help: ArgumentHelp("Where the process will listen; port 0 chooses a free port.", valueName: "host:port"),
+    help: ArgumentHelp("Where the node will listen; port 0 chooses a free port.", valueName: "host:port"),
     transform: ListenAddress.parseArgument)
   var listen: ListenAddress?
 
   @Option(
     help: ArgumentHelp(
-      "The address that other machines connect to, if it differs from the one that the process "
-        + "listens on.", valueName: "host:port"),
+      "The address that other machines connect to, if it differs from the one that the node listens on.",
+      valueName: "host:port"),
     transform: NetworkAddress.parseArgument)
   var advertise: NetworkAddress?
 

@@ -10,38 +10,39 @@ internal import Trust
 struct Setup: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "setup",
-    abstract: "Sets up this machine, as the first of a new domain, or in a domain that it was invited to.",
+    abstract: "Set up a node on this machine, in a new domain or an existing one.",
     discussion: """
-      Asks for the code that 'btrpc process invite' shows on the owner's machine. Press Enter instead to make a new \
-      domain. With --code or --new, it asks nothing.
-
-      With root, systemd and the package, the process is started now and whenever the machine starts. Otherwise, the \
-      command for starting it is printed. The output also shows how to do the same step by step.
-
       EXAMPLES:
         sudo btnode setup
         btnode setup --new --dir home --listen 127.0.0.1:7777
         btnode setup --code K7QM-4XRP-9WTN-2HVCT@10.0.0.2 --dir node2
+
+      The command asks for an invitation code. On your first machine, press Enter to create a new domain. To join an \
+      existing domain, enter the code that 'btrpc process invite' shows on the owner's machine. With --new or --code, \
+      the command asks nothing.
+
+      If you are root, and systemd and the Blocktree package are installed, the node starts now and at every boot. \
+      Otherwise, the output shows the command that starts it. The output also shows how to do the same setup by hand.
       """)
 
   @Option(
     help: "The code that 'btrpc process invite' shows, or '-' to read it from standard input (default: ask for it).")
   var code: String?
 
-  @Flag(help: "Make a new domain.")
+  @Flag(help: "Create a new domain.")
   var new = false
 
   @Option(
     name: [.customLong("dir"), .short],
     help: ArgumentHelp(
-      "The node's directory (default: the name of the process, in /var/lib/blocktree or ~/.local/share/blocktree)."
+      "The node's directory (default: the name of the node, in /var/lib/blocktree or ~/.local/share/blocktree)."
     ),
     completion: .directory)
   var directory: String?
 
   @Option(
     help: ArgumentHelp(
-      "Where the process listens; port 0 chooses a free port (default: all addresses, port 7777 or the next free one).",
+      "Where the node listens; port 0 chooses a free port (default: all addresses, port 7777 or the next free one).",
       valueName: "host:port"), transform: ListenAddress.parseArgument)
   var listen: ListenAddress?
 
@@ -52,13 +53,13 @@ struct Setup: AsyncParsableCommand {
     transform: NetworkAddress.parseArgument)
   var advertise: NetworkAddress?
 
-  @Option(help: "For a new domain: the name of this process, in the root directory (default: node1).")
+  @Option(help: "For a new domain: the name of this node, in the root directory (default: node1).")
   var name: String?
 
-  @Option(help: "For a new domain: the name of the person, in the root directory (default: owner).")
+  @Option(help: "For a new domain: the name of the user, in the root directory (default: owner).")
   var user: String?
 
-  @Flag(help: "Do not start the process.")
+  @Flag(help: "Do not start the node.")
   var noStart = false
 
   func validate() throws {

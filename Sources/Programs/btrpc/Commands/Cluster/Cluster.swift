@@ -8,7 +8,16 @@ internal import BlocktreeSchema
 /// `btrpc cluster`
 struct ClusterCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "cluster", abstract: "Manage a cluster: the processes that store the same directory together.",
+    commandName: "cluster",
+    abstract: "Manage a cluster: the nodes that store the same directory.",
+    discussion: """
+      EXAMPLES:
+        btrpc cluster status
+        btrpc cluster scrub --wait
+
+      The nodes of a cluster replicate their data with Raft. One of them is the leader, and a write succeeds once a \
+      quorum (more than half of the nodes) has stored it. If the domain has several clusters, choose one with --path.
+      """,
     subcommands: [
       ClusterStatusCommand.self,
       ClusterTransfer.self,
@@ -24,15 +33,14 @@ struct ClusterCommand: AsyncParsableCommand {
 struct ClusterTransfer: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "transfer",
-    abstract: "Transfer leadership to another process.",
+    abstract: "Make another node the leader.",
     discussion: """
-      Clients only notice a short delay. This is not needed before stopping a process, which hands over by itself. \
-      Only the owner of the directory that the cluster serves can do this.
-
       EXAMPLES:
         btrpc cluster transfer
         btrpc cluster transfer --to /node2
-        btrpc cluster transfer --path /site-b
+
+      Clients notice only a short delay. You do not need this before you stop a node, because a leader hands over \
+      automatically when it shuts down. Only the owner of the cluster's directory can do this.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -41,7 +49,7 @@ struct ClusterTransfer: ClientCommand {
 
   @Option(
     help: ArgumentHelp(
-      "The new leader (default: the process whose log is most up to date).", valueName: "process"),
+      "The new leader (default: the node whose log is most up to date).", valueName: "process"),
     completion: RemotePath.completion, transform: RemotePath.parse)
   var to: RemotePath?
 

@@ -9,22 +9,22 @@ internal import BlocktreeSchema
 struct ClusterRaiseFormat: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "raise-format",
-    abstract: "Let a cluster store data in formats that earlier releases cannot read.",
+    abstract: "Upgrade a cluster's storage format, to enable newer features.",
     discussion: """
-      Some features need a new storage format. The manual says which format level they need. 'btrpc cluster status' \
-      shows the level of the cluster, and whether all its processes support a higher one.
-
-      This cannot be undone: earlier releases cannot open the cluster's data afterwards, so you cannot go back to them. \
-      All processes of the cluster must be running. Only the owner of the directory that the cluster serves, and the \
-      owner of the root directory, can do this.
-
-      The command waits about ten seconds for all processes to apply the level, and names those that have not. \
-      It succeeds even then, and JSON lists them as unconfirmedProcesses. They apply the level when they catch up; \
-      until then, an earlier release can open their stores. Run the command again to check.
-
       EXAMPLES:
         btrpc cluster raise-format
         btrpc cluster raise-format --level 2 --path /site-b
+
+      Some features need a newer storage format, and the manual says which format level. 'btrpc cluster status' shows \
+      the current level, and whether all nodes support a higher one.
+
+      This cannot be undone: earlier releases cannot open the data afterwards, so you cannot downgrade to them. All \
+      nodes of the cluster must be running. Only the owner of / or of the cluster's directory can do this.
+
+      DETAILS:
+      The command waits about ten seconds for all nodes to apply the level. It names the nodes that have not \
+      (unconfirmedProcesses in JSON), but still succeeds. Those nodes apply the level when they catch up, and until \
+      then an earlier release can open their stores. Run the command again to check.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -9,35 +9,36 @@ internal import BlocktreeSchema
 struct ClusterRecover: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "recover",
-    abstract: "Let one process continue its cluster alone, after most processes were lost for good.",
+    abstract: "Restart a cluster from one node, after its quorum was lost permanently.",
     discussion: """
-      A cluster stops without a majority of its processes, and normally continues when they come back. If they are \
-      lost for good, this command lets the process at --address continue alone, with the data that it has. It needs \
-      the root principal's key, the file from 'btnode setup'. Without --root-key it changes nothing and shows the \
-      processes that are left: choose the one with the longest log.
-
-      Every acknowledged change is stored by a majority. If you choose the right process, only changes that none of \
-      the remaining processes has are lost.
-
-      Former members that come back discard their state as soon as one of them reaches the recovered process, and copy \
-      its state. They keep the old store beside the new one, named generation-1.superseded-... Lost processes stay on \
-      the list until 'btrpc process remove'.
-
-      If the recovered store is later reset to a state before the recovery, the process refuses to start. Move the \
-      store away, and let it rejoin; if it is alone, restore a backup. Without a backup, keep the store and remove \
-      completedRecovery from node.json: the process repeats the recovery, and all later changes are lost.
-
       EXAMPLES:
-        btrpc --address 10.0.0.3:7001 cluster recover
-        btrpc --address 10.0.0.3:7001 cluster recover --root-key /media/safe/root-key.pem
+        btrpc --address 10.0.0.3:7777 cluster recover
+        btrpc --address 10.0.0.3:7777 cluster recover --root-key root-key.pem
+
+      A cluster stops without a quorum, and continues when enough nodes come back. Use this command only if they never \
+      will. It lets the node at --address continue alone, with the data that it has.
+
+      First run the command without --root-key. It then changes nothing, and shows the remaining nodes. Choose the one \
+      with the longest Raft log, and run the command again with the root key from 'btnode setup'. Every confirmed \
+      change was stored by a quorum, so with that node you lose only the changes that no remaining node has.
+
+      DETAILS:
+      If other nodes come back, they discard their data as soon as one of them reaches the recovered node, and copy \
+      its data. They keep the old store beside the new one, as generation-1.superseded-... Lost nodes stay on the list \
+      of members until 'btrpc process remove'.
+
+      If the recovered node's store is later rolled back to before the recovery, the node refuses to start. Move the \
+      store away, and let the node rejoin. If it is the only node, restore a backup. If you have no backup, keep the \
+      store and remove completedRecovery from node.json. The node then repeats the recovery, and all later changes are \
+      lost.
       """)
 
   @OptionGroup var options: GlobalOptions
 
-  @Option(help: ArgumentHelp("The root principal's key.", valueName: "file"), completion: .file())
+  @Option(help: ArgumentHelp("The root key.", valueName: "file"), completion: .file())
   var rootKey: String?
 
-  @Flag(help: "Recover despite the objections that are shown. Changes that only other processes have are lost.")
+  @Flag(help: "Recover despite the objections that are shown. Changes that only other nodes have are lost.")
   var acceptLoss = false
 
   private struct Survey: Encodable {

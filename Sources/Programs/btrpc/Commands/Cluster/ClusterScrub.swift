@@ -10,35 +10,36 @@ internal import BlocktreeSchema
 struct ClusterScrub: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "scrub",
-    abstract: "Verify the data of each process of a cluster now, and repair damage.",
+    abstract: "Verify the data on each node now, and repair damage.",
     discussion: """
-      Each process slowly verifies its own copy from time to time. This command starts a pass at once, at all \
-      processes, or with --address only at the process there. Damaged data is repaired from the other processes. \
-      'btrpc cluster status' shows the progress, and damage that cannot be repaired. Only the owner of the directory \
-      that the cluster serves can do this.
-
-      With --wait, the command ends when all processes are done, with status 1 if damage is left.
-
-      The weekly pass reads 8 MiB/s, or faster to end within six days. It continues after a restart, up to eight times \
-      as fast to make up for lost time.
-
       EXAMPLES:
         btrpc cluster scrub --wait
         btrpc cluster scrub --path /site-b
         btrpc cluster scrub --rate 100 --address 192.0.2.7:7777
+
+      Each node slowly verifies its own data once a week, and repairs damage from the other nodes. This command starts \
+      such a pass now, on all nodes or only on the one at --address. 'btrpc cluster status' shows the progress, and \
+      any damage that cannot be repaired.
+
+      With --wait, the command returns when all nodes are done, with exit status 1 if damage remains. Only the owner \
+      of the cluster's directory can do this.
+
+      DETAILS:
+      The weekly pass reads 8 MiB/s, or faster if it must to finish within six days. After a restart, it continues up \
+      to eight times as fast to make up for lost time.
       """)
 
   @OptionGroup var options: GlobalOptions
 
   @OptionGroup var scope: ClusterScope
 
-  @Flag(help: "Wait until all processes are done, and print the results.")
+  @Flag(help: "Wait until all nodes are done, and print the results.")
   var wait = false
 
   @Option(
     name: .customLong("rate"),
     help: ArgumentHelp(
-      "How fast, in MiB a second or as in 500K/s (default: as each process is set).", valueName: "rate"),
+      "How fast, in MiB a second or as in 500K/s (default: as each node is set).", valueName: "rate"),
     transform: {
       try SizeArgument.parse($0.hasSuffix("/s") ? String($0.dropLast(2)) : $0, unit: 1 << 20, in: 0...1 << 40)
     })

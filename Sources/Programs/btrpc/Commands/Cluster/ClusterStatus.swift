@@ -10,21 +10,26 @@ internal import BlocktreeSchema
 struct ClusterStatusCommand: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "status",
-    abstract: "Show the state of a cluster and of each of its processes.",
+    abstract: "Show the state of a cluster and of each of its nodes.",
     discussion: """
-      Lag is the number of log entries that a process has not yet confirmed to the leader, and Heard is how long ago \
-      the leader last heard from it. Only a leader knows these. Each process reports the other columns itself; they \
-      are empty if it does not answer within two seconds. 'btrpc cluster raise-format' explains the format level.
-
-      Applied is the last log entry that a process has applied, and Scrubbed is when it last verified all its data.
-
-      The progress of catching up (catchUp in JSON) includes the data that the process already has. It stays at 0 \
-      until the records of all files are compared.
-
       EXAMPLES:
         btrpc cluster status
         btrpc cluster status --path /site-b
-        btrpc --json cluster status | jq -r '.members[] | select(.lag > 1000).process'
+        btrpc --json cluster status | jq '.members[] | select(.lag > 1000).process'
+
+      A healthy cluster has one leader, and followers with little or no lag. The columns that need explaining are:
+
+        Lag        Raft log entries that the node has not yet confirmed
+        Heard      time since the leader last heard from the node
+        Applied    the last log entry that the node has applied
+        Scrubbed   when the node last verified all its data
+
+      DETAILS:
+      Only a leader knows Lag and Heard. Each node reports the other columns itself, and they are empty if it does not \
+      respond within two seconds. 'btrpc help cluster raise-format' explains the format level.
+
+      The progress of a node that is catching up (catchUp in JSON) includes the data that it already has. It stays at \
+      0 until the records of all files are compared.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -10,24 +10,28 @@ internal import Trees
 struct ConnectCommand: ClientCommand {
   static let configuration: CommandConfiguration = CommandConfiguration(
     commandName: "connect",
-    abstract: "Give Blocktree's own API, or an exposed service, a local address for any gRPC client.",
+    abstract: "Serve Blocktree's API, or an exposed service, at a local address.",
     discussion: """
-      Clients call the address without TLS or metadata, and act as the profile's principal. btrpc finds the right \
-      nodes, also behind NAT, and moves to another one when one fails.
-
-      Without --service, the address serves the filesystem, discovery, relay and sector services, with health and \
-      reflection. It has all of your rights, so it must be a Unix socket. A change by path is applied once, or its error has \
-      the trailer blocktree-may-be-done. A message is never sent twice.
-
-      With --scope and --service, the address leads to a server of 'btrpc expose'. btrpc sends a call again only if no \
-      server can have begun it. It waits for a domain that is down, and prints the address when a node has answered.
-
-      Only your user can use a Unix socket. Every user of this machine can use a port.
-
       EXAMPLES:
         btrpc connect unix:blocktree.sock
         btrpc connect --scope /site --service stock unix:stock.sock
         btrpc connect --scope /site --service etcd 127.0.0.1:2379
+
+      Any gRPC client can call this address, without TLS or metadata, and acts with your identity. btrpc finds the \
+      right nodes, also behind NAT, and fails over to another one if a node fails.
+
+      Without --service, the address serves Blocktree's filesystem, discovery, relay and sector services, with health \
+      checks and reflection. With --scope and --service, it leads to a server from 'btrpc expose'.
+
+      Only your own user can use a Unix socket, but every user of this machine can use a port. Blocktree's API gives \
+      all of your rights, so it is served only on a Unix socket.
+
+      DETAILS:
+      In Blocktree's API, a change by path is applied once. If the result is unknown, the error has the trailer \
+      blocktree-may-be-done. A message is never sent twice.
+
+      For an exposed service, btrpc retries a call only if no server can have begun it. It waits for a domain that is \
+      down, and prints the address once a node has responded.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -10,35 +10,38 @@ internal import Trees
 struct ExposeCommand: ClientCommand {
   static let configuration: CommandConfiguration = CommandConfiguration(
     commandName: "expose",
-    abstract: "Put a gRPC server into the domain, under a scope and a name.",
+    abstract: "Make a local gRPC server available in the domain.",
     discussion: """
-      btrpc dials the processes of the scope, so the server can be behind a router. Any gRPC client can then call \
-      it through 'btrpc connect'. The server gets the caller's verified path in the metadata blocktree-caller.
-
-      The server must not use TLS. The processes of the scope can read the calls. The server trusts them, and every \
-      program that can reach its socket.
-
-      btrpc calls grpc.health.v1.Health/Check every second; the server need not implement it. A server that reports \
-      NOT_SERVING gets no new calls. One that does not answer gets them only if no other server answers.
-
-      btrpc prints one line when calls pass, and waits for a server or a domain that is down.
-
-      For ten seconds after the only 'btrpc expose' that allows a caller has ended, that caller gets NOT_EXPOSED \
-      instead of PERMISSION_DENIED, so its calls outlast a restart.
-
-      The health check names the empty service. The server always sees the :authority localhost, so it cannot route by \
-      host name. If it resets a call, CANCEL becomes CANCELLED, ENHANCE_YOUR_CALM becomes RESOURCE_EXHAUSTED, and \
-      INADEQUATE_SECURITY becomes PERMISSION_DENIED. Other codes, except REFUSED_STREAM, become INTERNAL.
-
       EXAMPLES:
         btrpc expose --scope /site --service stock 127.0.0.1:50051
-        btrpc expose --scope /site --service stock --allow /users/sales unix:stock.sock
+        btrpc expose --scope /site --service stock --allow /sales unix:stock.sock
+
+      btrpc connects to the nodes of the scope, and passes their calls on to your server, so the server can be behind \
+      NAT. Any gRPC client can then call it through 'btrpc connect'. The server gets the caller's verified path in the \
+      metadata blocktree-caller.
+
+      The server must not use TLS. The nodes of the scope can read the calls. The server trusts these nodes, and every \
+      program that can reach its socket.
+
+      btrpc prints one line when it is ready for calls. If the server or the domain is down, it waits.
+
+      DETAILS:
+      btrpc calls grpc.health.v1.Health/Check every second, with an empty service name. The server need not implement \
+      it. A server that reports NOT_SERVING gets no new calls. A server that does not respond gets calls only if no \
+      other server responds.
+
+      When the only 'btrpc expose' that allows a caller ends, that caller gets NOT_EXPOSED instead of \
+      PERMISSION_DENIED for ten seconds. This lets its calls survive a restart.
+
+      The server always sees localhost as the :authority, so it cannot route by host name. If it resets an HTTP/2 \
+      stream, CANCEL becomes CANCELLED, ENHANCE_YOUR_CALM becomes RESOURCE_EXHAUSTED, and INADEQUATE_SECURITY becomes \
+      PERMISSION_DENIED. Other codes, except REFUSED_STREAM, become INTERNAL.
       """)
 
   @OptionGroup var options: GlobalOptions
 
   @Option(
-    help: ArgumentHelp("The directory whose processes offer the service.", valueName: "path"),
+    help: ArgumentHelp("The directory whose nodes offer the service.", valueName: "path"),
     completion: RemotePath.completion, transform: RemotePath.parse)
   var scope: RemotePath
 
@@ -47,7 +50,8 @@ struct ExposeCommand: ClientCommand {
 
   @Option(
     help: ArgumentHelp(
-      "Allow only this principal, or those below this directory; may be repeated (default: all principals).",
+      "Allow only this user or program, or those below this directory; may be repeated (default: everyone in the "
+        + "domain).",
       valueName: "path"), completion: RemotePath.completion, transform: RemotePath.parse)
   var allow: [RemotePath] = []
 

@@ -7,11 +7,20 @@ internal import BlocktreeClient
 /// `btrpc find`
 struct FindProcessesCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "find", abstract: "Find the processes that host a service, by path.",
+    commandName: "find",
+    abstract: "Find the nodes and programs that host a service, by path.",
     discussion: """
-      You need permission to read the scope. The answer includes credentials that name the service, even if their \
-      programs do not run. It is marked as stale if a process does not answer in two seconds. Clients cache it for two \
-      seconds.
+      EXAMPLES:
+        btrpc find nearest --scope /home/ann --service filesystem
+        btrpc find contained --scope /site-b
+
+      This is the lookup that clients use for service discovery. To search for files instead, use 'btrpc tree' or a \
+      mount.
+
+      DETAILS:
+      You need permission to read the scope. The result includes every credential that names the service, even if its \
+      program is not running. It is marked as stale if a node does not respond within two seconds. Clients cache it \
+      for two seconds.
       """,
     subcommands: [FindProcessesInDirectory.self, FindNearestProcesses.self])
 }
@@ -29,7 +38,7 @@ struct FindProcessesOptions: ParsableArguments {
     completion: .list(["filesystem", "sector"]))
   var service: String?
 
-  @Flag(help: "Print each process that was asked, and its answer, on standard error.")
+  @Flag(help: "Print each node that was asked, and its response, on standard error.")
   var explain = false
 
   func run(_ kind: FindKind, _ client: Client, json: Bool) async throws {
@@ -64,12 +73,12 @@ struct FindProcessesOptions: ParsableArguments {
 struct FindProcessesInDirectory: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "contained",
-    abstract: "Find all processes directly in a directory.",
+    abstract: "Find the nodes and programs directly in a directory.",
     discussion: """
-      Exit status: 0 when processes were found, 1 when there are none.
-
       EXAMPLES:
         btrpc find contained --scope /site-b --service sector
+
+      The command looks neither above nor below the directory. The exit status is 1 if it finds nothing.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -85,13 +94,14 @@ struct FindProcessesInDirectory: ClientCommand {
 struct FindNearestProcesses: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "nearest",
-    abstract: "Find the processes in the nearest directory that has any, at or above a path.",
+    abstract: "Find the nodes and programs that are nearest to a path.",
     discussion: """
-      Exit status: 0 when processes were found, 1 when there are none.
-
       EXAMPLES:
         btrpc find nearest --scope /site-b/home/ann --service filesystem
-        btrpc find nearest --scope /site-b --service filesystem --anonymous --explain
+        btrpc find nearest --scope /site-b --service filesystem --explain
+
+      The command goes up from the path, and stops at the first directory that has a match. With --service filesystem, \
+      it shows which nodes serve a file. The exit status is 1 if it finds nothing.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -199,13 +209,14 @@ struct FindReport: Encodable {
 struct RoutesCommand: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "routes",
-    abstract: "List which processes serve which directory, as cached by a process.",
+    abstract: "Show a node's cache of which nodes serve which directory.",
     discussion: """
-      Choose the process with --address. Only the owner of the directory that has the process's credential can do this.
-
       EXAMPLES:
         btrpc routes
-        btrpc --address 10.0.0.3:7001 --json routes | jq -r '.routes[].scope'
+        btrpc --address 10.0.0.3:7777 --json routes | jq -r '.routes[].scope'
+
+      Use this to debug service discovery. Choose the node with --address. Only the owner of the directory that \
+      contains the node's credential can do this.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -11,22 +11,25 @@ private import Synchronization
 struct ForwardCommand: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "forward",
-    abstract: "Open a port on this machine that leads to a process, for any gRPC client.",
+    abstract: "Forward a local port to one node, for any gRPC client.",
     discussion: """
-      The process may be behind a router: btrpc reaches it as for its own calls, through a relay if necessary. Clients \
-      connect with TLS to the address that is printed, and btrpc cannot read what they say. They must verify the \
-      certificate with the profile's root.pem, and expect the printed TLS name in place of the host name. They can use \
-      a client certificate, such as the profile's credential.pem with key.pem; without one they are anonymous.
-
-      The port stays open until Ctrl-C or SIGTERM. With a command, it is open while the command runs. The command gets \
-      the address and the TLS name in BLOCKTREE_FORWARD_ADDRESS and BLOCKTREE_FORWARD_TLS_NAME, and its exit status is \
-      returned. If the process moves or restarts, new connections find it.
-
       EXAMPLES:
         btrpc forward /site-b/nas1
         btrpc forward /site-b/nas1 --port 7001
-        btrpc --json forward /site-b/nas1
         btrpc forward /site-b/nas1 -- python3 client.py
+
+      The node can be behind NAT: btrpc reaches it through a relay if necessary. TLS runs between your client and the \
+      node, so btrpc cannot read the calls. If you do not need that, 'btrpc connect' is simpler.
+
+      The client must verify the node's certificate with the profile's root.pem, and expect the printed TLS name \
+      instead of the host name. To identify itself, it can use the profile's credential.pem and key.pem. Without a \
+      client certificate, it is anonymous.
+
+      DETAILS:
+      The port stays open until Ctrl-C or SIGTERM. If the node moves or restarts, new connections find it again.
+
+      With a command after --, the port is open while the command runs, and btrpc returns its exit status. The command \
+      gets the address in BLOCKTREE_FORWARD_ADDRESS, and the TLS name in BLOCKTREE_FORWARD_TLS_NAME.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -40,7 +43,7 @@ struct ForwardCommand: ClientCommand {
   var bind = "127.0.0.1"
 
   @Argument(
-    help: ArgumentHelp("The process.", valueName: "path"), completion: RemotePath.completion,
+    help: ArgumentHelp("The node.", valueName: "path"), completion: RemotePath.completion,
     transform: RemotePath.parse)
   var process: RemotePath
 

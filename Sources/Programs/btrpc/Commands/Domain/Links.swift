@@ -8,20 +8,21 @@ internal import BlocktreeClient
 struct ConnectionsCommand: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "links",
-    abstract: "List the open connections of a process, with their kind, age, traffic and round trip.",
+    abstract: "List a node's open connections, with their kind, age, traffic and latency.",
     discussion: """
-      Without a path, this is the process that answers. Only the owner of the directory that has the process's \
-      credential can do this.
-
       EXAMPLES:
         btrpc links
-        btrpc --json links /site-b/nas1 | jq -r '.connections[] | select(.kind == "relayed").peer'
+        btrpc --json links /node2 | jq '.connections[] | select(.kind == "relayed")'
+
+      Use this to see whether a node behind NAT is connected directly or through a relay. Without a path, the command \
+      asks the first node that responds. Only the owner of the directory that contains the node's credential can do \
+      this.
       """)
 
   @OptionGroup var options: GlobalOptions
 
   @Argument(
-    help: ArgumentHelp("The process.", valueName: "path"), completion: RemotePath.completion,
+    help: ArgumentHelp("The node.", valueName: "path"), completion: RemotePath.completion,
     transform: RemotePath.parse)
   var process: RemotePath?
 

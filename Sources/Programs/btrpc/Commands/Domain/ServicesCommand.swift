@@ -7,19 +7,24 @@ internal import Trees
 /// `btrpc services`
 struct ServicesCommand: ClientCommand {
   static let configuration: CommandConfiguration = CommandConfiguration(
-    commandName: "services", abstract: "List the services that programs host in a directory.",
+    commandName: "services",
+    abstract: "List the services that programs host in a directory.",
     discussion: """
-      An exposed gRPC server has a line for each process, with the principal that exposes it and its health: serving, \
-      late, not-serving, down or stopping. In JSON these are `servers`; `hosts` has only services that take calls.
-
-      Exit status: 0 when the list is complete, even if it is empty; 1 when the programs of a process may be missing.
-
-      The list needs permission to read the scope, and a quorum there, even while calls still pass. A process that \
-      does not answer in two seconds is named.
-
       EXAMPLES:
         btrpc services --scope /site-b
         btrpc --json services --scope / --service shout | jq -r '.hosts[].actor'
+
+      The list shows services from 'btrpc message serve', 'btrpc expose' and the client libraries. An exposed gRPC \
+      server has a line for each node, with the user or program that exposes it, and its health: serving, late, \
+      not-serving, down or stopping.
+
+      DETAILS:
+      In JSON, exposed servers are in 'servers', and 'hosts' has only the services that accept calls.
+
+      You need permission to read the scope. Its cluster must have a quorum, although calls can work without one. The \
+      command names each node that does not respond within two seconds.
+
+      The exit status is 0 if the list is complete, even if it is empty, and 1 if a node's programs may be missing.
       """)
 
   @OptionGroup var options: GlobalOptions

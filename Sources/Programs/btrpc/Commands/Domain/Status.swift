@@ -9,11 +9,15 @@ internal import BlocktreeSchema
 struct ProcessStatusCommand: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "status",
-    abstract: "Show the state of the process that answers.",
+    abstract: "Show the state of one node.",
     discussion: """
       EXAMPLES:
         btrpc status
+        btrpc --address 10.0.0.3:7777 status
         btrpc --json status | jq .diskBytesFree
+
+      The command describes the first node that responds, or the one at --address. For all nodes of a cluster, use \
+      'btrpc cluster status'.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -10,16 +10,16 @@ struct TasksCommand: ClientCommand {
     commandName: "tasks",
     abstract: "List background tasks for files and directories.",
     discussion: """
-      These are new keys (revoke, rekey) and directories that are taken back from their clusters (process drain), at \
-      or below the path. Running and recently finished tasks are shown. Only the owner of the path or of the root \
-      directory can do this.
-
-      With --wait, the command ends when all running tasks have ended, with status 1 if any of them is incomplete.
-
       EXAMPLES:
         btrpc tasks
         btrpc tasks /projects --wait
         btrpc --json tasks | jq '.[] | select(.state == "waiting") | .problem'
+
+      'btrpc revoke', 'btrpc rekey' and 'btrpc process drain' leave work that the nodes do in the background. This \
+      command shows the running and recently finished tasks at or below a path. Only the owner of the path or of / can \
+      do this.
+
+      With --wait, it returns when all running tasks have ended, with exit status 1 if any is incomplete.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -62,28 +62,29 @@ struct TasksCommand: ClientCommand {
 struct ClusterDrain: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "drain",
-    abstract: "Take a directory back from its cluster, so that its processes can be removed.",
+    abstract: "Move a directory's data from its own cluster to the parent's cluster.",
     discussion: """
-      Moves the data of the directory's cluster to the cluster of the parent directory. Files can be read and written \
-      meanwhile; only at the end, writes wait for a moment. The processes of the parent directory do this in the \
-      background; see 'btrpc tasks'. Afterwards, remove each process with 'btrpc process remove'.
-
-      The data must fit within the limits on space of the parent cluster. The directory keeps its own limits; the \
-      command names those that end or change.
-
-      With --wait, the command ends when the move has ended, with status 1 if it was cancelled or is incomplete.
-
-      Only the owner of the directory or of the root directory can do this.
-
-      Both clusters must have the same sector size. The drain deletes nothing from the trash to fit. If the data stops \
-      fitting, it deletes its copies and waits, and 'btrpc tasks' names the limit: make room, raise it, or cancel.
-
-      Locks are lost, and extend the final wait by up to ten seconds, until their holders have stopped. A watch \
-      reports 'lost' or 'names', and continues.
-
       EXAMPLES:
         btrpc process drain /site-b --wait
         btrpc process drain /site-b --cancel
+
+      Use this before you remove the last nodes of a directory. The parent's nodes move the data in the background; \
+      'btrpc tasks' shows the progress. You can read and write files meanwhile, and writes pause only briefly at the \
+      end. Afterwards, remove each node with 'btrpc process remove'.
+
+      Only the owner of the directory or of / can do this.
+
+      DETAILS:
+      With --wait, the exit status is 1 if the move was cancelled or is incomplete.
+
+      Both clusters must have the same sector size, and the data must fit within the parent cluster's quotas. The \
+      directory keeps its own quotas, and the command names any that end or change.
+
+      The move never empties the trash to make the data fit. If the data stops fitting, the move deletes its copies \
+      and waits, and 'btrpc tasks' names the quota. Free some space, raise the quota, or cancel.
+
+      Locks in the directory are lost. Their holders must stop first, which extends the final pause by up to ten \
+      seconds. 'btrpc watch' reports 'lost' or 'names', and continues.
       """)
 
   @OptionGroup var options: GlobalOptions

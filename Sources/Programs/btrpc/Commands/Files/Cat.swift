@@ -10,13 +10,15 @@ struct Cat: ClientCommand {
     commandName: "cat",
     abstract: "Print files to standard output.",
     discussion: """
-      With --sealed, sealed sectors are fetched from the processes that store them, and verified and decrypted here, \
-      with the key that 'btrpc grant --key' gave you for the file or a directory above it.
-
       EXAMPLES:
-        btrpc cat /etc/motd
-        btrpc cat --offset 1048576 --count 4096 /disk.img | xxd
+        btrpc cat /home/ann/notes.txt
+        btrpc cat --offset 1M --count 4096 /disk.img | xxd
         btrpc cat --sealed /projects/x/notes.txt
+
+      Normally, a node decrypts the file, and sends it to you over TLS.
+
+      With --sealed, btrpc fetches the encrypted sectors from the nodes that store them, and verifies and decrypts \
+      them on this machine. For this, you need the key of the file or of a directory above it, from 'btrpc grant --key'.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -27,7 +29,7 @@ struct Cat: ClientCommand {
   @Option(help: "Print at most this many bytes.", transform: { try SizeArgument.parse($0) })
   var count: UInt64?
 
-  @Flag(name: .customLong("sealed"), help: "Decrypt here, with your own key.")
+  @Flag(name: .customLong("sealed"), help: "Decrypt on this machine, with your own key.")
   var decryptsLocally = false
 
   @Argument(help: "Files, one after the other.", completion: RemotePath.completion, transform: RemotePath.parse)

@@ -9,14 +9,18 @@ internal import BlocktreeClient
 struct Chmod: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "chmod",
-    abstract: "Change the modes of files.",
+    abstract: "Change the permissions of files.",
     discussion: """
-      A mode is octal, such as 0644, or a change, such as u=rw,g-w,o=,+X. Put -- before a mode that begins with a dash.
-      Modes work as in GNU chmod, but there is no umask, and an octal mode also clears the set-id bits of a directory.
-
       EXAMPLES:
         btrpc chmod 0600 /home/ann/diary.txt
         btrpc chmod -R go-rwx /home/ann/private
+
+      A mode is an octal number such as 0644, or a change such as u=rw,g-w,o=,+X. To give access to particular users, \
+      use 'btrpc share add' or 'btrpc grant'.
+
+      DETAILS:
+      Put -- before a mode that begins with a dash. Modes work as in GNU chmod, with two differences: there is no \
+      umask, and an octal mode also clears the setuid and setgid bits of a directory.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -50,13 +54,13 @@ struct Chown: ClientCommand {
     commandName: "chown",
     abstract: "Change the owners and groups of files.",
     discussion: """
-      An owner is the path of a credential, and a group is the path of a directory. Only the owner of / may give a \
-      file to another owner.
-
       EXAMPLES:
-        btrpc chown /home/bob /projects/x
-        btrpc chown -R /home/bob:/teams/x /projects/x
+        btrpc chown /people/bob /projects/x
+        btrpc chown -R /people/bob:/teams/x /projects/x
         btrpc chown :/teams/x /projects/x
+
+      Owners and groups are paths. An owner is the path of a user or node. A group is a directory, and its members are \
+      all users and nodes below it. Only the owner of / can give a file to another owner.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -9,7 +9,9 @@ internal import Trees
 struct CopySelectionOptions: ParsableArguments {
   @Flag(
     name: .long,
-    help: "Skip files of the same size and modification time. Replaces newer files, but names them. Implies -p.")
+    help: ArgumentHelp(
+      "Skip files of the same size and modification time. Newer files at the destination are reported and "
+        + "replaced. Implies -p."))
   var update: Bool = false
 
   @Flag(help: "Like --update, but also skip files that are newer at the destination.")

@@ -9,18 +9,22 @@ private import Synchronization
 struct FindBrokenNames: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "check",
-    abstract: "Find names whose files are missing or damaged.",
+    abstract: "Find files that are missing or damaged.",
     discussion: """
-      Checks a directory and everything below it that you may list. Symbolic links are not followed. Contents are \
-      read only where 'btrpc cluster status' shows you damage, so run 'btrpc cluster scrub --wait' first. If the \
-      status cannot list all damage, all files of that cluster are read.
-
-      Exit status: 0 when nothing is wrong, or all problems were removed; 1 when problems are left.
-
       EXAMPLES:
         btrpc check
         btrpc check --remove /home/ann
         btrpc --json check / | jq -r '.[] | select(.problem == "missing") | .path'
+
+      The command checks a directory, and everything below it that you may list. It reads only the files for which \
+      'btrpc cluster status' shows damage. So run 'btrpc cluster scrub --wait' first, which looks for damage on the \
+      disks.
+
+      DETAILS:
+      If the cluster's status cannot list all damage, the command reads all files of that cluster. Symbolic links are \
+      not followed.
+
+      The exit status is 0 if nothing is wrong or all problems were removed, and 1 if problems remain.
       """)
 
   @OptionGroup var options: GlobalOptions

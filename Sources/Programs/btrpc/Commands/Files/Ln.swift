@@ -8,16 +8,19 @@ internal import BlocktreeClient
 struct Ln: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "ln",
-    abstract: "Give files other names, or make symbolic links.",
+    abstract: "Create hard links and symbolic links.",
     discussion: """
       EXAMPLES:
         btrpc ln /data/report.pdf /home/ann/report.pdf
         btrpc ln -s ../data /home/ann/data
+
+      Name the existing file first, and the new name second. A hard link is a second name for the same file, and must \
+      be in the same cluster. With -s, the command creates a symbolic link instead.
       """)
 
   @OptionGroup var options: GlobalOptions
 
-  @Flag(name: .shortAndLong, help: "Make a symbolic link, with the target exactly as given.")
+  @Flag(name: .shortAndLong, help: "Create a symbolic link, with the target exactly as given.")
   var symbolic = false
 
   @Flag(name: .shortAndLong, help: "Replace an existing file of that name.")
@@ -25,7 +28,7 @@ struct Ln: ClientCommand {
 
   @Flag(
     name: .customLong("accept-readers"),
-    help: "Allow this even if the keys of the new directory give more people access to the file.")
+    help: "Allow this even if the keys of the new directory give more users access to the file.")
   var acceptsMoreReaders = false
 
   @Argument(help: "The file that gets the new name, or the target of the symbolic link.")

@@ -8,22 +8,24 @@ internal import BlocktreeClient
 struct Mkdir: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "mkdir",
-    abstract: "Make directories.",
+    abstract: "Create directories.",
     discussion: """
       EXAMPLES:
         btrpc mkdir /home/ann/photos
         btrpc mkdir -p -m 0700 /home/ann/private/keys
+
+      New directories have mode 755, so other users can list them. Use -m 0700 for a private directory.
       """)
 
   @OptionGroup var options: GlobalOptions
 
-  @Flag(name: .shortAndLong, help: "Also make missing parent directories; accept existing directories.")
+  @Flag(name: .shortAndLong, help: "Also create missing parent directories; accept existing directories.")
   var parents = false
 
   @Option(name: .shortAndLong, help: "The mode of the new directories (default: 755).")
   var mode: ModeExpression?
 
-  @Argument(help: "The directories to make.", completion: RemotePath.completion, transform: RemotePath.parse)
+  @Argument(help: "The directories to create.", completion: RemotePath.completion, transform: RemotePath.parse)
   var paths: [RemotePath]
 
   func run(_ client: Client) async throws {

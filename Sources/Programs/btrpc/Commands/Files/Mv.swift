@@ -10,23 +10,24 @@ struct Mv: ClientCommand {
     commandName: "mv",
     abstract: "Move and rename files and directories.",
     discussion: """
-      Within a cluster, a rename is atomic. To move files to another cluster's directory, the command copies and then \
-      removes them, as between filesystems. They keep their mode, group, access list and extended attributes, and \
-      also their owner if you own /; otherwise you become the owner. Hard links become separate files.
-
-      Another person's file that leaves a shared folder becomes your private file. A directory with such files becomes \
-      an automatic share, which is open only to you, until you move it into a shared folder again.
-
-      A principal with the key of a directory can read everything in it, whatever the modes. If that would give a file \
-      new readers, it is not moved, unless you own it and use --accept-readers.
-
-      A command never overwrites a file that it has just moved: if two files have the same name, the second is not \
-      moved.
-
       EXAMPLES:
         btrpc mv /home/ann/draft.txt /home/ann/final.txt
         btrpc mv /inbox/1 /inbox/2 /archive
-        btrpc mv /home/ann/photos /site-b/ann
+
+      Within a cluster, a move is an atomic rename. If the destination is in another cluster, the command copies the \
+      files and then removes the originals, as mv does between filesystems.
+
+      DETAILS:
+      Files that move to another cluster keep their mode, group, ACL and extended attributes. You become their owner, \
+      unless you own /. Hard links become separate files.
+
+      If you move another user's file out of a shared folder, it becomes your private file. A directory with such \
+      files becomes an automatic share, with you as the only member, until you move it into a shared folder again.
+
+      A user with the key of a directory can read everything in it, regardless of modes. If a move would give a file \
+      new readers in this way, the command refuses it. The file's owner can allow it with --accept-readers.
+
+      If two files would get the same name, the second is not moved.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -41,7 +42,7 @@ struct Mv: ClientCommand {
 
   @Flag(
     name: .customLong("accept-readers"),
-    help: "Allow this even if the keys of the new directory give more people access to the file.")
+    help: "Allow this even if the keys of the new directory give more users access to the file.")
   var acceptsMoreReaders = false
 
   @Argument(

@@ -9,9 +9,13 @@ internal import BlocktreeClient
 struct QuotaCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "quota",
-    abstract: "Limit the space that a directory or a user may take.",
+    abstract: "Limit the space that a directory or a user can use.",
     discussion: """
-      A change that would exceed a limit is refused. 'btrpc df' shows the limits that apply to a path.
+      EXAMPLES:
+        btrpc quota set /home/ann 50G
+        btrpc quota list
+
+      A write that would exceed a quota is refused. 'btrpc df' shows the quotas that apply to a path.
       """,
     subcommands: [QuotaSet.self, QuotaList.self])
 }
@@ -20,24 +24,28 @@ struct QuotaCommand: AsyncParsableCommand {
 struct QuotaSet: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "set",
-    abstract: "Limit what is stored below a directory, or what a user stores.",
+    abstract: "Set or remove the quota of a directory or a user.",
     discussion: """
-      The limit applies once existing files are counted, which can take minutes in a large domain. The command waits for \
-      that. If you interrupt it, the counting continues. A limit below the present use deletes nothing: files can be \
-      removed, but none can grow.
-
-      With --owner, the path is that of a user or program. All of its files in the cluster count.
-
-      Only the owner of the directory that the cluster serves, and the owner of the root directory, can do this. The \
-      cluster needs format level 2: see 'btrpc cluster raise-format'.
-
-      A renamed directory keeps its limit, which shows the old path until you set it again. The limit of a removed \
-      directory ends when it leaves the trash, or with 'off', which also ends that of a new directory at this path.
-
       EXAMPLES:
         btrpc quota set /home/ann 50G
         btrpc quota set --owner /ann 200G
         btrpc quota set /home/ann off
+
+      A directory's quota covers everything below it. With --owner, the path names a user or program, and the quota \
+      covers all of its files in the cluster. A quota below the current usage deletes nothing: files can still be \
+      removed, but cannot grow.
+
+      Only the owner of / or of the cluster's directory can do this.
+
+      DETAILS:
+      The quota applies once the existing files are counted, which can take minutes in a large domain. The command \
+      waits for that. If you interrupt it, the count continues.
+
+      The cluster needs format level 2; see 'btrpc help cluster raise-format'.
+
+      A renamed directory keeps its quota, but the list shows the old path until you set the quota again. The quota of \
+      a deleted directory ends when the directory leaves the trash. 'off' ends it sooner, along with the quota of any \
+      new directory at the same path.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -167,14 +175,14 @@ struct QuotaSet: ClientCommand {
 struct QuotaList: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "list",
-    abstract: "List all limits of a cluster.",
+    abstract: "List all quotas of a cluster.",
     discussion: """
-      Only the owner of the directory that the cluster serves, and the owner of the root directory, can do this. Other \
-      users see the limits that apply to them with 'btrpc df'.
-
       EXAMPLES:
         btrpc quota list
-        btrpc --json quota list --path /site-b | jq -r '.[] | select(.usedBytes > .limitBytes) | .path'
+        btrpc quota list --path /site-b
+        btrpc --json quota list | jq '.[] | select(.usedBytes > .limitBytes)'
+
+      Only the owner of / or of the cluster's directory can do this. Other users see their own quotas with 'btrpc df'.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -10,23 +10,26 @@ struct Rm: ClientCommand {
     commandName: "rm",
     abstract: "Remove files and directories.",
     discussion: """
-      If the owner of a directory has turned on its trash, removed files are kept there for a while; see 'btrpc \
-      trash'. With --permanent they are deleted at once, together with their former versions.
-
-      With -r, files that you may not remove are reported and stay; the rest is removed. A directory stays as it is if \
-      one below it has a cluster of its own: run 'btrpc process drain' for that one first.
-
-      Removing the credential file of a user or node locks it out for good, so at a terminal the command asks first, \
-      unless you use -f or --json. A user's files and permissions stay with the path, and the next user with this path \
-      inherits them.
-
-      A directory goes to the trash whole if you may remove all its contents, and otherwise file by file. It follows \
-      its own trash setting. If its own trash has files, only --permanent deletes it at once.
-
       EXAMPLES:
         btrpc rm /home/ann/old.txt
         btrpc rm -r /home/ann/build
         btrpc rm --permanent /home/ann/large.iso
+
+      If the directory's trash is turned on, removed files go there, and 'btrpc trash restore' brings them back. \
+      --permanent deletes files at once, together with their previous versions.
+
+      Users and nodes are credential files, and removing such a file locks its holder out permanently. At a terminal, \
+      the command therefore asks first, unless you use -f or --json.
+
+      DETAILS:
+      A removed user's files and permissions stay with the user's path. The next user with this path inherits them.
+
+      With -r, files that you may not remove are reported, and the rest is removed. A directory stays untouched if a \
+      directory below it has a cluster of its own. Run 'btrpc process drain' for that directory first.
+
+      A directory goes to the trash as one item if you may remove everything in it, and otherwise file by file. Its \
+      own trash setting applies, not its parent's. If its own trash still has files, only --permanent deletes it at \
+      once.
       """)
 
   @OptionGroup var options: GlobalOptions

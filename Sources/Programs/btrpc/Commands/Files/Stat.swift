@@ -8,11 +8,14 @@ internal import BlocktreeClient
 struct Stat: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "stat",
-    abstract: "Describe files.",
+    abstract: "Show the details of files and directories.",
     discussion: """
       EXAMPLES:
         btrpc stat /home/ann/notes.txt
         btrpc --json stat /home/ann/notes.txt | jq .version
+
+      The details include the type, size, owner, permissions and times. For a symbolic link, the command describes the \
+      link itself, unless you use -L.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -8,11 +8,18 @@ internal import BlocktreeClient
 struct TrashCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "trash",
-    abstract: "Restore removed files, and set how long they are kept.",
+    abstract: "Restore deleted files, and set how long the trash keeps them.",
     discussion: """
-      The trash keeps removed and replaced files for a while: for 30 days in domains made by 'btnode setup', unless \
-      'btrpc trash keep' changes that for a directory. Every user who was allowed to remove a file can list it here, and \
-      restore it or remove it for good. 'btrpc versions' lists the former versions of one file.
+      EXAMPLES:
+        btrpc trash list /projects
+        btrpc trash restore /projects/plan.txt
+        btrpc trash keep /projects 90d
+
+      The trash keeps deleted and replaced files. In a domain from 'btnode setup', it keeps them for 30 days, unless \
+      'btrpc trash keep' changes that for a directory. If you were allowed to delete a file, you can list it here, \
+      restore it, or delete it permanently.
+
+      To see the previous versions of one file, use 'btrpc versions'.
       """,
     subcommands: [SetTrashRetention.self, TrashList.self, TrashRestore.self, TrashEmpty.self])
 }
@@ -21,17 +28,20 @@ struct TrashCommand: AsyncParsableCommand {
 struct SetTrashRetention: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "keep",
-    abstract: "Set how long files are kept that are removed from a directory.",
+    abstract: "Set how long a directory's trash keeps deleted files.",
     discussion: """
-      This also applies to all directories below that have no setting of their own. With 'off', files that are removed \
-      from then on are not kept; with 'above', the setting of the parent directory applies. Only the owner of the \
-      directory or of the root directory can do this. 'btrpc stat' shows the setting.
-
-      After 'btnode init' without --trash-days, nothing is kept until you set a time.
-
       EXAMPLES:
         btrpc trash keep /projects 30d
         btrpc trash keep /projects/build off
+
+      The setting also applies to all subdirectories that have none of their own. With 'off', files that are deleted \
+      from now on do not go to the trash. With 'above', the directory inherits its parent's setting again. 'btrpc \
+      stat' shows the setting.
+
+      Only the owner of the directory or of / can do this.
+
+      DETAILS:
+      In a domain from 'btnode init' without --trash-days, the trash is off until you set a time.
       """)
 
   @OptionGroup var options: GlobalOptions

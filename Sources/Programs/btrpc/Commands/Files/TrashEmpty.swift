@@ -9,19 +9,21 @@ internal import Trust
 struct TrashEmpty: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "empty",
-    abstract: "Delete removed files for good.",
+    abstract: "Delete the files in the trash permanently.",
     discussion: """
-      For a directory, this deletes everything that was removed at or below it; for any other path, the files that \
-      were removed from that path. Files that are not in the trash stay. This frees space at once, and cannot be \
-      undone. The command names the directories whose trash you may not see. Items from before you had access \
-      stay, and are not reported.
-
-      Even the owner of / deletes only files that they may remove. The status is 1 if the named trash is hidden from \
-      you, or an item cannot be deleted.
-
       EXAMPLES:
         btrpc trash empty /projects
         btrpc trash empty /projects/large.iso
+
+      This frees space at once, and cannot be undone. For a directory, the command empties the trash in and below it. \
+      For any other path, it deletes the files in the trash that had this path. Files outside the trash are never \
+      touched.
+
+      DETAILS:
+      You can delete only files that you may remove, even if you own /. The command names the directories whose trash \
+      you may not see. Files that were deleted before you had access stay in the trash, and are not reported.
+
+      The exit status is 1 if you may not see the trash that you named, or if a file cannot be deleted.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -30,7 +32,7 @@ struct TrashEmpty: ClientCommand {
   var verbose = false
 
   @Argument(
-    help: "Directories and removed files.", completion: RemotePath.completion, transform: RemotePath.parse)
+    help: "Directories, and paths of deleted files.", completion: RemotePath.completion, transform: RemotePath.parse)
   var paths: [RemotePath]
 
   private struct Removed: Encodable {

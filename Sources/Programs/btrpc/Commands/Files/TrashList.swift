@@ -9,20 +9,22 @@ internal import Trust
 struct TrashList: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "list",
-    abstract: "List removed files that can be restored.",
+    abstract: "List the files in the trash.",
     discussion: """
-      For a directory, this lists everything that was removed at or below it; for any other path, the files that were \
-      removed from that path. Former versions follow in a table of their own, whose first column is "Replaced".
-
       EXAMPLES:
+        btrpc trash list
         btrpc trash list /projects
-        btrpc --json trash list / | jq -r '.[] | select(.owner == "/people/ann") | .path'
+        btrpc --json trash list / | jq -r '.[] | select(.owner == "/ann") | .path'
+
+      For a directory, the command lists everything that was deleted in or below it. For any other path, it lists the \
+      deleted files that had this path. Previous versions follow in a second table, whose first column is "Replaced".
       """)
 
   @OptionGroup var options: GlobalOptions
 
   @Argument(
-    help: "Directories and removed files (default: /).", completion: RemotePath.completion, transform: RemotePath.parse)
+    help: "Directories, and paths of deleted files (default: /).", completion: RemotePath.completion,
+    transform: RemotePath.parse)
   var paths: [RemotePath] = []
 
   private struct Item: Encodable {

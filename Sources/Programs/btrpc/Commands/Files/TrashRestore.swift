@@ -8,25 +8,30 @@ internal import BlocktreeClient
 struct TrashRestore: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "restore",
-    abstract: "Restore removed files to their old path, or to another one.",
+    abstract: "Restore files from the trash.",
     discussion: """
-      Directories are restored with everything in them. Existing files are never replaced: if the name is taken, or \
-      the parent directory does not exist any more, name another path with --to. If several files were removed from \
-      the same path, the last one is restored; to choose another one, use --id with an id from 'btrpc trash list'.
-
-      A tree that a program has removed name by name comes back as a whole. Files that were removed from it earlier \
-      stay in the trash, unless you use --since. For a directory that still exists, the last removal below it is \
-      undone. If the command is interrupted, run it again.
-
-      Names belong to one removal if they were removed at most ten seconds apart, and all existed when it began. If a \
-      part fails, the status is 1, and you can run the command again. An incomplete tree has the extended attribute \
-      user.blocktree.restoring. If the trash has only versions of a file, the last one is restored. --to another \
-      cluster copies as 'btrpc mv' does.
-
       EXAMPLES:
         btrpc trash restore /projects/plan.txt
-        btrpc trash restore /projects/plan.txt --to /projects/plan-of-monday.txt
+        btrpc trash restore /projects/plan.txt --to /projects/old-plan.txt
         btrpc trash restore /projects/photos --since 2h
+
+      Name the path that the file had. A directory is restored with its contents. For a directory that still exists, \
+      the command undoes the last deletion below it.
+
+      Existing files are never replaced. If the name is taken, or the parent directory is gone, choose another path \
+      with --to. If several deleted files had the same path, the latest is restored. To choose another one, use --id \
+      with an id from 'btrpc trash list'.
+
+      DETAILS:
+      Programs such as rm -r delete a tree file by file. The command restores such a tree as a whole. It treats files \
+      as one deletion if they were deleted at most ten seconds apart, and all existed when the deletion began. Files \
+      that were deleted earlier stay in the trash, unless you use --since.
+
+      If the command is interrupted, or exits with status 1 because a part failed, run it again. Until the tree is \
+      complete, it has the extended attribute user.blocktree.restoring.
+
+      If the trash has only previous versions of a file, the latest is restored. If --to is in another cluster, the \
+      file is copied as by 'btrpc mv'.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -37,22 +42,22 @@ struct TrashRestore: ClientCommand {
     completion: RemotePath.completion, transform: RemotePath.parse)
   var to: RemotePath?
 
-  @Option(help: "The id of the file, if several were removed from the same path.")
+  @Option(help: "The id of the file, if several were deleted from the same path.")
   var id: String?
 
   @Option(
     help: ArgumentHelp(
-      "For a directory: restore all files that were removed from it in this time, such as 10m or 2d.",
+      "For a directory: restore all files that were deleted from it in this time, such as 10m or 2d.",
       valueName: "time"), transform: TrashRestore.seconds)
   var since: UInt32?
 
   @Flag(
     name: .customLong("accept-readers"),
-    help: "Allow this even if the keys of the new directory give more people access to the file.")
+    help: "Allow this even if the keys of the new directory give more users access to the file.")
   var acceptsMoreReaders = false
 
   @Argument(
-    help: ArgumentHelp("The paths that the files were removed from.", valueName: "paths"),
+    help: ArgumentHelp("The paths that the files were deleted from.", valueName: "paths"),
     completion: RemotePath.completion, transform: RemotePath.parse)
   var originalPaths: [RemotePath]
 

@@ -9,27 +9,31 @@ internal import Trust
 struct Versions: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "versions",
-    abstract: "List former versions of a file, and restore one.",
+    abstract: "List the previous versions of a file, and restore one.",
     discussion: """
-      When a file is replaced or removed, the trash keeps it for a while; see 'btrpc trash'. With --restore, a former \
-      version takes the place of the present file, which becomes a version itself. With --to, the present file stays, \
-      and the version gets another path.
-
-      You must be allowed to read both the file and the version, and to remove files from the directory. A restored \
-      version has the permissions of the present file, except for users who could not read the version.
-
-      Outside shared folders, the file keeps its owner. So a former owner's version needs --to, unless the present \
-      owner may read it and you may write the file.
-
-      Storing the same content and modification time makes no version if the writer may read the file; a rename or a \
-      resumed upload compares for at most five seconds. A replaced file that is open or has other names is copied if \
-      it has at most 16 MiB. A larger one can still change, and restoring then says so.
-
       EXAMPLES:
         btrpc versions /home/ann/letter.txt
         btrpc versions /home/ann/letter.txt --show last
         btrpc versions /home/ann/letter.txt --restore last
-        btrpc versions /home/ann/letter.txt --restore 4189072 --to /home/ann/former-letter.txt
+
+      When a file is replaced, the trash keeps the previous version for a while; see 'btrpc help trash'. --restore \
+      puts a version back, and the current file becomes a previous version itself. To keep the current file, restore \
+      the version to another path:
+
+        btrpc versions /home/ann/letter.txt --restore 4189072 --to /home/ann/old.txt
+
+      DETAILS:
+      You must be allowed to read both the file and the version, and to remove files from the directory. A restored \
+      version gets the permissions of the current file, but users who could not read the version get no access.
+
+      Outside shared folders, a restore does not change the file's owner. If the version had another owner, use --to. \
+      You can restore it in place only if the current owner may read the version, and you may write the file.
+
+      Saving the same content with the same modification time creates no version, provided that the writer may read \
+      the file. For a rename or a resumed upload, the node compares the contents for at most five seconds.
+
+      A file that is open or has hard links can still change after it was replaced. Up to 16 MiB, the trash therefore \
+      keeps a copy. For a larger file, the restore tells you if the version has changed.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -42,14 +46,14 @@ struct Versions: ClientCommand {
 
   @Option(
     help: ArgumentHelp(
-      "With --restore: a new path, or an existing directory (default: in place of the present file).",
+      "With --restore: a new path, or an existing directory (default: in place of the current file).",
       valueName: "path"),
     completion: RemotePath.completion, transform: RemotePath.parse)
   var to: RemotePath?
 
   @Flag(
     name: .customLong("accept-readers"),
-    help: "With --to: allow this even if the keys of the new directory give more people access to the file.")
+    help: "With --to: allow this even if the keys of the new directory give more users access to the file.")
   var acceptsMoreReaders = false
 
   @Argument(help: "The file.", completion: RemotePath.completion, transform: RemotePath.parse)

@@ -12,13 +12,15 @@ struct UmountCommand: AsyncParsableCommand {
     commandName: "umount",
     abstract: "Unmount folders that 'btrpc mount' has mounted.",
     discussion: """
-      Fails while a program uses the folder. With --lazy, the folder is empty at once, but programs can still use the \
-      files that they have open there. With --force, these programs get errors, even if they hang so that no signal \
-      can end them; data of files that they have not closed may be lost.
-
       EXAMPLES:
         btrpc umount ~/projects
         btrpc umount --lazy ~/projects
+
+      The command fails while a program uses the folder. With --lazy, the folder is detached at once, and programs can \
+      still use the files that they have open.
+
+      With --force, those programs get errors instead, even if they hang so badly that no signal ends them. Data in \
+      files that they have not closed may be lost.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -10,11 +10,14 @@ internal import Trust
 struct ProcessList: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "list",
-    abstract: "List the processes whose credentials are below a directory.",
+    abstract: "List the nodes and programs below a directory.",
     discussion: """
       EXAMPLES:
         btrpc process list
-        btrpc --json process list /site1 | jq -r '.[].addresses[]'
+        btrpc --json process list /site-b | jq -r '.[].addresses[]'
+
+      The list shows the services and addresses in each credential, whether the node is running or not. To see which \
+      nodes are up, use 'btrpc cluster status'.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -34,7 +37,10 @@ struct UserList: ClientCommand {
     abstract: "List the users below a directory, with their devices and logins.",
     discussion: """
       EXAMPLES:
+        btrpc user list
         btrpc user list /people
+
+      Without a path, the command searches the whole domain. It leaves out directories that you may not list.
       """)
 
   @OptionGroup var options: GlobalOptions

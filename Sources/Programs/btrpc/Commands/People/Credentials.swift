@@ -8,20 +8,40 @@ internal import Trust
 /// `btrpc process`
 struct ProcessCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "process", abstract: "Add, list and remove the processes of the domain.",
+    commandName: "process",
+    abstract: "Add, list and remove the nodes of the domain.",
+    discussion: """
+      EXAMPLES:
+        btrpc process invite /node2
+        btrpc process list
+        btrpc process remove /node2
+
+      A node is a running btnode. The command is called 'process' because it also manages other programs that have a \
+      credential, such as your own services.
+      """,
     subcommands: [ProcessInvite.self, ProcessAdd.self, ProcessList.self, ProcessRemove.self, ClusterDrain.self])
 }
 
 /// `btrpc user`
 struct UserCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "user", abstract: "Add, list and remove the users of the domain.",
+    commandName: "user",
+    abstract: "Add, list and remove the users of the domain.",
+    discussion: """
+      EXAMPLES:
+        btrpc user invite /ann
+        btrpc user list
+        btrpc user remove /ann
+
+      A user is a credential file in the tree, and its path is the user's name. Users of btrpc need an invitation. For \
+      users who need only a browser or WebDAV, see 'btrpc help login'.
+      """,
     subcommands: [UserInvite.self, UserAdd.self, UserList.self, UserRemove.self])
 }
 
 /// The lifetime of a new credential, and whether it may replace another one.
 struct CredentialTerms: ParsableArguments {
-  @Option(help: "How many days the credential is valid (default: as long as the authority that issues it).")
+  @Option(help: "How many days the credential is valid (default: as long as the intermediate CA that issues it).")
   var days: Int?
 
   @Flag(
@@ -151,21 +171,24 @@ struct IssueOptions: ParsableArguments {
 struct ProcessAdd: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "add",
-    abstract: "Issue a credential for a new process.",
+    abstract: "Issue a credential for a new node, from its request.",
     discussion: """
-      Signs the request that 'btnode request' printed on the new machine with the profile's authority, stores the \
-      credential in the domain, and prints the join package for 'btnode join' on that machine. If the process has a \
-      filesystem service, its address is also added to your profile.
-
       EXAMPLES:
-        btnode request --dir D --listen 10.0.0.2:7001 > node2.request
-        btrpc process add /node2 --services sector,filesystem --request node2.request > node2.join
+        btrpc process add /node2 --services sector,filesystem --request node2.request
+        btrpc process add /vault/disk1 --services sector --request - -o disk1.join
+
+      Use this instead of 'btrpc process invite' in scripts, or if you must carry files between the machines. First \
+      run 'btnode request' on the new machine. This command signs the request with your profile's intermediate CA, \
+      stores the credential in the domain, and prints a join package. Give that to 'btnode join' on the new machine.
+
+      DETAILS:
+      If the node has the filesystem service, its address is also added to your profile.
       """)
 
   @OptionGroup var options: GlobalOptions
 
   @Option(
-    help: ArgumentHelp("The services that the process hosts, separated by commas.", valueName: "services"),
+    help: ArgumentHelp("The services that the node hosts, separated by commas.", valueName: "services"),
     completion: .list(["sector,filesystem", "sector", "filesystem"]))
   var services: String
 
@@ -173,14 +196,14 @@ struct ProcessAdd: ClientCommand {
   var acceptsMisspeltNames = false
 
   @Option(
-    name: .customLong("request"), help: ArgumentHelp("The new process's request, or -.", valueName: "file"),
+    name: .customLong("request"), help: ArgumentHelp("The new node's request, or -.", valueName: "file"),
     completion: .file())
   var requestFile: String
 
   @OptionGroup var issue: IssueOptions
 
   @Argument(
-    help: "The path of the new credential; the process serves the directory that contains it.", completion: .file(),
+    help: "The path of the new credential; the node serves the directory that contains it.", completion: .file(),
     transform: RemotePath.parse)
   var path: RemotePath
 
@@ -207,23 +230,28 @@ struct ProcessAdd: ClientCommand {
 struct UserAdd: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "add",
-    abstract: "Issue a credential for a person or program.",
+    abstract: "Issue a credential for a user or program, without an invitation code.",
     discussion: """
-      For a person at another machine, take the request that 'btrpc profile request' made there, and send the join \
-      package back. For a person at this machine, make the whole profile with --create-profile.
-
-      To give your own credential new keys, replace it with --create-profile. The new profile has everything that \
-      yours had: the authority, the keys of directories, and the backup schedules. Your old profile is then locked \
-      out.
-
-      A device's credential lies beside the person's, as in /people/bob@laptop. Its certificate makes it a device, not \
-      its name.
-
       EXAMPLES:
-        btrpc user add /people/bob --create-profile bob-profile
-        btrpc user add /people/eve --request eve.request > eve.join
-        btrpc user add /people/bob --device laptop --create-profile laptop-profile
+        btrpc user add /bob --create-profile bob-profile
+        btrpc user add /eve --request eve.request > eve.join
+        btrpc user add /bob --device laptop --create-profile laptop-profile
+
+      For a user on this machine, --create-profile creates a complete profile.
+
+      A user on another machine runs 'btrpc profile request', and sends you the request. Pass it with --request, and \
+      send the output back. The user installs it with 'btrpc profile join'.
+
+      DETAILS:
+      To give your own credential new keys, replace it:
+
         btrpc user add /owner --replace --create-profile new-profile
+
+      The new profile gets your intermediate CA, your keys of directories, and your backup schedules. Your old profile \
+      is locked out.
+
+      A device's credential is stored beside the user's, as in /bob@laptop. The name is only a convention: the \
+      certificate says whose device it is.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -234,7 +262,7 @@ struct UserAdd: ClientCommand {
   var requestFile: String?
 
   @Option(
-    help: ArgumentHelp("Make keys and a profile in this new directory.", valueName: "dir"), completion: .directory)
+    help: ArgumentHelp("Create keys and a profile in this new directory.", valueName: "dir"), completion: .directory)
   var createProfile: String?
 
   @OptionGroup var issue: IssueOptions

@@ -9,7 +9,7 @@ internal import Trust
 struct DeviceOption: ParsableArguments {
   @Option(
     name: .customLong("device"),
-    help: ArgumentHelp("A device of the person, such as laptop. It acts as the person.", valueName: "name"))
+    help: ArgumentHelp("A device of the user, such as laptop. It acts as the user.", valueName: "name"))
   var name: String?
 
   /// The credential that a command issues.

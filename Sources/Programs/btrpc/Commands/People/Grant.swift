@@ -33,28 +33,31 @@ struct PermissionArgument: ExpressibleByArgument, Hashable, Sendable {
 struct Grant: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "grant",
-    abstract: "Give a user, process or group permission for a file or directory, and optionally its key.",
+    abstract: "Give a user, node or group access to a file or directory.",
     usage: """
       btrpc grant <path> <principal> [--permission <permission>] [--key] [--group]
       btrpc grant <path> --parent
       """,
     discussion: """
-      The permission replaces the principal's existing entry in the access list. With --key, the principal also gets \
-      the key, encrypted for it alone. It can then fetch the file, or everything below the directory, from any process \
-      that stores the data, and decrypt it on its own machine (see 'btrpc cat --sealed').
-
-      A permission for a directory does not apply to the files in it. To let people work on each other's files, use \
-      'btrpc share add'.
-
-      With --parent, a directory that was cut off from its parent directory is joined to it again. For this, a process \
-      of the parent directory must have been granted the key.
-
-      Only the owner of the file or of the root directory can do this.
-
       EXAMPLES:
         btrpc grant /projects/x /people/bob --permission rwx
-        btrpc grant /projects/x /people/bob --key
         btrpc grant /projects/x/notes.txt /people --group
+        btrpc grant /projects/x /people/bob --key
+
+      The command adds an entry to the file's ACL, or replaces the existing entry. A grant on a directory does not \
+      apply to the files in it. To let users work on a whole folder together, use 'btrpc share add' instead.
+
+      With --key, the user also gets the encryption key. The user can then fetch the file, or everything below the \
+      directory, from any node that stores it, and decrypt it locally; see --sealed in 'btrpc help cat'.
+
+      Only the owner of the file or of / can do this.
+
+      DETAILS:
+      The key is stored encrypted for its recipient alone.
+
+      --parent ends the key isolation of a directory; see 'btrpc help revoke'. For this, a node of the parent \
+      directory must have been granted the key.
+
         btrpc grant /site-b --parent
       """)
 
@@ -65,13 +68,13 @@ struct Grant: ClientCommand {
       "One or more of r, w and x (default: r for a file, rx for a directory).", valueName: "permission"))
   var permission: PermissionArgument?
 
-  @Flag(help: "Also give the principal the key.")
+  @Flag(help: "Also give the encryption key.")
   var key = false
 
-  @Flag(help: "The principal is a directory, and stands for all users and processes below it.")
+  @Flag(help: "The path is a group: a directory that stands for all users and nodes below it.")
   var group = false
 
-  @Flag(name: .customLong("parent"), help: "Join the directory to its parent directory again.")
+  @Flag(name: .customLong("parent"), help: "End the directory's key isolation.")
   var rejoinsParent = false
 
   @Argument(help: "A file or directory.", completion: RemotePath.completion, transform: RemotePath.parse)
@@ -133,36 +136,41 @@ struct ChangedFileJSON: Encodable {
 struct Revoke: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "revoke",
-    abstract: "Take back permission for a file or directory, and its key.",
+    abstract: "Take back access to a file or directory, and its key.",
     usage: """
       btrpc revoke <path> <principal> [--group] [--wait]
       btrpc revoke <path> --parent
       """,
     discussion: """
-      If the principal had the key, the file or directory gets a new one. The old key cannot decrypt anything that is \
-      written from now on, there and below. Existing data is encrypted again in the background; see 'btrpc tasks'. \
-      Data that the principal has already read or copied cannot be taken back. The command warns about access that \
-      remains, such as ownership of files inside.
-
-      With --parent, a directory is cut off from its parent directory: the key is no longer stored there, and the \
-      processes of the directories above cannot read the directory. Another principal must have been granted the key \
-      first. To be able to join the directory again, also grant the key to a process of the parent directory first. \
-      The former key still opens older data until you run 'btrpc rekey'.
-
-      Only the owner of the file or of the root directory can do this.
-
       EXAMPLES:
         btrpc revoke /projects/x /people/bob
         btrpc revoke /projects/x /people/bob --wait
+
+      This undoes 'btrpc grant'. The command warns about any access that remains, such as ownership of files inside.
+
+      If the user had the key, the file or directory gets a new one. The old key cannot decrypt anything that is \
+      written from now on. Existing data is encrypted again in the background; 'btrpc tasks' shows the progress. Data \
+      that the user has already read or copied cannot be taken back.
+
+      Only the owner of the file or of / can do this.
+
+      DETAILS:
+      Normally, a directory's key is stored in its parent, so the nodes above can read it. --parent removes the key \
+      from there, which makes the directory key-isolated:
+
         btrpc revoke /site-b --parent
+
+      Before you do this, grant the key to a user or node that must keep access. If you may want to undo the \
+      isolation, also grant the key to a node of the parent directory. The old key still decrypts older data until you \
+      run 'btrpc rekey'.
       """)
 
   @OptionGroup var options: GlobalOptions
 
-  @Flag(help: "The principal is a directory.")
+  @Flag(help: "The path is a group (a directory).")
   var group = false
 
-  @Flag(name: .customLong("parent"), help: "Cut the directory off from its parent directory.")
+  @Flag(name: .customLong("parent"), help: "Make the directory key-isolated: remove its key from its parent.")
   var cutsOffFromParent = false
 
   @OptionGroup var taskWaitFlags: TaskWaitFlags
@@ -235,17 +243,19 @@ struct Rekey: ClientCommand {
     commandName: "rekey",
     abstract: "Give a file or directory, and everything below it, new keys.",
     discussion: """
-      The old keys cannot decrypt anything that is written from now on. Existing data is encrypted again in the \
-      background; see 'btrpc tasks'. Principals that were granted the old key get the new one.
-
-      Only the owner of the file or of the root directory can do this.
-
-      Access, contents, times and names stay as they are. A file that has left the directory, alone or in a \
-      subdirectory, or has lost its hard link there, gets a new key at its next write. That holds for writes through \
-      any name of a file with names in up to 32 directories.
-
       EXAMPLES:
         btrpc rekey /projects/x --wait
+
+      Use this if a key may have leaked. The old keys cannot decrypt anything that is written from now on. Existing \
+      data is encrypted again in the background; 'btrpc tasks' shows the progress.
+
+      Users and nodes that were granted the old key get the new one. Permissions, contents, times and names do not \
+      change. Only the owner of the file or of / can do this.
+
+      DETAILS:
+      A file that was moved out of the directory earlier, alone or with its subdirectory, gets a new key at its next \
+      write. So does a file whose hard link in the directory was removed. This works through any hard link, for files \
+      with links in up to 32 directories.
       """)
 
   @OptionGroup var options: GlobalOptions

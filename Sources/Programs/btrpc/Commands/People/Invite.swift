@@ -14,8 +14,8 @@ struct InviteOptions: ParsableArguments {
 
   @Option(
     help: ArgumentHelp(
-      "The address at which the other machine reaches the process that connects the two machines, if it differs from "
-        + "the published one.",
+      "The address at which the other machine reaches the node that connects the two machines, if it differs "
+        + "from the published one.",
       valueName: "host:port"), transform: Self.address)
   var via: NetworkAddress?
 
@@ -92,26 +92,29 @@ struct InviteOptions: ParsableArguments {
 struct ProcessInvite: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "invite",
-    abstract: "Let a new machine join with a short code: no files to copy.",
+    abstract: "Add a node on another machine, with a short invitation code.",
     discussion: """
-      Prints a code, and waits until it is entered in 'btnode setup' on the new machine. The code is valid for one \
-      process. This machine then issues the credential, like 'btrpc process add', so that the keys of the profile's \
-      authority do not leave it. Both machines must reach the process whose address is part of the code. Ctrl-C \
-      withdraws the code.
-
-      The process serves the directory that contains its path: /node2 joins the cluster of /, and /site-b/nas1 joins \
-      that of /site-b, or is the first process there. With --json, the code and the result are printed on one line \
-      each.
-
       EXAMPLES:
         btrpc process invite /node2
         btrpc process invite /vault/disk1 --services sector
+
+      The command prints a code, and waits until you enter it in 'btnode setup' on the new machine. The code is valid \
+      for one node, and Ctrl-C cancels it.
+
+      The path decides what the node stores: /node2 joins the cluster of /, and /site-b/nas1 joins or starts the \
+      cluster of /site-b. With --services sector, it is a storage-only node, which holds encrypted data but no keys.
+
+      DETAILS:
+      Both machines must be able to reach the node whose address is in the code. This machine issues the credential, \
+      like 'btrpc process add', so the keys of your intermediate CA never leave it.
+
+      With --json, the code and the result are printed on one line each.
       """)
 
   @OptionGroup var options: GlobalOptions
 
   @Option(
-    help: ArgumentHelp("The services that the process hosts, separated by commas.", valueName: "services"),
+    help: ArgumentHelp("The services that the node hosts, separated by commas.", valueName: "services"),
     completion: .list(["sector,filesystem", "sector", "filesystem"]))
   var services = "sector,filesystem"
 
@@ -121,7 +124,7 @@ struct ProcessInvite: ClientCommand {
   @OptionGroup var invitation: InviteOptions
 
   @Argument(
-    help: "The path of the new credential; the process serves the directory that contains it.",
+    help: "The path of the new credential; the node serves the directory that contains it.",
     completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath
 
@@ -145,20 +148,22 @@ struct ProcessInvite: ClientCommand {
 struct UserInvite: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "invite",
-    abstract: "Let a person at another machine join with a short code: no files to copy.",
+    abstract: "Add a user on another machine, with a short invitation code.",
     discussion: """
-      Prints a code, and waits until it is entered in 'btrpc setup' on the other machine, which makes a profile there. \
-      The code is valid for one person. This machine then issues the credential, like 'btrpc user add', so that the \
-      keys of the profile's authority do not leave it. Ctrl-C withdraws the code. With --json, the code and the result \
-      are printed on one line each.
-
-      The person gets a private folder beside the credential, such as /ann-private.
-
-      With --device, the other machine becomes a further device of a person who has joined already.
-
       EXAMPLES:
-        btrpc user invite /people/ann
-        btrpc user invite /people/ann --device laptop
+        btrpc user invite /ann
+        btrpc user invite /ann --device laptop
+
+      The command prints a code, and waits until the user enters it in 'btrpc setup' on the other machine. The code is \
+      valid for one user, and Ctrl-C cancels it. The new user gets a private folder beside the credential, such as \
+      /ann-private.
+
+      With --device, the other machine becomes another device of an existing user.
+
+      DETAILS:
+      This machine issues the credential, like 'btrpc user add', so the keys of your intermediate CA never leave it.
+
+      With --json, the code and the result are printed on one line each.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -167,7 +172,7 @@ struct UserInvite: ClientCommand {
 
   @OptionGroup var device: DeviceOption
 
-  @Flag(help: "Do not make a private folder for the person.")
+  @Flag(help: "Do not create a private folder for the user.")
   var noFolder: Bool = false
 
   @Argument(help: "The path of the new credential.", completion: RemotePath.completion, transform: RemotePath.parse)

@@ -10,15 +10,16 @@ internal import Trust
 struct JoinDomainCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "setup",
-    abstract: "Join a domain from this machine, with the code of an invitation.",
+    abstract: "Join a domain as a user, with an invitation code.",
     discussion: """
-      Asks for the code that 'btrpc user invite' shows on the owner's machine, and makes the profile that all commands \
-      use; to put it elsewhere, use --profile. To set up a machine as a process of the domain, or to start a domain of \
-      your own, use 'btnode setup'.
-
       EXAMPLES:
         btrpc setup
         btrpc setup --code K7QM-4XRP-9WTN-2HVCT@10.0.0.2
+
+      The command asks for the code that 'btrpc user invite' shows on the owner's machine. It then creates your \
+      profile, which all other commands use to connect. To put the profile in another directory, use --profile.
+
+      To make this machine a node, or to create a domain of your own, use 'btnode setup' instead.
       """)
 
   @OptionGroup var options: GlobalOptions

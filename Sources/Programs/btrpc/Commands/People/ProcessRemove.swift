@@ -12,21 +12,24 @@ internal import Trust
 struct ProcessRemove: ClientCommand {
   static let configuration: CommandConfiguration = CommandConfiguration(
     commandName: "remove",
-    abstract: "Remove a process from the domain.",
+    abstract: "Remove a node from the domain.",
     discussion: """
-      First the process leaves its cluster. This fails if too few of the other members are running. Then its \
-      credential is removed: all processes reject it, close its connections, and it is deleted from your profile. The \
-      data on its disk stays there.
-
-      All files that the process had keys for get new keys, and are encrypted again in the background. That rewrites \
-      up to the space that 'btrpc df' shows as used, and the next backup copies it all.
-
-      A later removal does not make up for --keys-only. It encrypts only the files that its own principal could open, \
-      and those that have left a directory with key holders, because their former readers are unknown.
-
       EXAMPLES:
         btrpc process remove /node2
         btrpc process remove /node2 --keys-only
+
+      First, the node leaves its cluster. This fails if too few of the other nodes are running. Then its credential is \
+      removed: all nodes refuse it and close its connections, and it is deleted from your profile. The data on its \
+      disk is not erased.
+
+      The node knew encryption keys, so all files that it could read get new keys, and are encrypted again in the \
+      background. This rewrites up to the amount that 'btrpc df' shows as used, and the next backup copies all of it. \
+      If you still trust the machine, --keys-only avoids that work.
+
+      DETAILS:
+      Removing another node later does not make up for --keys-only. That removal encrypts only the files that the \
+      other node could read, and files that were moved out of a directory with key holders, whose earlier readers are \
+      unknown. To encrypt a directory again, use 'btrpc rekey'.
       """,
     aliases: ["rm"])
 
@@ -36,7 +39,7 @@ struct ProcessRemove: ClientCommand {
   var keysOnly: Bool = false
 
   @Argument(
-    help: "The path of the process's credential.", completion: RemotePath.completion, transform: RemotePath.parse)
+    help: "The path of the node's credential.", completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath
 
   private struct Removed: Encodable {

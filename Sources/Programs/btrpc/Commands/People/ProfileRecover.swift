@@ -9,29 +9,31 @@ internal import Trees
 struct ProfileRecover: AsyncParsableCommand {
   static let configuration: CommandConfiguration = CommandConfiguration(
     commandName: "recover",
-    abstract: "Make a new profile for the domain's owner with the root key, and lock the lost one out.",
+    abstract: "Replace the owner's lost profile, with the root key.",
     discussion: """
-      The new profile owns /, and has its key and a new authority. The owner's former profile, devices and logins are \
-      locked out, and former authorities can add no credentials. Other people and processes keep working. The domain \
-      must be running. Without any profile of the domain, give --address.
-
       EXAMPLES:
         btrpc profile recover --root-key /media/safe/root-key.pem new-profile
-        btrpc profile recover --root-key root-key.pem --address nas:7777 ~/.config/blocktree
+        btrpc profile recover --root-key root-key.pem --address nas:7777 new-profile
+
+      The new profile owns /, and gets the key of / and a new intermediate CA. The owner's previous profile, devices \
+      and logins are locked out, and previous intermediate CAs can no longer add credentials. Other users and nodes \
+      keep working.
+
+      The domain must be running. If this machine has no profile of the domain, name a node with --address.
       """)
 
   @OptionGroup var options: GlobalOptions
 
-  @Option(help: ArgumentHelp("The root principal's key.", valueName: "file"), completion: .file())
+  @Option(help: ArgumentHelp("The root key.", valueName: "file"), completion: .file())
   var rootKey: String
 
   @Option(
     help: ArgumentHelp(
-      "The path of the new owner (default: the present owner of /).", valueName: "path"),
+      "The path of the new owner (default: the current owner of /).", valueName: "path"),
     transform: RemotePath.parse)
   var owner: RemotePath?
 
-  @Flag(help: "Replace the person at the path of --owner, and lock that person's profile and devices out.")
+  @Flag(help: "Replace the user at the path of --owner, and lock that user's profile and devices out.")
   var replace: Bool = false
 
   @Argument(help: "A new directory for the profile.", completion: .directory)

@@ -9,16 +9,17 @@ internal import Trust
 struct UserRemove: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "remove",
-    abstract: "Lock a user out for good.",
+    abstract: "Remove a user or one device, and lock it out permanently.",
     discussion: """
-      Removes the user's credential, like 'btrpc rm'. The user's connections are closed, and new ones are refused. The \
-      user's files and permissions stay with the path, and the next user with this path inherits them. All \
-      devices and logins of the user are removed, too. With --device, only that device is removed. People can \
-      remove their own devices. The owner of / cannot be removed.
-
       EXAMPLES:
-        btrpc user remove /people/bob
-        btrpc user remove /people/ann --device laptop
+        btrpc user remove /bob
+        btrpc user remove /ann --device laptop
+
+      The command removes the user's credential, with all devices and logins. Open connections are closed, and new \
+      ones are refused. With --device, only that device is removed. Users can remove their own devices.
+
+      The user's files and permissions stay with the path, so the next user with this path inherits them. The owner of \
+      / cannot be removed.
       """,
     aliases: ["rm"])
 

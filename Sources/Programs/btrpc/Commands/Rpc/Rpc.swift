@@ -12,26 +12,32 @@ internal import SwiftProtobuf
 struct Rpc: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "rpc",
-    abstract: "Make any call of the schema or of an exposed service, in JSON.",
+    abstract: "Call any method of the gRPC API or of an exposed service, with JSON.",
     discussion: """
-      Messages are in protobuf's JSON: bytes are base64, 64-bit numbers may be strings. For a call that takes a \
-      stream, standard input has one message after the other, on a line each or pretty-printed. Answers are printed \
-      one per line. --describe shows a call with its comments, its types and a request to start from.
-
-      Blocktree's own calls are routed by their path or scope, as with 'btrpc connect', and a change is applied once.
-
-      btrpc never sends a call of an exposed service twice. If the call fails, btrpc prints gRPC's code, the message \
-      and the details, and exits with 1. --timeout is the deadline of a unary call; streams have none. --timeout and \
-      --metadata also apply to each reflection query.
-
       EXAMPLES:
         btrpc rpc --list
         btrpc rpc --describe blocktree.v1.FilesystemService/Stat
         btrpc rpc blocktree.v1.FilesystemService/Stat '{"path": "/"}'
-        btrpc rpc grpc.health.v1.Health/Check
-        btrpc rpc blocktree.v1.FilesystemService/Write - < messages.jsonl
-        btrpc rpc --scope /site --service stock --describe shop.Stock/Get
+
+      --list shows all methods. --describe shows one method with its comments, its types, and a request to start from. \
+      Requests and responses use protobuf's JSON form: bytes are base64, and 64-bit numbers may be strings. Each \
+      response is printed on one line.
+
+      To call a server from 'btrpc expose', add its scope and name:
+
         btrpc rpc --scope /site --service stock shop.Stock/Get '{"id": 7}'
+
+      DETAILS:
+      For a method that takes a stream, give the requests on standard input, one after the other. They can be on one \
+      line each, or pretty-printed.
+
+        btrpc rpc blocktree.v1.FilesystemService/Write - < messages.jsonl
+
+      Blocktree's own calls are routed by their path or scope, as with 'btrpc connect', and a change is applied once.
+
+      btrpc never sends a call to an exposed service twice. If the call fails, btrpc prints the gRPC status code, \
+      message and details, and exits with status 1. --timeout is the deadline of a unary call, and streams have none. \
+      --timeout and --metadata also apply to each reflection query.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -9,7 +9,17 @@ internal import FoundationEssentials
 /// `btrpc sector`
 struct SectorCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "sector", abstract: "Inspect the stored data: sealed sectors, inode records, signatures.",
+    commandName: "sector",
+    abstract: "Inspect the stored data: encrypted sectors, inode records and signatures.",
+    discussion: """
+      EXAMPLES:
+        btrpc sector verify /home/ann/notes.txt
+        btrpc sector inode /home/ann/notes.txt
+
+      A file is stored as encrypted blocks, called sectors, and a signed inode record. These commands are for audits \
+      and debugging. They take a path, or a file's id as GENERATION:INODE, where the generation is the number of the \
+      cluster that stores the file.
+      """,
     subcommands: [SectorRead.self, SectorInode.self, SectorVerify.self])
 }
 
@@ -56,25 +66,26 @@ enum FileArgument: ExpressibleByArgument, Hashable, Sendable {
 struct SectorRead: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "read",
-    abstract: "Fetch sealed sectors or tree nodes as they are stored.",
+    abstract: "Fetch encrypted sectors or Merkle tree nodes as they are stored.",
     discussion: """
-      On a terminal, they are shown in hexadecimal. Otherwise, and with --output, the bytes are written unchanged.
-
       EXAMPLES:
         btrpc sector read 1:17 --index 0
-        btrpc sector read /home/ann/notes.txt --index 0 --count 4 --output sealed.bin
+        btrpc sector read /home/ann/notes.txt --index 0 --count 4 -o sealed.bin
         btrpc sector read 1:17 --level 1 --index 0
+
+      The data is not decrypted. At a terminal, it is shown in hexadecimal. In a pipe, or with --output, the bytes are \
+      written unchanged.
       """)
 
   @OptionGroup var options: GlobalOptions
 
-  @Option(help: "The first sector or node.")
+  @Option(help: "The first sector or tree node.")
   var index: UInt64 = 0
 
-  @Option(help: "How many.")
+  @Option(help: "How many sectors or tree nodes to fetch.")
   var count: UInt32 = 1
 
-  @Option(help: "0 for sectors, 1 and up for the levels of the integrity tree.")
+  @Option(help: "0 for sectors, 1 and up for the levels of the Merkle tree.")
   var level: UInt32 = 0
 
   @Option(help: "The version of the file; 0 for the current one.")

@@ -10,13 +10,14 @@ internal import Trust
 struct SectorInode: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "inode",
-    abstract: "Show an inode's record: its parts, their signers, and the cluster's acceptance.",
+    abstract: "Show a file's inode record and its signatures.",
     discussion: """
-      Nothing is verified; see 'btrpc sector verify'.
-
       EXAMPLES:
         btrpc sector inode 1:2
         btrpc --json sector inode /home/ann/notes.txt
+
+      The output shows the parts of the record, the signer of each part, and the signature with which the cluster \
+      accepted it. The command verifies nothing; use 'btrpc sector verify' for that.
       """)
 
   @OptionGroup var options: GlobalOptions

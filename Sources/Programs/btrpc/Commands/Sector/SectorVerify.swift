@@ -13,12 +13,13 @@ struct SectorVerify: ClientCommand {
     commandName: "verify",
     abstract: "Fetch all stored data of files, and verify it on this machine.",
     discussion: """
-      Checks the cluster's acceptance, the signatures of the record's parts and the certificates of their signers, the \
-      integrity tree, and the digest of every sealed sector. Only the domain's root certificate is trusted.
-
       EXAMPLES:
-        btrpc sector verify 1:17
         btrpc sector verify /home/ann/notes.txt
+        btrpc sector verify 1:17
+
+      Use this to check that the nodes return what was written. The command trusts only the domain's root certificate. \
+      It checks the cluster's signature, the signatures and certificates of the record's parts, the Merkle tree, and \
+      the digest of every encrypted sector.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -9,12 +9,15 @@ internal import Trees
 struct ShareCommand: AsyncParsableCommand {
   static let configuration: CommandConfiguration = CommandConfiguration(
     commandName: "share",
-    abstract: "Share folders with people of the domain, and make links for outsiders.",
+    abstract: "Share folders with other users, or by a link with anyone.",
     discussion: """
       EXAMPLES:
         btrpc share add /team /ann /bob
         btrpc share list
-        btrpc share remove /team /bob
+        btrpc share link /team/photo.jpg
+
+      The members of a shared folder can work on everything in it, regardless of owners and modes. A link gives read \
+      access in a browser, without a login.
       """,
     subcommands: [
       ShareAddCommand.self, ShareListCommand.self, ShareRemoveCommand.self, ShareEndCommand.self,
@@ -26,36 +29,39 @@ struct ShareCommand: AsyncParsableCommand {
 struct ShareAddCommand: ClientCommand {
   static let configuration: CommandConfiguration = CommandConfiguration(
     commandName: "add",
-    abstract: "Let people work on everything in a folder, and close it to all others.",
+    abstract: "Share a folder with users, and make it private for everyone else.",
     discussion: """
-      The share covers existing files, new ones, and those moved in, whatever their owners and modes are. The command \
-      names the people who can read besides, such as holders of a key above. Run it again to add people, or to change \
-      whether a person may write.
-
-      The folder's owner or the owner of / can share it, and becomes its manager. If the folder has files of other \
-      owners, only the owner of / can. A shared folder inside another one has only its own members.
-
-      Inside a shared folder, only its manager and the owner of / can share; the command names the people who lose \
-      access. Only the owner of / can share a very large folder, or one with credentials or delegated directories.
-
       EXAMPLES:
         btrpc share add /team /ann /bob
         btrpc share add /team /carl --read-only
         btrpc share add /team /ann --manager
+
+      The members can use all files in the folder, including those that are added later, regardless of owners and \
+      modes. Run the command again to add members, or to change whether a member may write. The output names anyone \
+      else who can still read the folder, such as the holders of a key above it.
+
+      The folder's owner or the owner of / can share it, and becomes its manager, who chooses the members.
+
+      DETAILS:
+      Only the owner of / can share a folder that contains files of other owners, credentials, or directories with \
+      their own clusters. The same holds for a very large folder.
+
+      A shared folder inside another one has only its own members. Only the outer folder's manager and the owner of / \
+      can create it. The command names the users who lose access.
       """)
 
   @OptionGroup var options: GlobalOptions
 
-  @Flag(help: "Let these people read, but not write.")
+  @Flag(help: "Let these users read, but not write.")
   var readOnly: Bool = false
 
-  @Flag(help: "Make this person the manager, and the former manager a writer. Only for the owner of /.")
+  @Flag(help: "Make this user the manager, and the previous manager a writer. Only for the owner of /.")
   var manager: Bool = false
 
   @Argument(help: "An existing directory.", completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath
 
-  @Argument(help: "People, such as /ann.", completion: RemotePath.completion, transform: RemotePath.parse)
+  @Argument(help: "Users, such as /ann.", completion: RemotePath.completion, transform: RemotePath.parse)
   var people: [RemotePath]
 
   func validate() throws {
@@ -79,15 +85,17 @@ struct ShareAddCommand: ClientCommand {
 struct ShareRemoveCommand: ClientCommand {
   static let configuration: CommandConfiguration = CommandConfiguration(
     commandName: "remove",
-    abstract: "Remove people from a shared folder.",
+    abstract: "Remove users from a shared folder.",
     discussion: """
-      They lose access within seconds, also to files that they made or have open. The command warns about access \
-      that remains, such as a grant on a single file. Without members, the folder stays closed to all but its manager.
-
-      The owner of / can also remove the manager, and then becomes the manager.
-
       EXAMPLES:
         btrpc share remove /team /bob
+
+      The users lose access within seconds, even to files that they created or have open. The command warns about any \
+      access that remains, such as a grant on a single file.
+
+      DETAILS:
+      A folder without members stays shared, and only its manager has access. The owner of / can also remove the \
+      manager, and then becomes the manager.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -116,13 +124,15 @@ struct ShareEndCommand: ClientCommand {
     commandName: "end",
     abstract: "Turn a shared folder back into an ordinary directory.",
     discussion: """
-      Owners and modes decide again. Inside another shared folder, that share decides instead.
-
-      Other people would reach the files that they own. So a folder with such files becomes an automatic share, which \
-      is open only to you.
-
       EXAMPLES:
         btrpc share end /team
+
+      Afterwards, owners and modes control access again. If the folder is inside another shared folder, the members of \
+      the outer folder get access instead.
+
+      DETAILS:
+      If the folder has files of other users, ending the share would let those users reach their files. So such a \
+      folder becomes an automatic share instead, with you as the only member.
       """)
 
   @OptionGroup var options: GlobalOptions

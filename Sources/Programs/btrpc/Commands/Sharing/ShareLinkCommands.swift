@@ -11,14 +11,16 @@ internal import Web
 struct ShareLinkCommand: ClientCommand {
   static let configuration: CommandConfiguration = CommandConfiguration(
     commandName: "link",
-    abstract: "Make a link with which outsiders can read a file or folder.",
+    abstract: "Create a link that lets anyone read a file or folder.",
     discussion: """
-      'btrpc web --listen' serves the link, if you have a login there. The link never gives more than you may read at \
-      that moment, and does not lead out of its folder. Its address is printed only once.
-
       EXAMPLES:
         btrpc share link /team/photo.jpg
-        btrpc share link /team/holiday --expires 30d --password --url https://files.example.org
+        btrpc share link /team/holiday --expires 30d --password
+
+      Copy the address at once: it is printed only now. The link is served by 'btrpc web --listen', and you must have \
+      a login on that server. Use --url if the server is on another machine.
+
+      A visitor can read only what you may read at that moment, and nothing outside the link's folder.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -92,14 +94,14 @@ struct ShareLinkCommand: ClientCommand {
 struct ShareLinksCommand: ClientCommand {
   static let configuration: CommandConfiguration = CommandConfiguration(
     commandName: "links",
-    abstract: "List links for outsiders.",
+    abstract: "List the links that 'btrpc share link' has created.",
     discussion: """
-      You see your own links, and those to files that you own, manage or may write. The owner of / sees all links. The \
-      addresses are not stored, so they are not listed.
-
       EXAMPLES:
         btrpc share links
         btrpc share links /team
+
+      You see your own links, and links to files that you own, manage or may write. The owner of / sees all links. The \
+      addresses are not stored, so the list cannot show them.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -129,13 +131,13 @@ struct ShareLinksCommand: ClientCommand {
 struct ShareUnlinkCommand: ClientCommand {
   static let configuration: CommandConfiguration = CommandConfiguration(
     commandName: "unlink",
-    abstract: "Withdraw a link for outsiders.",
+    abstract: "Revoke a link.",
     discussion: """
-      New requests are refused at once, and running downloads end within about a second. The link's maker, the file's \
-      owner, the manager of its shared folder and the owner of / can do this.
-
       EXAMPLES:
         btrpc share unlink 5f1c0e9b22d1
+
+      New requests are refused at once, and running downloads end within about a second. The link's creator, the \
+      file's owner, the manager of its shared folder and the owner of / can do this.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -9,13 +9,14 @@ internal import Trees
 struct ShareListCommand: ClientCommand {
   static let configuration: CommandConfiguration = CommandConfiguration(
     commandName: "list",
-    abstract: "List your shared folders, and the people with access.",
+    abstract: "List your shared folders, and the users with access.",
     discussion: """
-      Also lists keys, links, and grants on single files inside. The owner of / sees all shared folders.
-
       EXAMPLES:
         btrpc share list
         btrpc --json share list /team | jq -r '.[].share.writers[]'
+
+      The list also shows keys, links, and grants on single files inside each folder. The owner of / sees all shared \
+      folders.
       """)
 
   @OptionGroup var options: GlobalOptions

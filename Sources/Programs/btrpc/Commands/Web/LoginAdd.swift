@@ -11,28 +11,28 @@ internal import Web
 struct LoginAdd: AsyncParsableCommand {
   static let configuration: CommandConfiguration = CommandConfiguration(
     commandName: "add",
-    abstract: "Give people a password for the page and WebDAV.",
+    abstract: "Give users a password for the web page and WebDAV.",
     discussion: """
-      Run this on the machine of 'btrpc web --listen', with a profile that can add people; with sudo for the service \
-      btrpc-web. A login works at once, with the rights of its person to files. Its password is shown only now.
-
-      For a new name, this asks whether to add the person, with the private folder NAME-private. If that is \
-      interrupted, run the command again.
-
       EXAMPLES:
         btrpc login add /ann /bob
-        btrpc login add /carol --create
         btrpc login add /ann --device phone
         sudo btrpc login add /ann --replace
+
+      Run this on the machine of 'btrpc web --listen', with a profile that can add users. Use sudo if the server runs \
+      as the service btrpc-web. The password is shown only now. It works at once, and gives the user's own access to \
+      files.
+
+      If the user does not exist yet, the command offers to add it, with the private folder NAME-private. --create \
+      does so without asking. If that is interrupted, run the command again.
       """)
 
   @OptionGroup var options: GlobalOptions
   @OptionGroup var storeOptions: LoginStoreOptions
 
-  @Option(help: ArgumentHelp("The login's name among the person's devices.", valueName: "name"))
+  @Option(help: ArgumentHelp("The login's name among the user's devices.", valueName: "name"))
   var device: String = "web"
 
-  @Flag(help: "Add missing people and their private folders, without asking.")
+  @Flag(help: "Add missing users and their private folders, without asking.")
   var create: Bool = false
 
   @Flag(
@@ -42,7 +42,7 @@ struct LoginAdd: AsyncParsableCommand {
       """)
   var replace: Bool = false
 
-  @Argument(help: "The people.", completion: RemotePath.completion, transform: RemotePath.parse)
+  @Argument(help: "The users.", completion: RemotePath.completion, transform: RemotePath.parse)
   var people: [RemotePath]
 
   /// The checked steps for one person.

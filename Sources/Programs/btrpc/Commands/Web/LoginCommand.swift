@@ -9,7 +9,17 @@ internal import Web
 /// `btrpc login`
 struct LoginCommand: AsyncParsableCommand {
   static let configuration: CommandConfiguration = CommandConfiguration(
-    commandName: "login", abstract: "Add, list and remove the logins of 'btrpc web --listen'.",
+    commandName: "login",
+    abstract: "Manage the passwords for 'btrpc web --listen'.",
+    discussion: """
+      EXAMPLES:
+        btrpc login add /ann
+        btrpc login list
+        btrpc login remove /ann
+
+      A login lets a user reach their files with a name and a password, in a browser or by WebDAV. Run these commands \
+      on the machine of the web server.
+      """,
     subcommands: [LoginAdd.self, LoginList.self, LoginRemove.self])
 }
 
@@ -32,11 +42,11 @@ struct LoginList: AsyncParsableCommand {
     commandName: "list",
     abstract: "List the logins of the server on this machine.",
     discussion: """
-      The state is 'active', 'removed' if the domain refuses the login, or 'unknown' if that cannot be checked. \
-      'btrpc user list' shows the logins of all servers.
-
       EXAMPLES:
         btrpc login list
+
+      Each login has a state: 'active', 'removed' if the domain refuses it, or 'unknown' if that cannot be checked. To \
+      see the logins of all servers, use 'btrpc user list'.
       """,
     aliases: ["ls"])
 
@@ -77,23 +87,24 @@ struct LoginList: AsyncParsableCommand {
 struct LoginRemove: AsyncParsableCommand {
   static let configuration: CommandConfiguration = CommandConfiguration(
     commandName: "remove",
-    abstract: "Lock logins out.",
+    abstract: "Remove logins.",
     discussion: """
-      Their passwords, their sessions and the links that they made stop working. The person's other devices stay.
-
       EXAMPLES:
         btrpc login remove /ann --device phone
         btrpc login remove /ann /bob
+
+      The passwords stop working, and so do the logins' sessions and the links that they created. The user's other \
+      devices keep working.
       """,
     aliases: ["rm"])
 
   @OptionGroup var options: GlobalOptions
   @OptionGroup var storeOptions: LoginStoreOptions
 
-  @Option(help: ArgumentHelp("Remove only this login (default: all of the person, on all servers).", valueName: "name"))
+  @Option(help: ArgumentHelp("Remove only this login (default: all of the user, on all servers).", valueName: "name"))
   var device: String?
 
-  @Argument(help: "The people.", completion: RemotePath.completion, transform: RemotePath.parse)
+  @Argument(help: "The users.", completion: RemotePath.completion, transform: RemotePath.parse)
   var people: [RemotePath]
 
   func run() async throws {

@@ -13,30 +13,38 @@ internal import Web
 struct WebCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "web",
-    abstract: "Use the domain in the browser: files, processes and people.",
+    abstract: "Use the domain in a browser, or in a file manager with WebDAV.",
     discussion: """
-      The page is only served on this machine, with your permissions, until Ctrl-C. Its address works once, for one \
-      browser, and is new each time.
-
-      File managers can use the same server by WebDAV, with the address, user and password that are printed. They are \
-      new each time; to keep them, use --password-file and --port.
-
-      With --listen, phones and other machines get the page and WebDAV over HTTPS instead. Each person logs in with a \
-      password from 'btrpc login add', and has their own permissions. Your profile is not used.
-
-      The self-signed certificate is self-signed.pem in the logins' directory; give it to curl with --cacert. It \
-      covers --url, and changes after 813 days, or when the server starts at a new address. Your own certificate is \
-      reloaded within two seconds, but an invalid one never replaces a valid one. Without a valid one, the server runs \
-      and logs a warning. Files with certificates, keys and passwords may have CRLF and a byte order mark. With \
-      --listen, http:// redirects browsers to https://, and gives file managers an error.
-
       EXAMPLES:
         btrpc web
         btrpc web /home/ann --read-only
-        btrpc web --no-browser --port 8017 --password-file ~/.config/blocktree/web-password
         btrpc web --listen :8443
+
+      The command opens a page with your files, and the domain's nodes and users. It serves the page only on this \
+      machine, with your permissions, until Ctrl-C. The printed address works once, for one browser, and is new each \
+      time.
+
+      File managers can connect with the printed WebDAV address, user and password. These are also new each time. To \
+      keep them, use --port and --password-file.
+
+      --listen serves phones and other machines instead, over HTTPS. Each user logs in with a password from 'btrpc \
+      login add', and has their own permissions. Your profile is not used.
+
+      DETAILS:
+      By default, --listen uses a self-signed certificate: self-signed.pem in the directory of --logins. Give it to \
+      curl with --cacert. It covers the address in --url, and changes after 813 days, or when the server starts at a \
+      new address.
+
+      You can use your own certificate, or a reverse proxy:
+
         btrpc web --listen :8443 --certificate fullchain.pem --key privkey.pem
-        btrpc web --listen 127.0.0.1:8080 --behind-proxy --url https://files.example.org
+        btrpc web --listen 127.0.0.1:8080 --behind-proxy --url https://example.org
+
+      The server reloads your certificate within two seconds of a change, but never replaces a valid one with an \
+      invalid one. If it has no valid certificate, it still runs, and logs a warning. Files with certificates, keys \
+      and passwords may have CRLF line ends and a byte order mark.
+
+      With --listen, a request to http:// redirects a browser to https://. A file manager gets an error.
       """)
 
   @OptionGroup var options: GlobalOptions

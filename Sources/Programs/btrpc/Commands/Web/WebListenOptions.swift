@@ -12,7 +12,7 @@ internal import Web
 struct WebListenOptions: ParsableArguments {
   @Option(
     help: ArgumentHelp(
-      "Serve the people with a login over HTTPS, at this address; :PORT for all IPv4 addresses.", valueName: "host:port"
+      "Serve the users with a login over HTTPS, at this address; :PORT for all IPv4 addresses.", valueName: "host:port"
     ))
   var listen: String?
 
@@ -28,7 +28,7 @@ struct WebListenOptions: ParsableArguments {
   @Flag(help: "Serve plain HTTP on the loopback interface, for a proxy that adds HTTPS.")
   var behindProxy: Bool = false
 
-  @Option(help: ArgumentHelp("The address at which people reach the server.", valueName: "https://host"))
+  @Option(help: ArgumentHelp("The address at which users reach the server.", valueName: "https://host"))
   var url: String?
 
   @OptionGroup var storeOptions: LoginStoreOptions
