@@ -180,16 +180,16 @@ package.targets += folder(
     program(
       "btnode",
       [
-        "BlocktreeClient", "BlocktreeSchema", "FUSE", "Mount", "Node", "Signals", "Support", "Transport", "Trust",
-        .argumentParser, .logging, .nioPosix, .protobuf,
+        "BlocktreeClient", "BlocktreeSchema", "CommandParsing", "FUSE", "Mount", "Node", "Signals", "Support",
+        "Transport", "Trust", .argumentParser, .logging, .nioPosix, .protobuf,
       ],
       settings: directing),
     program(
       "btrpc",
       [
-        "Administration", "BlocktreeClient", "BlocktreeSchema", "CLinux", "FUSE", "Inodes", "JSONSyntax", "Mount",
-        "ProtobufJSON", "SectorStore", "Signals", "Support", "Telemetry", "Trees", "Trust", "Web", .argumentParser,
-        .grpcCore, .grpcProtobuf, .nioPosix, .protobuf,
+        "Administration", "BlocktreeClient", "BlocktreeSchema", "CLinux", "CommandParsing", "FUSE", "Inodes",
+        "JSONSyntax", "Mount", "ProtobufJSON", "SectorStore", "Signals", "Support", "Telemetry", "Trees", "Trust",
+        "Web", .argumentParser, .grpcCore, .grpcProtobuf, .nioPosix, .protobuf,
       ], settings: directing),
   ])
 
@@ -259,6 +259,8 @@ package.targets += folder(
       "Administration", ["BlocktreeClient", "BlocktreeSchema", "JSONSyntax", "Trees", "Trust"], settings: directing),
     // Embeds the scripts, styles and icons of Web in each build.
     .plugin(name: "AssetsPlugin", capability: .buildTool()),
+    // The parts of the command line that both programs use.
+    module("CommandParsing", ["BlocktreeClient", .argumentParser], settings: directing),
     // The kernel's protocol for filesystems in user space.
     module("FUSE", [.nioCore, .nioPosix], settings: directing),
     // Mounts directories of a domain as folders.
@@ -288,6 +290,12 @@ package.targets += folder(
         "Administration", "BlocktreeClient", "BlocktreeSchema", "DNSFixture", "Inodes", "JSONSyntax", "Relay", "Routes",
         "SnapshotItems", "TestDomains", "TestSupport", "Traces", "Transport", "Trees", "Trust", "btrpc",
         .argumentParser, .crypto, .grpcCore, .grpcProtobuf, .logging, .nioCore, .nioPosix, .protobuf, .tracing,
+      ]),
+    tests(
+      "CommandTests",
+      [
+        "BlocktreeClient", "CommandParsing", "DaemonClusters", "EmbeddedClusters", "TestSupport", "Trees", "btnode",
+        "btrpc", .argumentParser,
       ]),
     tests(
       "DiscoveryTests",

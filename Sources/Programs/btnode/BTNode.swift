@@ -2,6 +2,7 @@
 
 internal import ArgumentParser
 internal import BlocktreeClient
+internal import CommandParsing
 private import Glibc
 internal import Node
 
@@ -10,14 +11,21 @@ internal import Node
 struct BTNode: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "btnode",
-    abstract: "Runs a process of a Blocktree domain.",
+    abstract: "Set up and run a node of a Blocktree domain.",
     discussion: """
-      To set up a machine, run 'btnode setup': it makes a new domain, or joins one with a code. Then 'btnode run' \
-      serves it.
+      EXAMPLES:
+        sudo btnode setup
+        btnode setup --new --dir home
+        btnode run --dir home
 
-      To do this step by step, make a domain and its first process with 'btnode init'. To add a process to an existing \
-      domain, run 'btnode request' on its machine, have the credential issued with 'btrpc process add', and install it \
-      with 'btnode join'.
+      A node stores and serves files. A domain is one tree of files, together with its nodes and users. Run 'btnode \
+      setup' once on each machine: it creates a new domain, or joins an existing one with an invitation code. 'btnode \
+      run' then runs the node. Use btrpc to work with the files.
+
+      DETAILS:
+      You can also do the steps of 'btnode setup' by hand. 'btnode init' creates a domain and its first node. To add a \
+      node, run 'btnode request' on its machine, issue its credential with 'btrpc process add', and install the \
+      credential with 'btnode join'.
       """,
     version: "btnode \(Release.name)",
     subcommands: [
@@ -45,7 +53,11 @@ struct BTNode: AsyncParsableCommand {
       Output.error("btnode: \(String(String.UnicodeScalarView(shown)))")
       Glibc.exit(1)
     } catch {
-      Self.exit(withError: error)
+      guard Self.exitCode(for: error) == .validationFailure,
+        let suggestion = CommandSuggestion.line(for: Array(CommandLine.arguments.dropFirst()), of: Self.self)
+      else { Self.exit(withError: error) }
+      Output.error("\(Self.fullMessage(for: error))\n\(suggestion)")
+      Glibc.exit(ExitCode.validationFailure.rawValue)
     }
   }
 }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import ArgumentParser
+internal import CommandParsing
 internal import Foundation
 internal import Logging
 internal import Node
@@ -10,29 +11,35 @@ internal import Trust
 struct Run: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "run",
-    abstract: "Runs the process, until SIGTERM.",
+    abstract: "Run a node until it is stopped.",
     discussion: """
-      When the process is ready, it prints one line on standard output: 'ready', the domain's id, the process's path, \
-      and the address. Log lines go to standard error. SIGTERM and SIGINT shut it down cleanly; SIGHUP only writes a \
-      line to the log. Under systemd, it reports that it is ready and alive (sd_notify).
+      EXAMPLES:
+        btnode run --dir home
+        btnode run --dir home --log-level debug --grace 30s
 
-      Settings come from flags, then from the environment (BLOCKTREE_LOG_LEVEL), then from the file of --config, such \
-      as {"log": {"level": "debug"}}, then from DIR/node.json:
+      The node runs in the foreground, and logs to standard error. When it is ready, it prints one line on standard \
+      output: 'ready', the domain's id, the node's path and its address. Ctrl-C or SIGTERM shuts it down cleanly.
+
+      Each setting is taken from the first of these sources that has it: an option, the environment (such as \
+      BLOCKTREE_LOG_LEVEL), the file of --config (such as {"log": {"level": "debug"}}), and DIR/node.json. The \
+      settings are:
 
         listen, advertise, dns.name, dns.servers, threads, log.level, log.format,
         shutdown.graceSeconds, metrics.listen, traces.endpoint, traces.ratio,
         traces.paths, cluster.heartbeatMilliseconds, cluster.leases, cluster.seeds,
         scrub.rateBytes, scrub.intervalHours, limits.connections, limits.idleSeconds
 
-      Without traces.endpoint, traces are sent to OTEL_EXPORTER_OTLP_ENDPOINT, if that is set.
+      DETAILS:
+      Without traces.endpoint, the node sends traces to OTEL_EXPORTER_OTLP_ENDPOINT, if that is set. If advertise is \
+      the same address as listen, it changes along with listen. SIGHUP only writes a line to the log.
 
-      If advertise names the listening socket itself, it follows a change of listen.
+      The node tells systemd that it is ready and alive (sd_notify). A node that is waiting for other nodes also \
+      counts as ready, and its systemd status says what it is waiting for.
 
-      A process that waits for other processes counts as ready for systemd, and its status says what it waits for. A \
-      change that cannot be committed delays the stop until two seconds after the grace period. It is not \
-      acknowledged, but may take effect later.
+      --grace is rounded up to whole seconds. If a write cannot be committed during shutdown, the node stops two \
+      seconds after the grace period. The client gets no confirmation, but the write may still take effect later.
 
-      Other TLS clients must expect the TLS name that 'btrpc forward' prints:
+      To call the node with another gRPC client, tell that client to expect the TLS name that 'btrpc forward' prints:
 
         buf curl --protocol grpc --cacert DIR/root.pem --servername NAME \\
           https://HOST:PORT/grpc.health.v1.Health/Check
@@ -58,8 +65,8 @@ struct Run: AsyncParsableCommand {
   @Option(help: "The format of the log; journal is for systemd.")
   var logFormat: NodeConfiguration.LogFormat?
 
-  @Option(help: ArgumentHelp("How long calls may continue after SIGTERM.", valueName: "seconds"))
-  var grace: Int?
+  @Option(help: ArgumentHelp("How long calls may continue after SIGTERM, such as 30s or 2m.", valueName: "seconds"))
+  var grace: DurationArgument?
 
   @Option(help: ArgumentHelp("The number of event loops.", valueName: "count"))
   var threads: Int?
@@ -117,7 +124,10 @@ struct Run: AsyncParsableCommand {
     if let listen { flags["listen"] = listen.description }
     if let logLevel { flags["log.level"] = logLevel.rawValue }
     if let logFormat { flags["log.format"] = logFormat.rawValue }
-    if let grace { flags["shutdown.graceSeconds"] = String(grace) }
+    // The setting takes whole seconds, and refuses a number that is too large for them.
+    if let seconds = self.grace?.seconds.rounded(.awayFromZero) {
+      flags["shutdown.graceSeconds"] = Int(exactly: seconds).map { "\($0)" } ?? "\(seconds)"
+    }
     if let threads { flags["threads"] = String(threads) }
     if let logBytesBeforeCheckpoint { flags["store.checkpointBytes"] = logBytesBeforeCheckpoint }
     return flags

@@ -3,6 +3,7 @@
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
+internal import CommandParsing
 private import Glibc
 internal import Signals
 
@@ -11,25 +12,26 @@ internal import Signals
 struct Btrpc: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "btrpc",
-    abstract: "Work with the files, processes and users of a Blocktree domain.",
+    abstract: "Work with the files, users and nodes of a Blocktree domain.",
     discussion: """
-      A path is /a/b in the profile's domain, or bt://DOMAIN/a/b. Where a local file is expected, - stands for standard \
-      input or output. The profile is the directory named by --profile, by $BLOCKTREE_PROFILE, or ~/.config/blocktree.
-
-      Exit status: 0 done, 1 failed, 64 wrong usage. With --json, each failure is an object on standard error, with \
-      code, reason, message, metadata and mayBeDone.
-
       EXAMPLES:
         btrpc ls -l /
         btrpc put -r photos /home/ann
-        btrpc get /home/ann/photos/1.jpg .
         btrpc mount /home/ann ~/domain
-        btrpc web
-        tar c . | btrpc put - /backup/today.tar
-        btrpc --json stat /home | jq .size
-        btrpc find nearest --scope /home/ann --service filesystem
-        btrpc grant /home/ann/photos /people/bob --key
-        btrpc rpc blocktree.v1.FilesystemService/Stat '{"path": "/"}'
+
+      A domain is one tree that holds files, users and nodes. Paths such as /home/ann are in your own domain, and \
+      bt://DOMAIN/home/ann names the domain explicitly. Run 'btrpc help COMMAND' for examples of each command.
+
+      btrpc connects with a profile: a directory with your keys and the addresses of some nodes. 'btnode setup' and \
+      'btrpc setup' create one. btrpc uses the directory in --profile or $BLOCKTREE_PROFILE, and otherwise \
+      ~/.config/blocktree.
+
+      DETAILS:
+      Where a command expects a local file, - stands for standard input or output. Options that take seconds also \
+      accept a unit: ms, s, m, h or d.
+
+      The exit status is 0 for success, 1 for a failure, and 64 for wrong usage. With --json, each failure is an \
+      object on standard error, with the fields code, reason, message, metadata and mayBeDone.
       """,
     version: "btrpc \(Release.name)",
     groupedSubcommands: [
@@ -82,6 +84,18 @@ struct Btrpc: AsyncParsableCommand {
       }
   }
 
+  private static func printUsageError(_ error: any Error) {
+    if let word = self.arguments.first, self.isUnknownCommand(word) {
+      CommandOutput.printError(Terminal.escaped("btrpc: '\(word)' is not a command"))
+      CommandOutput.printError("Usage: btrpc <command>; 'btrpc help' lists all commands")
+    } else {
+      CommandOutput.printError(self.fullMessage(for: error))
+    }
+    if let line = CommandSuggestion.line(for: self.arguments, of: self, valueOptions: GlobalOptions.valueOptions) {
+      CommandOutput.printError(line)
+    }
+  }
+
   static func main() async {
     // Ignore these signals: the failed write reports a closed pipe or an exceeded file size limit.
     signal(SIGPIPE, SIG_IGN)
@@ -110,9 +124,8 @@ struct Btrpc: AsyncParsableCommand {
       if FailureOutput.isJSON, code != .success, error is ExitCode {
         FailureOutput.printUnlessPrinted(status: code.rawValue)
       }
-      if code == .validationFailure, let word = self.arguments.first, self.isUnknownCommand(word) {
-        CommandOutput.printError(Terminal.escaped("btrpc: '\(word)' is not a command"))
-        CommandOutput.printError("Usage: btrpc <command>; 'btrpc help' lists all commands")
+      if code == .validationFailure, !(error is ExitCode) {
+        self.printUsageError(error)
         Glibc.exit(code.rawValue)
       }
       if code != .failure || error is ExitCode { self.exit(withError: error) }

@@ -3,6 +3,7 @@
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
+internal import CommandParsing
 internal import FoundationEssentials
 
 /// The options of every command.
@@ -21,15 +22,16 @@ struct GlobalOptions: ParsableArguments {
 
   @Option(
     help: ArgumentHelp(
-      "The DNS name for finding processes if none can be reached, instead of the profile's.",
+      "The DNS name for finding nodes if none can be reached, instead of the profile's.",
       valueName: "name"))
   var dns: String?
 
   @Option(
     help: ArgumentHelp(
-      "Give up an operation after this many seconds, or a transfer when no data has arrived for that long.",
+      "Give up an operation after this time, such as 500ms, 5s, 2m or 1h. A transfer gives up only when no data has "
+        + "arrived for that long.",
       valueName: "seconds"))
-  var timeout: Double = 30
+  var timeout = DurationArgument(seconds: 30)
 
   @Flag(help: "Make calls without the profile's identity.")
   var anonymous = false
@@ -37,8 +39,11 @@ struct GlobalOptions: ParsableArguments {
   @Flag(help: "Print results as JSON.")
   var json = false
 
+  /// The options above that take the next argument as their value.
+  static let valueOptions: Set<String> = ["--profile", "--address", "--dns", "--timeout"]
+
   func validate() throws {
-    guard self.timeout > 0, self.timeout <= 86_400 else {
+    guard self.timeout.seconds > 0, self.timeout.seconds <= 86_400 else {
       throw ValidationError("The timeout must be a number of seconds, at most 86400.")
     }
   }
@@ -68,7 +73,7 @@ struct GlobalOptions: ParsableArguments {
 
   var clientConfiguration: ClientConfiguration {
     // The user learns at once if all processes refuse the connection.
-    let timeout = Duration.milliseconds(Int64(self.timeout * 1000))
+    let timeout = Duration.milliseconds(Int64(self.timeout.seconds * 1000))
     return ClientConfiguration(
       timeout: timeout, connectionPatience: .zero, reconnectionPatience: timeout,
       dnsServers: Self.dnsServers, keepsReplacedFiles: true)

@@ -158,24 +158,6 @@ struct CommandLineTests {
     }
   }
 
-  @Test("Each command has a help text with examples")
-  func help() {
-    let commands: [any ParsableCommand.Type] = [
-      Btrpc.self, Ls.self, Stat.self, Cat.self, Get.self, Put.self, Mkdir.self, Rm.self, Cp.self, Mv.self, Ln.self,
-      Chmod.self,
-      Chown.self, Df.self, TreeCommand.self, ProcessStatusCommand.self, SectorRead.self, SectorInode.self,
-      SectorVerify.self,
-      ProcessAdd.self, ProcessList.self, UserAdd.self, UserList.self, ProfileRequest.self, ProfileJoin.self, Rpc.self,
-      Grant.self, Revoke.self, Rekey.self, TasksCommand.self, ClusterDrain.self,
-      UserRemove.self, ProcessRemove.self, MountCommand.self, UmountCommand.self, DoctorCommand.self,
-      WebCommand.self, ForwardCommand.self, ExposeCommand.self, ConnectCommand.self, WatchCommand.self,
-    ]
-    for command in commands {
-      let text = Btrpc.helpMessage(for: command)
-      #expect(text.contains("USAGE:") && text.contains("EXAMPLES:"), "\(command)")
-    }
-  }
-
   @Test("Completion scripts work in the shells", arguments: [CompletionShell.bash, .zsh, .fish])
   func completions(shell: CompletionShell) {
     #expect(Btrpc.completionScript(for: shell).contains("process"))

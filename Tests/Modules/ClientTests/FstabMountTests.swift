@@ -2,6 +2,7 @@
 
 import Trees
 import ArgumentParser
+import BlocktreeClient
 import Testing
 
 @testable import btrpc
@@ -45,7 +46,7 @@ struct FstabMountTests {
     }
     let mount = try FstabMount(["/a", "/b", "-o", "timeout=7,profile=/p"])
     let options = try await MountCommand.asyncParse(mount.arguments).options
-    #expect(options.timeout == 7 && options.profile == "/p")
+    #expect(options.clientConfiguration.timeout == .seconds(7) && options.profile == "/p")
   }
 
   @Test("An unknown option is refused, unless the caller asks to ignore it")

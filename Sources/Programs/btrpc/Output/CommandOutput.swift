@@ -62,6 +62,9 @@ extension Terminal {
   static var isOutputTerminal: Bool { isatty(STDOUT_FILENO) == 1 }
   static var isErrorTerminal: Bool { isatty(STDERR_FILENO) == 1 }
 
+  /// Whether the terminal understands no escape sequences.
+  static var isDumb: Bool { getenv("TERM").map { String(cString: $0) } == "dumb" }
+
   /// The width in columns of the terminal on standard error.
   static var width: Int {
     var size = winsize()

@@ -7,27 +7,29 @@ internal import Synchronization
 /// transfer takes less than half a second.
 final class Progress: CopyProgress {
   private struct State {
-    var byteCount: UInt64 = 0
-    var fileCount = 0
+    var status: TransferStatus
     var lastDrawn: ContinuousClock.Instant
     var isVisible = false
     var isSuspended: Bool = false
   }
 
   private let label: String
-  /// The number of bytes to transfer; nil if unknown.
-  private let total: UInt64?
   private let isEnabled: Bool
+  /// False also at a terminal that cannot erase a line.
+  private let drawsLine: Bool
   private let start = ContinuousClock.now
   private let state: Mutex<State>
 
   private static let redrawInterval: Duration = .milliseconds(200)
+  /// A copy that ends within this time shows no progress line, so it needs no total.
+  private static let countingDelay: Duration = .milliseconds(300)
 
+  /// - Parameter total: the number of bytes to transfer; nil if unknown.
   init(_ label: String, total: UInt64?, isQuiet: Bool) {
     self.label = label
-    self.total = total
     self.isEnabled = !isQuiet && Terminal.isErrorTerminal
-    self.state = Mutex(State(lastDrawn: self.start + .milliseconds(300)))
+    self.drawsLine = self.isEnabled && !Terminal.isDumb
+    self.state = Mutex(State(status: TransferStatus(totalByteCount: total), lastDrawn: self.start + .milliseconds(300)))
   }
 
   /// Adds transferred bytes.
@@ -38,6 +40,44 @@ final class Progress: CopyProgress {
   /// Adds a completed file.
   func addFile() {
     self.update { $0.fileCount += 1 }
+  }
+
+  func skip(fileCount: Int, byteCount: UInt64) {
+    self.update {
+      $0.skippedFileCount += fileCount
+      $0.skippedByteCount &+= byteCount
+    }
+  }
+
+  /// Runs a tree copy, and counts its total meanwhile. Calls `total` only if there is a line to show the result in.
+  ///
+  /// - Parameters:
+  ///   - maySkipFiles: whether the copy skips unchanged files.
+  ///   - total: if it fails, the total stays unknown.
+  func copyingTree(
+    maySkipFiles: Bool = false, total: @escaping @Sendable () async throws -> CopyTotal,
+    copy: () async throws -> Void
+  ) async throws {
+    guard self.drawsLine else { return try await copy() }
+    self.update { $0.maySkipFiles = maySkipFiles }
+    defer { self.finish() }
+    try await withThrowingTaskGroup(of: Void.self) { group in
+      group.addTask {
+        try? await Task.sleep(for: Self.countingDelay)
+        guard !Task.isCancelled, let total = try? await total() else { return }
+        self.update { ($0.totalByteCount, $0.totalFileCount) = (total.byteCount, total.fileCount) }
+      }
+      defer { group.cancelAll() }
+      try await copy()
+    }
+  }
+
+  /// Replaces the progress line with the result of a copy.
+  func printSummary(hasFailures: Bool) {
+    guard self.isEnabled else { return }
+    self.finish()
+    let status: TransferStatus = self.state.withLock { $0.status }
+    CommandOutput.printError(status.summary(elapsed: self.start.duration(to: .now), hasFailures: hasFailures))
   }
 
   /// Makes a progress callback for one file. It takes the total of copied bytes, which a retry may reset.
@@ -52,15 +92,15 @@ final class Progress: CopyProgress {
     }
   }
 
-  private func update(_ change: (inout State) -> Void) {
+  private func update(_ change: (inout TransferStatus) -> Void) {
     let line = self.state.withLock { state -> String? in
-      change(&state)
-      guard self.isEnabled, !state.isSuspended, state.lastDrawn.duration(to: .now) >= Self.redrawInterval else {
+      change(&state.status)
+      guard self.drawsLine, !state.isSuspended, state.lastDrawn.duration(to: .now) >= Self.redrawInterval else {
         return nil
       }
       state.lastDrawn = .now
       state.isVisible = true
-      return self.line(state)
+      return state.status.line(label: self.label, elapsed: self.start.duration(to: .now), width: Terminal.width)
     }
     if let line { CommandOutput.writeError("\r\u{1b}[K\(line)") }
   }
@@ -80,30 +120,5 @@ final class Progress: CopyProgress {
       return state.isVisible
     }
     if isVisible { CommandOutput.writeError("\r\u{1b}[K") }
-  }
-
-  private func line(_ state: State) -> String {
-    let elapsed = self.start.duration(to: .now)
-    let seconds = Double(elapsed.components.seconds) + Double(elapsed.components.attoseconds) / 1e18
-    let rate = seconds > 0 ? Double(state.byteCount) / seconds : 0
-    var text = Format.size(state.byteCount)
-    if let total { text += "/\(Format.size(total))" }
-    text += "  \(Format.size(UInt64(min(rate, 1e18))))B/s"
-    if state.fileCount > 0 { text += "  \(state.fileCount) files" }
-    if let total, total > 0 {
-      if let left = Format.timeLeft(byteCount: total - min(state.byteCount, total), bytesPerSecond: rate) {
-        text += "  \(left) left"
-      }
-      text = "\(Self.bar(Double(state.byteCount) / Double(total)))  \(text)"
-    }
-    let room = max(8, Terminal.width - text.count - 3)
-    let label = Terminal.escaped(self.label)
-    return "\(label.count > room ? "…" + label.suffix(room - 1) : label)  \(text)"
-  }
-
-  private static func bar(_ fraction: Double) -> String {
-    let width = 20
-    let filled = min(width, max(0, Int(fraction * Double(width))))
-    return "[\(String(repeating: "#", count: filled))\(String(repeating: ".", count: width - filled))]"
   }
 }

@@ -139,7 +139,10 @@ package final class CopyResults: Sendable {
 /// Counts the bytes and files that a copy has transferred.
 package protocol CopyProgress: Sendable {
   func add(_ byteCount: UInt64)
+  /// Counts a copied file, symbolic link or hard link.
   func addFile()
+  /// Counts files that stay as they are at the destination.
+  func skip(fileCount: Int, byteCount: UInt64)
   func makeFileCallback() -> @Sendable (UInt64) -> Void
 }
 

@@ -273,8 +273,14 @@ package struct DownloadCopy: Sendable {
       return false
     }
     let replaces: Bool = !isDirectory && [.file, .symbolicLink].contains(item.present?.kind)
-    return try await self.selection.permitsCopy(
+    let isPermitted: Bool = try await self.selection.permitsCopy(
       modified: info.modified, to: item.local, over: replaces ? item.present?.modified : nil, self.results)
+    if !isPermitted { self.recordSkipped(info) }
+    return isPermitted
+  }
+
+  private func recordSkipped(_ info: FileInfo) {
+    self.progress.skip(fileCount: 1, byteCount: info.type == .symbolicLink ? 0 : info.size)
   }
 
   private func isExcluded(_ path: RemotePath, depth: Int, isDirectory: Bool) -> Bool {
@@ -408,8 +414,11 @@ package struct DownloadCopy: Sendable {
   private func changed(among files: [File]) async throws -> [File] {
     guard let unchanged = self.unchanged else { return files }
     return try await LocalFile.onThread {
-      files.filter {
-        $0.needsCopy || !unchanged.keepFile($0.local, as: $0.info, isNamed: $0.arrival.isDestinationExplicit)
+      files.filter { file in
+        let isKept: Bool =
+          !file.needsCopy && unchanged.keepFile(file.local, as: file.info, isNamed: file.arrival.isDestinationExplicit)
+        if isKept { self.recordSkipped(file.info) }
+        return !isKept
       }
     }
   }
@@ -420,9 +429,12 @@ package struct DownloadCopy: Sendable {
       MachineLinkTarget.downloaded(try await self.source.readSymbolicLink(path))
     }
     try await LocalFile.onThread {
-      if self.unchanged?.keepSymbolicLink(link.local, to: target, as: link.info) == true { return }
+      if self.unchanged?.keepSymbolicLink(link.local, to: target, as: link.info) == true {
+        return self.recordSkipped(link.info)
+      }
       if self.selection.isDryRun { return self.results.addPlanned(local: link.local, remote: path) }
       try LocalFile.makeSymbolicLink(link.local, to: target, CopiedAttributes(link.info), written: self.written)
+      self.progress.addFile()
       self.results.add(local: link.local, remote: path, link.info)
     }
   }
@@ -499,13 +511,17 @@ package struct DownloadCopy: Sendable {
       let isLinked: Bool = try await LocalFile.onThread {
         // The first copy may have failed, and the path may have another file.
         guard self.written.contains(first.local) else { return false }
-        if self.unchanged?.keepLink(file.local, to: first.local) == true { return true }
+        if self.unchanged?.keepLink(file.local, to: first.local) == true {
+          self.progress.skip(fileCount: 1, byteCount: 0)
+          return true
+        }
         // A named file is overwritten in place, and keeps its other names.
         if !UnchangedLocalFiles(written: self.written).keepLink(file.local, to: first.local) {
           guard first.needsCopy || !Self.exists(file),
             try LocalFile.makeLinkIfSupported(file.local, to: first.local, written: self.written)
           else { return false }
         }
+        self.progress.addFile()
         self.results.add(local: file.local, remote: file.remote.text, file.info)
         return true
       }

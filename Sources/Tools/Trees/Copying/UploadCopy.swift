@@ -288,6 +288,8 @@ package struct UploadCopy: Sendable {
         self.results)
       {
         permitted.append(item)
+      } else {
+        self.recordSkipped(item)
       }
     }
     return permitted
@@ -394,10 +396,11 @@ package struct UploadCopy: Sendable {
         deferredSteps.linkedNames[description.identity, default: []].append(item)
       case .file where item.isUnchanged:
         deferredSteps.keep(item)
+        self.recordSkipped(item)
       case .other where !isTop:
         self.results.recordUncopied(.special(description.specialTypeName), of: local)
       case .file, .symbolicLink, .other:
-        if !item.isUnchanged { try await self.start(item, &jobs, &group) }
+        if item.isUnchanged { self.recordSkipped(item) } else { try await self.start(item, &jobs, &group) }
       case .directory:
         guard self.isRecursive else { throw Self.isDirectory(item) }
         try await self.copyDirectory(item, &deferredSteps, &jobs, &group)
@@ -415,6 +418,10 @@ package struct UploadCopy: Sendable {
       try await jobs.add(to: &group) { try await self.copyFile(item) }
     }
     self.recordLosses(of: item)
+  }
+
+  private func recordSkipped(_ item: Item) {
+    self.progress.skip(fileCount: 1, byteCount: item.description.kind == .file ? item.description.size : 0)
   }
 
   private func recordLosses(of item: Item) {
@@ -527,6 +534,9 @@ package struct UploadCopy: Sendable {
       var first: Item = names[plan.target]
       first.isUnchanged = !plan.copiesTarget
       for index in plan.kept { steps.keep(names[index]) }
+      self.progress.skip(
+        fileCount: names.count - plan.links.count - (plan.copiesTarget ? 1 : 0),
+        byteCount: plan.copiesTarget ? 0 : first.description.size)
       if plan.copiesTarget { copies.append(first) } else if plan.links.isEmpty { continue }
       steps.pendingHardLinks.append((first, plan.links.map { names[$0] }))
     }
@@ -622,7 +632,7 @@ package struct UploadCopy: Sendable {
   }
 
   private func record(_ copied: Copied, of item: Item) throws {
-    if item.description.kind != .symbolicLink { self.progress.addFile() }
+    self.progress.addFile()
     self.results.add(local: item.local, remote: item.remote.text, copied.info)
     if item.description.linkCount > 1 { self.copiedNames.insert(item.remote) }
     if copied.hasChanged { throw Self.changedWhileRead(item) }

@@ -4,6 +4,7 @@ internal import Support
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
+internal import CommandParsing
 internal import Foundation
 private import Glibc
 internal import Signals
@@ -12,14 +13,23 @@ private import Synchronization
 /// `btrpc message`
 struct MessageCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "message", abstract: "Send messages to services that programs host, or host a service.",
+    commandName: "message",
+    abstract: "Send messages to services that programs host, or host a service.",
+    discussion: """
+      EXAMPLES:
+        btrpc message serve --scope / --service shout -- tr a-z A-Z
+        btrpc message call --scope / --service shout hello
+
+      A program hosts a service under a name, in a directory that is called its scope. Callers need only the scope and \
+      the name, and the nodes relay the messages, also to programs behind NAT.
+      """,
     subcommands: [MessageCall.self, MessageSend.self, MessageServe.self, ActorEndWatch.self])
 }
 
 /// The receiver and the content of a message.
 struct MessageOptions: ParsableArguments {
   @Option(
-    help: ArgumentHelp("The directory whose processes host the service.", valueName: "path"),
+    help: ArgumentHelp("The directory whose nodes host the service.", valueName: "path"),
     completion: RemotePath.completion, transform: RemotePath.parse)
   var scope: RemotePath?
 
@@ -108,18 +118,22 @@ struct MessageOptions: ParsableArguments {
 struct MessageCall: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "call",
-    abstract: "Call a service, and print its answer.",
+    abstract: "Call a service, and print its response.",
     discussion: """
-      --nearest skips directories whose processes cannot be reached.
-
-      --all reaches each program at most once, 32 at a time. If a program fails, or a process does not list its \
-      programs, btrpc names it on standard error, and exits with 1. The other programs still get the message, so a \
-      second attempt reaches them twice.
-
       EXAMPLES:
-        btrpc message call --scope /site-b --service thumbnailer < picture.png > small.png
-        btrpc message call --scope /site-b/pictures --nearest --service echo hello
-        btrpc message call --scope /site-b --all --service uptime ""
+        btrpc message call --scope / --service shout hello
+        btrpc message call --scope /site --service resize < big.png > small.png
+        btrpc message call --scope /site --all --service uptime ""
+
+      The message goes to one program that hosts the service in the scope. If you give no text, the command sends its \
+      standard input. 'btrpc services' lists the available services.
+
+      DETAILS:
+      --nearest skips directories whose nodes are unreachable.
+
+      --all calls each program at most once, 32 at a time. If a program fails, or a node does not list its programs, \
+      btrpc names it on standard error, and exits with status 1. The other programs still get the message, so they get \
+      it twice if you retry.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -127,17 +141,17 @@ struct MessageCall: ClientCommand {
 
   @Option(
     name: .customLong("patience"),
-    help: ArgumentHelp("How long to wait for the answer, up to 600.", valueName: "seconds"))
-  var answerTimeoutSeconds = 10.0
+    help: ArgumentHelp("How long to wait for the response, up to 10m.", valueName: "seconds"))
+  var answerTimeout = DurationArgument(seconds: 10)
 
   func validate() throws {
-    guard self.answerTimeoutSeconds > 0, self.answerTimeoutSeconds <= 600 else {
+    guard self.answerTimeout.seconds > 0, self.answerTimeout.seconds <= 600 else {
       throw ValidationError("Wait for up to 600 seconds.")
     }
   }
 
   func run(_ client: Client) async throws {
-    let patience = Duration.seconds(self.answerTimeoutSeconds)
+    let patience = Duration.seconds(self.answerTimeout.seconds)
     try await self.message.withMessage { payload, receiver in
       switch receiver {
       case .service(let service, let kind, let scope):
@@ -171,10 +185,13 @@ struct MessageCall: ClientCommand {
 struct MessageSend: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "send",
-    abstract: "Send a message to a service, without waiting for an answer.",
+    abstract: "Send a message to a service, without waiting for a response.",
     discussion: """
       EXAMPLES:
-        btrpc message send --scope /site-b --service log "the door was opened"
+        btrpc message send --scope /site --service log "the door was opened"
+
+      Use this for notifications. If you must know that the program has handled the message, use 'btrpc message call'. \
+      If you give no text, the command sends its standard input.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -199,21 +216,25 @@ struct MessageServe: ClientCommand {
     commandName: "serve",
     abstract: "Host a service: run a command for each message.",
     discussion: """
-      The command gets the message on standard input, the sender's path in BLOCKTREE_SENDER and the type of the \
-      message in BLOCKTREE_TYPE. The sender can also set BLOCKTREE_SENDER_ACTOR, the address of one of its actors, and \
-      TRACEPARENT, the trace that btrpc passes on; these two are not verified. The command's output is the answer. If \
-      the command fails, the call is refused, with the first line that the command printed on standard error.
-
-      The scope must have processes. btrpc passes a signal on to its running commands at once.
-
       EXAMPLES:
-        btrpc message serve --scope /site-b --service shout -- tr a-z A-Z
+        btrpc message serve --scope / --service shout -- tr a-z A-Z
+
+      The command gets the message on standard input, and its output is the response. If it fails, the caller gets an \
+      error with the first line of its standard error. The scope must be a directory with nodes.
+
+      BLOCKTREE_SENDER has the sender's verified path, and BLOCKTREE_TYPE has the type of the message.
+
+      DETAILS:
+      The sender can also set BLOCKTREE_SENDER_ACTOR, the address of one of its actors, and TRACEPARENT, the trace \
+      that btrpc passes on. These two are not verified.
+
+      btrpc passes a signal on to its running commands at once.
       """)
 
   @OptionGroup var options: GlobalOptions
 
   @Option(
-    help: ArgumentHelp("The directory whose processes offer the service.", valueName: "path"),
+    help: ArgumentHelp("The directory whose nodes offer the service.", valueName: "path"),
     completion: RemotePath.completion, transform: RemotePath.parse)
   var scope: RemotePath
 
@@ -235,7 +256,7 @@ struct MessageServe: ClientCommand {
     let command = self.command
     let signals = Signals.received([SIGINT, SIGTERM, SIGHUP])
     let notice = Task {
-      try await Task.sleep(for: .seconds(self.options.timeout))
+      try await Task.sleep(for: .seconds(self.options.timeout.seconds))
       CommandOutput.printError(
         Terminal.escaped("btrpc: no process of \(self.scope.text) has accepted the service yet; still trying"))
     }
@@ -268,10 +289,13 @@ struct MessageServe: ClientCommand {
 struct ActorEndWatch: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "watch",
-    abstract: "Wait until an actor has ended: a program that hosts a service, or an open file.",
+    abstract: "Wait until an actor has ended.",
     discussion: """
       EXAMPLES:
-        btrpc message watch /site-b/nas1@5f1c0e9b22d1a7c4.42 && echo "it is gone"
+        btrpc message watch /site/nas1@5f1c0e9b22d1a7c4.42 && echo "it has ended"
+
+      An actor is a program that hosts a service, or an open file. Use this to react when such a program exits. 'btrpc \
+      message serve' prints its actor's address.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -11,25 +11,30 @@ struct Cp: ClientCommand {
     commandName: "cp",
     abstract: "Copy files and directories within the domain.",
     discussion: """
-      The copies belong to you, and keep mode, group, access list and extended attributes. A copy that leaves a shared \
-      folder is private, and a copy in a shared folder is open to its members. The data passes through this machine.
-
-      An existing file is replaced when its copy is complete. It keeps its permissions, unless the original is closed \
-      to some people: then it gets those of the original.
-
-      With -r, directories are copied with modification times and symbolic links, and are merged into existing ones. \
-      The source DIR/. stands for the contents of DIR. Hard links become separate files. If some files cannot be \
-      copied, the command reports them, copies the rest, and ends with status 1.
-
-      Symbolic links at the source and in the copy's place are followed only without -r. With -r, read-only files are \
-      replaced, too, and existing directories keep their permissions. After an interruption, new directories stay at \
-      mode 700. Holes are kept, but versions, shares, quotas and credentials are not. A copy onto or into itself is \
-      refused, and so is a second source of the same name.
-
       EXAMPLES:
         btrpc cp /home/ann/draft.txt /home/ann/final.txt
         btrpc cp /inbox/1 /inbox/2 /archive
         btrpc cp -r /home/ann/photos /family
+
+      The copies belong to you, and keep the mode, group, ACL and extended attributes. An existing file is replaced \
+      when its copy is complete. The data passes through this machine.
+
+      -r copies directories, with modification times and symbolic links, and merges them into existing directories. At \
+      a terminal, it shows the progress and a summary. Write the source as DIR/. to copy a directory's contents. If \
+      some files cannot be copied, the command reports them, copies the rest, and exits with status 1.
+
+      DETAILS:
+      A copy into a shared folder is readable by the folder's members. A copy out of a shared folder is private. A \
+      replaced file keeps its permissions, unless some users may not read the original: then the copy gets the \
+      original's permissions.
+
+      Without -r, symbolic links are followed, at both the source and the destination. With -r, they are not followed, \
+      read-only files are replaced too, and existing directories keep their permissions. After an interruption, new \
+      directories stay at mode 700.
+
+      Sparse files stay sparse, and hard links become separate files. Previous versions, shares, quotas and \
+      credentials are not copied. The command refuses to copy anything onto or into itself, and refuses a second \
+      source with the same name.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -43,7 +48,7 @@ struct Cp: ClientCommand {
   @Flag(name: .shortAndLong, help: "Fail if a file would be replaced.")
   var noClobber: Bool = false
 
-  @Flag(name: .shortAndLong, help: "Show no progress.")
+  @Flag(name: .shortAndLong, help: "Show no progress and no summary.")
   var quiet: Bool = false
 
   @Argument(
@@ -79,7 +84,7 @@ struct Cp: ClientCommand {
       switch event {
       case .transferred(let byteCount): progress.add(byteCount)
       case .copied(let path, let info):
-        if info.type == .file { progress.addFile() }
+        if info.type != .directory { progress.addFile() }
         if self.options.json { copies.withLock { $0.append((path.text, info)) } }
       case .failed(let error):
         progress.finish()
@@ -89,7 +94,16 @@ struct Cp: ClientCommand {
     }
     (copy.isRecursive, copy.preserves) = (self.recursive, self.recursive || self.preserve)
     (copy.replacesFiles, copy.mergesDirectories) = (!self.noClobber, true)
-    do {
+    if self.recursive {
+      // A final slash leads through a symbolic link, like a final dot.
+      let tops: [RemotePath] = sources.map { $0.endsWithSlash ? $0.appending(".") : $0 }
+      try await progress.copyingTree {
+        try await CopyTotal.ofRemoteTrees(tops, keepsHardLinks: false, client)
+      } copy: {
+        try await copy.run(pairs)
+      }
+      if !self.options.json { progress.printSummary(hasFailures: ContinueOnError.hasFailedPath.isSet) }
+    } else {
       defer { progress.finish() }
       try await copy.run(pairs)
     }

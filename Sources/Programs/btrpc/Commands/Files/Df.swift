@@ -11,19 +11,25 @@ struct Df: ClientCommand {
     commandName: "df",
     abstract: "Show used and free space.",
     discussion: """
-      The first table shows the disks of the processes. A second table shows the limits on space for the paths and for \
-      you, if there are any; see 'btrpc quota'. Files in the trash count as used. They are deleted when the space is \
-      needed for other files, or when a user who may remove them runs 'btrpc trash empty'.
-
-      The size of the trash comes from a background count, which can take minutes.
-
       EXAMPLES:
-        btrpc df
+        btrpc df -h
         btrpc df /home/ann
         btrpc --json df / | jq '.[0].freeBytes'
-      """)
+
+      The first table shows the disk space of the cluster that stores each path. If quotas apply to the paths or to \
+      you, a second table shows them; see 'btrpc help quota'.
+
+      Files in the trash count as used. They are deleted automatically when other files need the space, or when you \
+      run 'btrpc trash empty'.
+
+      DETAILS:
+      The size of the trash is counted in the background, so it can be some minutes behind.
+      """,
+    helpNames: .long)
 
   @OptionGroup var options: GlobalOptions
+
+  @OptionGroup var sizes: HumanReadableOption
 
   @Argument(
     help: "Paths whose clusters to show.", completion: RemotePath.completion, transform: RemotePath.parse)

@@ -15,31 +15,37 @@ struct Get: ClientCommand {
                 <path> ... [<local>]
       """,
     discussion: """
-      A file gets its name when it has arrived completely. If it replaces a file, it keeps that file's owner, other \
-      names and permissions. Links are followed, and devices and pipes are written to. With -r, permissions, \
-      modification times, hard and symbolic links are copied from the domain, and existing links are replaced; setuid, \
-      setgid and sticky bits are not copied. Existing directories keep their permissions. Blocks of zeros become holes.
-
-      A command never overwrites a file that it has just written: if two files have the same name here, the second is \
-      reported and not copied.
-
-      With --sealed, sealed sectors are fetched from the processes that store them, and verified and decrypted here, \
-      with the key that 'btrpc grant --key' gave you for the file or a directory above it.
-
-      --update, DIR/. and outages are handled as by 'btrpc put'. Times are compared as the local disk stores them, as \
-      on FAT. --sealed copies no trees. With -r, devices and pipes at the destination, and names that the disk cannot \
-      store, are reported and skipped, with status 1.
-
-      A file with other names or an access list is rewritten in place once all data has arrived; programs that open it \
-      wait meanwhile. Ctrl-C leaves no partial file. If the command is killed, its new directories stay at mode 700 or \
-      755, even after another run.
-
       EXAMPLES:
         btrpc get /home/ann/report.pdf
         btrpc get -r /home/ann/photos /tmp
-        btrpc get -r --keep-newer /home/ann/photos/. photos
         btrpc get /backup/shop.sql - | mysql shop
-        btrpc get --sealed /projects/x/plan.pdf
+
+      Without a destination, the file goes to the current directory. A file appears under its name only when it is \
+      complete, so Ctrl-C leaves no partial file. After an outage, the transfer continues where it stopped.
+
+      -r copies directories, with permissions, modification times, hard links and symbolic links. At a terminal, it \
+      shows the progress and a summary. To copy only new and changed files, add --update or --keep-newer. Write the \
+      source as DIR/. to copy a directory's contents instead of the directory:
+
+        btrpc get -r --keep-newer /home/ann/photos/. photos
+
+      DETAILS:
+      'btrpc help put' describes --update and outages, which work the same way in both directions. Times are compared \
+      as precisely as the local disk stores them, which matters on FAT.
+
+      Without -r, an existing file keeps its owner, permissions and hard links. If the destination is a symbolic link, \
+      a device or a pipe, btrpc writes through it. A file with hard links or an ACL is rewritten in place once all \
+      data has arrived, and programs that open it wait meanwhile.
+
+      With -r, existing links are replaced, and existing directories keep their permissions. Setuid, setgid and sticky \
+      bits are not copied. Devices and pipes at the destination are reported and skipped, and so are names that the \
+      disk cannot store. The exit status is then 1. If the command is killed, its new directories stay at mode 700 or \
+      755, even after another run.
+
+      Blocks of zeros become holes in a sparse file. If two files would get the same local name, the second is \
+      reported and not copied.
+
+      --sealed verifies and decrypts files on this machine; see 'btrpc help cat'. It does not work with -r.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -52,10 +58,10 @@ struct Get: ClientCommand {
 
   @OptionGroup var selecting: CopySelectionOptions
 
-  @Flag(name: .shortAndLong, help: "Show no progress.")
+  @Flag(name: .shortAndLong, help: "Show no progress and no summary.")
   var quiet = false
 
-  @Flag(name: .customLong("sealed"), help: "Decrypt here, with your own key.")
+  @Flag(name: .customLong("sealed"), help: "Decrypt on this machine, with your own key.")
   var decryptsLocally = false
 
   @Argument(
@@ -133,19 +139,26 @@ struct Get: ClientCommand {
   ) async throws {
     let sources = pairs.map(\.remote)
     let isOneFile: Bool = sources.count == 1 && !self.recursive
-    let total = isOneFile && !self.quiet && Terminal.isErrorTerminal ? try await Self.size(of: sources[0], client) : nil
-    let progress = Progress(sources.count == 1 ? sources[0].name ?? "/" : "get", total: total, isQuiet: self.quiet)
+    let isQuiet: Bool = self.quiet || self.selecting.dryRun
+    let total = isOneFile && !isQuiet && Terminal.isErrorTerminal ? try await Self.size(of: sources[0], client) : nil
+    let progress = Progress(sources.count == 1 ? sources[0].name ?? "/" : "get", total: total, isQuiet: isQuiet)
     defer { progress.finish() }
+    let selection: CopySelection = try self.selecting.selection(self.options, progress)
     var copy = DownloadCopy(
       source: client, results: results, progress: progress, isRecursive: self.recursive,
       followsNamedLinks: !self.recursive,
-      keepsAttributes: self.preserve || self.recursive || self.selecting.skipsUnchanged,
-      selection: try self.selecting.selection(self.options, progress))
+      keepsAttributes: self.preserve || self.recursive || self.selecting.skipsUnchanged, selection: selection)
     if self.recursive { copy.isSameFile = MountedDevices(of: client.domain).isSameFile }
     if isOneFile, self.selecting.givenOption == nil, sources[0].directoryOfContents == nil {
       return try await copy.run(file: pairs[0].remote, to: pairs[0].local)
     }
-    try await copy.run(pairs)
+    guard self.recursive, !selection.isDryRun else { return try await copy.run(pairs) }
+    try await progress.copyingTree(maySkipFiles: selection.skipsUnchanged) {
+      try await CopyTotal.ofRemoteTrees(sources, exclusions: selection.exclusions, keepsHardLinks: true, client)
+    } copy: {
+      try await copy.run(pairs)
+    }
+    if !self.options.json { progress.printSummary(hasFailures: results.hasFailed) }
   }
 
   /// The size for the progress display; nil if the transfer will report the error. Throws if no process answers.

@@ -4,6 +4,7 @@ internal import Support
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
+internal import CommandParsing
 internal import Signals
 
 /// `btrpc lock`
@@ -12,23 +13,27 @@ struct LockCommand: ClientCommand {
     commandName: "lock",
     abstract: "Lock a file while a command runs.",
     discussion: """
-      Other clients that lock the file wait, whichever process of the domain they use. The file is created if it does \
-      not exist. The command gets a number in BLOCKTREE_LOCK_TOKEN that is larger than that of every earlier lock, so \
-      a service can refuse requests with a smaller number.
-
-      The lock is released when the command and all programs that it has started have ended, except for daemons. SIGINT, \
-      SIGTERM, SIGHUP and SIGQUIT are passed on to all of them. If the lock is about to be lost, because no process of \
-      the domain could be reached for eight seconds, they get SIGTERM, and SIGKILL before another client gets the lock.
-
-      The exit status is that of the command, 128 and more if a signal ended it, and 1 if there was no lock.
-
-      Ctrl-Z stops the programs, and keeps the lock. If Ctrl-C ends the command, programs that it left in the \
-      background get SIGTERM. A daemon is an orphaned program that has left the command's session, and closed the \
-      files that it was started with.
-
       EXAMPLES:
         btrpc lock /backup/lock -- ./backup.sh
-        btrpc lock --wait 0 /jobs/nightly -- ./nightly.sh || echo "it runs elsewhere"
+        btrpc lock --wait 0 /jobs/nightly -- ./nightly.sh || echo "runs elsewhere"
+
+      Use this to run a job on only one machine at a time, like flock across the domain. Other clients that lock the \
+      same file wait until your command ends. The file is created if it does not exist.
+
+      The exit status is that of your command, 128 or more if a signal ended it, and 1 if btrpc did not get the lock.
+
+      DETAILS:
+      The command gets a fencing token in BLOCKTREE_LOCK_TOKEN. The token is larger than that of every earlier lock, \
+      so a service can refuse requests with a smaller one.
+
+      If btrpc cannot reach any node for eight seconds, the lock is about to be lost. The command and the programs \
+      that it started then get SIGTERM, and SIGKILL before another client gets the lock.
+
+      btrpc holds the lock until the command and all programs that it started have ended. It does not wait for \
+      daemons: orphaned programs that have left the command's session, and closed the files that they were started with.
+
+      btrpc passes SIGINT, SIGTERM, SIGHUP and SIGQUIT on to all these programs. Ctrl-Z suspends them, and keeps the \
+      lock. If Ctrl-C ends the command, its background programs get SIGTERM.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -36,8 +41,10 @@ struct LockCommand: ClientCommand {
   @Flag(help: "Share the lock with other clients that use --shared. The file must exist.")
   var shared = false
 
-  @Option(help: ArgumentHelp("How long to wait for the lock; without limit by default.", valueName: "seconds"))
-  var wait: Double?
+  @Option(
+    help: ArgumentHelp(
+      "How long to wait for the lock, such as 30s or 2m; without limit by default.", valueName: "seconds"))
+  var wait: DurationArgument?
 
   @Argument(help: "The file.", completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath
@@ -47,7 +54,7 @@ struct LockCommand: ClientCommand {
 
   func validate() throws {
     guard !self.command.isEmpty else { throw ValidationError("Name a command, after \"--\".") }
-    guard (0...86_400).contains(self.wait ?? 0) else { throw ValidationError("Wait for up to 86400 seconds.") }
+    guard (0...86_400).contains(self.wait?.seconds ?? 0) else { throw ValidationError("Wait for up to 86400 seconds.") }
   }
 
   /// The command to run, in the keeper process.
@@ -69,7 +76,7 @@ struct LockCommand: ClientCommand {
   func run(_ client: Client) async throws {
     guard let command = Self.commandToRun else { return }
     let (words, kind) = (self.command, self.shared ? FileLockKind.shared : .exclusive)
-    let patience = self.wait.map { Duration.milliseconds(Int64($0 * 1_000)) }
+    let patience = self.wait.map { Duration.milliseconds(Int64($0.seconds * 1_000)) }
     let status = try await withErrorPath(self.path.text) {
       try await client.withLockedFile(
         self.path.text, kind, creating: self.shared ? nil : 0o644, patience: patience

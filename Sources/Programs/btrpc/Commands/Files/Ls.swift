@@ -3,6 +3,7 @@
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
+private import FoundationEssentials
 private import Synchronization
 
 /// `btrpc ls`
@@ -13,18 +14,36 @@ struct Ls: ClientCommand {
     discussion: """
       EXAMPLES:
         btrpc ls
-        btrpc ls -l /home/ann
-        btrpc --json ls -l / | jq -r '.[] | select(.size > 1000000) | .path'
-      """)
+        btrpc ls -lh /home/ann
+        btrpc --json ls / | jq -r '.[] | select(.size > 1000000) | .path'
+
+      Without a path, the command lists /. Users and nodes appear beside your files, because each one is a credential \
+      file in the tree.
+
+      At a terminal, directories end with / and symbolic links with @. Credentials are marked (user), (device), \
+      (login), (node) or (program). Set NO_COLOR=1 to turn colours off. In a pipe, names have neither marks nor colours.
+
+      DETAILS:
+      A credential is marked (credential) if it is invalid, or cannot be read within two seconds. In the output of -l, \
+      the mode of a credential begins with c.
+      """,
+    helpNames: .long)
 
   @OptionGroup var options: GlobalOptions
 
-  @Flag(name: .short, help: "Long: mode, links, owner, group, size, time and name.")
+  @Flag(name: .short, help: "Also show the mode, hard links, owner, group, size and modification time.")
   var long = false
 
   @Flag(
     name: [.customShort("d"), .customLong("directory")], help: "Describe directories themselves, not their contents.")
   var listsDirectoryItself = false
+
+  @Flag(
+    name: [.customShort("a"), .customShort("A"), .customLong("all")],
+    help: "Has no effect: names that begin with a dot are always listed.")
+  var listsAll = false
+
+  @OptionGroup var sizes: HumanReadableOption
 
   @Flag(name: .customShort("t"), help: "Sort by time, newest first.")
   var byTime = false
@@ -68,9 +87,22 @@ struct Ls: ClientCommand {
         try CommandOutput.printLine("\(path):")
       }
       isFirst = false
+      if Terminal.isOutputTerminal { return try await self.printStyled(rows, client) }
       for line in self.long ? Self.table(rows) : rows.map(\.entry.name) { try CommandOutput.printLine(line) }
     }
     if self.options.json { try array.finish() }
+  }
+
+  private func printStyled(_ rows: [Row], _ client: Client) async throws {
+    let style: NameStyle = NameStyle(environment: ProcessInfo.processInfo.environment)
+    let credentials: [Row] = rows.filter { $0.entry.type == .credential }
+    let roles: [String: CredentialRole] = await CredentialRole.find(
+      credentials.map { (RemotePath(text: $0.path), $0.entry.id) }, client)
+    let details: [String] = self.long ? Self.table(rows) { _ in "" } : rows.map { _ in "" }
+    for (row, detail) in zip(rows, details) {
+      let name: String = style.text(row.entry.name, type: row.entry.type, role: roles[row.path], target: row.target)
+      try CommandOutput.write("\(Terminal.escaped(detail))\(name)\n")
+    }
   }
 
   private var needsInfo: Bool { self.long || self.byTime || self.bySize || self.options.json }
@@ -115,8 +147,14 @@ struct Ls: ClientCommand {
   }
 
   static func table(_ rows: [Row]) -> [String] {
+    self.table(rows) { row in
+      Terminal.escaped(row.entry.name) + (row.target.map { " -> \(Terminal.escaped($0))" } ?? "")
+    }
+  }
+
+  private static func table(_ rows: [Row], lastCell: (Row) -> String) -> [String] {
     let cells = rows.map { row -> [String] in
-      let name = Terminal.escaped(row.entry.name) + (row.target.map { " -> \(Terminal.escaped($0))" } ?? "")
+      let name = lastCell(row)
       guard let info = row.entry.info else {
         return [Format.mode(0, row.entry.type).prefix(1) + "?????????", "?", "?", "?", "?", "?", name]
       }

@@ -12,42 +12,52 @@ struct Put: ClientCommand {
     abstract: "Copy files from this machine into the domain.",
     usage: "btrpc put [-r] [-p] [-q] [--update | --keep-newer] [--exclude <pattern>] [--dry-run] <local> ... <path>",
     discussion: """
-      An existing file is replaced when the new one has arrived completely. After an outage, a new address or a new \
-      leader, the transfer continues where it was. Holes of sparse files take no space in the domain.
-
-      With -r, directories are copied with modes, modification times, symbolic links and hard links. Existing files of \
-      the same name are replaced, including symbolic links and your own read-only files; other files stay. If some \
-      files cannot be copied, the command reports them, copies the rest, and ends with status 1. At the end it lists \
-      attributes that were not copied, such as owners.
-
-      A directory is copied into an existing destination, and otherwise becomes the destination. Name it as DIR/. to \
-      copy its contents to the destination either way. Mounts of this domain below the source are skipped.
-
-      Names can be any bytes. 'btrpc get' restores names that are not UTF-8 unchanged.
-
-      Without -r or -p, a file gets the current time and only the nine permission bits. Hard links are kept where one \
-      cluster stores all names. Sockets, pipes and devices count as failures. A replaced file keeps its owner, group, \
-      access list and extended attributes. Only symbolic links in the path that you typed are followed. A file never \
-      replaces a directory, or the reverse, or a file that the same command has written.
-
-      At a terminal, --update asks before it replaces a newer file, unless you use --json.
-
-      --update compares symbolic links by target and time, and replaces files that you may not list. If only the mode \
-      differs, it sets the mode, or replaces a file with several names. Such a file is skipped only if its existing \
-      names are one matching file, or cannot be joined; missing names are added. Names that no longer belong to one \
-      file are separated. --json lists only the copied files.
-
-      A resumed transfer repeats at most about 24 MiB, and that much of a pipe stays in memory. A file starts again, \
-      and a pipe fails, if the stored pieces are gone, the directory or your credential has a new key, the cluster was \
-      restored or recovered, or the leader's release cannot resume. A changed file, a block device and a new command \
-      start again, too. Ctrl-C frees the pieces. Without a connection, -r ends soon after --timeout; an unreachable \
-      delegated directory fails only its own part.
-
       EXAMPLES:
         btrpc put report.pdf /home/ann
         btrpc put -r photos /home/ann
-        btrpc put -r --keep-newer --exclude .cache photos/. /home/ann/photos
         mysqldump shop | btrpc put - /backup/shop.sql
+
+      An existing file is replaced only when the new one has arrived completely. If the network or a node fails, the \
+      transfer continues where it stopped.
+
+      -r copies directories, with modes, modification times, hard links and symbolic links. At a terminal, it shows \
+      the progress and a summary. It replaces files of the same name, and deletes no others. If some files cannot be \
+      copied, it reports them, copies the rest, and exits with status 1.
+
+      If the destination exists, the directory is copied into it. Otherwise, the copy gets the destination's name. \
+      Write the source as DIR/. to copy the directory's contents in both cases. To copy only new and changed files, \
+      add --update or --keep-newer:
+
+        btrpc put -r --keep-newer --exclude .cache photos/. /home/ann/photos
+
+      DETAILS:
+      Without -r or -p, a file gets the current time, and only the nine permission bits of its mode. A replaced file \
+      keeps its owner, group, ACL and extended attributes. At the end, the command lists attributes that it did not \
+      copy, such as owners.
+
+      Holes in sparse files take no space in the domain. Names can be any bytes: 'btrpc get' restores names that are \
+      not UTF-8. Hard links are kept if one cluster stores all of them.
+
+      -r follows only symbolic links in the path that you typed, and skips mounts of this domain. It also replaces \
+      symbolic links and your own read-only files. Sockets, pipes and devices count as failures. A file never replaces \
+      a directory, or the reverse. If two files would get the same name, the second is not copied.
+
+      At a terminal, --update asks before it replaces a newer file, unless you use --json. The progress line has no \
+      remaining time with --update, because any further file may be skipped. --json lists only the copied files.
+
+      --update compares symbolic links by target and time. It replaces files that you may not list, because it cannot \
+      compare them. If only the mode differs, it sets the mode, or copies the file again if it has hard links. It also \
+      adds and separates hard links to match the source.
+
+      A resumed transfer repeats at most about 24 MiB. When it reads a pipe, btrpc keeps that much in memory. Only the \
+      running command can resume: Ctrl-C frees the uploaded chunks, and a new command starts the file again.
+
+      Resuming is not possible if the file has changed or is a block device, if the uploaded chunks are gone, if the \
+      directory or your credential has a new key, if the cluster was restored or recovered, or if the leader's release \
+      is too old. A file then starts again, and a pipe fails.
+
+      If no node responds, -r gives up soon after --timeout. If only a directory with its own cluster is unreachable, \
+      the rest is still copied.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -60,7 +70,7 @@ struct Put: ClientCommand {
 
   @OptionGroup var selecting: CopySelectionOptions
 
-  @Flag(name: .shortAndLong, help: "Show no progress.")
+  @Flag(name: .shortAndLong, help: "Show no progress and no summary.")
   var quiet = false
 
   @Option(
@@ -112,23 +122,34 @@ struct Put: ClientCommand {
       let intoDirectory = try await self.isDirectory(destination, sources, client)
       let progress = try await self.progress(sources)
       defer { progress.finish() }
+      let selection: CopySelection = try self.selecting.selection(self.options, progress)
       var copy = UploadCopy(
         client: client, results: results, progress: progress, isRecursive: self.recursive,
         keepsAttributes: self.preserve || self.recursive || self.selecting.skipsUnchanged,
-        selection: try self.selecting.selection(self.options, progress))
+        selection: selection)
       copy.modeMask = self.mode?.applied(to: 0o7777, isDirectory: false) ?? 0o7777
       if self.recursive {
         let mounts: MountedDevices = MountedDevices(of: client.domain)
         (copy.isSameFile, copy.isMounted) = (mounts.isSameFile, mounts.contains)
       }
-      try await copy.run(
-        sources.map { source in
-          if intoDirectory, let name = LocalPath.name(of: source) {
-            return UploadCopy.Pair(local: source, remote: destination.appending(name), isDestinationExplicit: false)
-          }
-          return UploadCopy.Pair(local: source, remote: destination, isDestinationExplicit: true)
-        })
+      let pairs: [UploadCopy.Pair] = sources.map { source in
+        if intoDirectory, let name = LocalPath.name(of: source) {
+          return UploadCopy.Pair(local: source, remote: destination.appending(name), isDestinationExplicit: false)
+        }
+        return UploadCopy.Pair(local: source, remote: destination, isDestinationExplicit: true)
+      }
+      let copiesTree: Bool = self.recursive && !selection.isDryRun
+      if copiesTree {
+        try await progress.copyingTree(maySkipFiles: selection.skipsUnchanged) { [isMounted = copy.isMounted] in
+          try await CopyTotal.ofLocalTrees(sources, exclusions: selection.exclusions, isMounted: isMounted)
+        } copy: {
+          try await copy.run(pairs)
+        }
+      } else {
+        try await copy.run(pairs)
+      }
       results.reportUncopiedProperties()
+      if copiesTree, !self.options.json { progress.printSummary(hasFailures: results.hasFailed) }
     }
     try self.selecting.print(results, asJSON: self.options.json) { "\($0.local) -> \($0.path)" }
     if results.hasFailed { throw ExitCode.failure }
@@ -178,6 +199,6 @@ struct Put: ClientCommand {
       }
     }
     let label = sources.count == 1 ? LocalPath.name(of: sources[0]) ?? sources[0] : "put"
-    return Progress(label, total: total, isQuiet: self.quiet)
+    return Progress(label, total: total, isQuiet: self.quiet || self.selecting.dryRun)
   }
 }

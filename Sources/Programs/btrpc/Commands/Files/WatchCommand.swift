@@ -4,47 +4,51 @@ internal import Support
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
+internal import CommandParsing
 internal import Signals
 
 /// `btrpc watch`
 struct WatchCommand: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "watch",
-    abstract: "Print changes of files as they happen, or run a command for each.",
+    abstract: "Print changes to files as they happen, or run a command for each.",
     discussion: """
-      Prints a line for each change: its kind and the path. The first line says that the watch has begun. The watch \
-      continues until you press Ctrl-C, or until the watched directory is removed or renamed. If no process can be \
-      reached for a while, it reports the changes afterwards.
-
-        created, changed, removed   a file, or a directory
-        renamed                     also prints the new path
-        attributes                  the mode, the owner, times or other attributes
-        names                       names here may have changed while the connection was lost: list the directory again
-        lost                        anything may have changed while the connection was lost
-        unwatched                   other processes serve this directory; watch it by its own path
-
-      A command gets the kind in BLOCKTREE_CHANGE, the path in BLOCKTREE_PATH, and after a rename the old one in \
-      BLOCKTREE_FORMER_PATH. Commands run one after the other. If one fails, a line on standard error says so, and the \
-      next one runs.
-
-      Programs write a file in many steps. So the command runs for a new or changed file when it has not changed for two \
-      seconds, or for the time of --settle. Time without a connection does not count, because the writer may be \
-      waiting, too. After a rename meanwhile, the command gets the new path: as created for a new file, and otherwise \
-      as renamed and then changed.
-
-      With --once, start the same command on several machines. Only one of them runs the command for each change. If \
-      that machine fails, another one continues. If no machine was watching for a while, the next one to start handles \
-      the changes since then. If a machine fails while the command runs, the command runs again on another one. The \
-      machines share a file next to the watched path, .btrpc-watch-NAME-…, unless --state names another file. For \
-      a shared folder, its writers use .btrpc-watch.… in the folder, whose changes run no command. A user who can see \
-      a file from before the folder was shared continues with that file, so remove it before other people join in. \
-      Once started, the machines wait indefinitely for unreachable processes.
-
       EXAMPLES:
         btrpc watch /inbox
-        btrpc --json watch /projects --recursive | jq -r 'select(.kind == "created") | .path'
         btrpc watch /inbox -- sh -c 'echo "$BLOCKTREE_CHANGE $BLOCKTREE_PATH"'
         btrpc watch /inbox --once -- ./import.sh
+
+      The first line says that the watch has begun. Each further line has the kind of a change, and the path. The \
+      watch continues until you press Ctrl-C, or until the directory is removed or renamed. After an outage, it \
+      reports the changes that it missed. The kinds are:
+
+        created, changed, removed   a file or directory
+        renamed                     followed by the old and the new path
+        attributes                  the mode, owner, times or other attributes
+        names                       after an outage: list this directory again
+        lost                        after an outage: anything may have changed
+        unwatched                   another cluster serves this directory, so
+                                    watch it separately
+
+      A command after -- runs for each change, one at a time. It gets the kind in BLOCKTREE_CHANGE, the path in \
+      BLOCKTREE_PATH, and after a rename the old path in BLOCKTREE_FORMER_PATH. If it fails, btrpc reports that on \
+      standard error, and continues with the next change.
+
+      DETAILS:
+      Programs write a file in many steps. So the command runs only when the file has not changed for two seconds, or \
+      for the time of --settle. Time without a connection does not count, because the writer may be waiting, too. If a \
+      new file is renamed during the wait, the command gets 'created' with the new path. For an existing file, it gets \
+      'renamed' and then 'changed'.
+
+      With --once, you can start the same watch on several machines, and only one of them handles each change. If that \
+      machine fails, another one takes over, and repeats a command that was still running. If no machine was watching, \
+      the next one to start handles the missed changes. Once started, the machines wait indefinitely for unreachable \
+      nodes.
+
+      These machines coordinate through a state file beside the watched path, .btrpc-watch-NAME-…, or through the file \
+      of --state. The writers of a shared folder use .btrpc-watch.… inside the folder instead, and changes to it run \
+      no command. If you share a folder that was already watched, remove the old state file before other users start \
+      watching. Otherwise, users who can see the old file keep using it.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -65,7 +69,7 @@ struct WatchCommand: ClientCommand {
     help: ArgumentHelp(
       "Run the command for a new or changed file when it has not changed for this time; 0 for each change at once.",
       valueName: "seconds"))
-  var settle = 2.0
+  var settle = DurationArgument(seconds: 2)
 
   @Option(
     help: ArgumentHelp(
@@ -83,7 +87,9 @@ struct WatchCommand: ClientCommand {
     if let after, WatchPosition(after) == nil {
       throw ValidationError("--after takes a position that --json has printed.")
     }
-    guard (0...86_400).contains(self.settle) else { throw ValidationError("--settle takes 0 to 86400 seconds.") }
+    guard (0...86_400).contains(self.settle.seconds) else {
+      throw ValidationError("--settle takes 0 to 86400 seconds.")
+    }
     guard self.once else {
       if self.state != nil { throw ValidationError("--state is only for --once.") }
       return
@@ -126,7 +132,7 @@ struct WatchCommand: ClientCommand {
       guard let path = state else {
         let (path, isRecursive) = (self.path.text, self.recursive)
         let position = self.after.flatMap { WatchPosition($0) }
-        return try await runner.run(.init(quietTime: .seconds(self.settle)), client) { handle in
+        return try await runner.run(.init(quietTime: .seconds(self.settle.seconds)), client) { handle in
           try await client.watch(path, recursive: isRecursive, after: position, handle)
         }
       }
@@ -181,7 +187,7 @@ struct WatchCommand: ClientCommand {
   /// Watches and runs the command while this machine has the lock on the shared file.
   private func runOnce(_ runner: ChangeCommandRunner, _ state: WatchState) async throws {
     let (path, isRecursive) = (self.path.text, self.recursive)
-    let changes = ChangeCommandRunner.SharedChanges(quietTime: .seconds(self.settle))
+    let changes = ChangeCommandRunner.SharedChanges(quietTime: .seconds(self.settle.seconds))
     // Like any watch, fail if no process can be reached at the start.
     do { _ = try await state.client.stat(state.path) } catch let error as BlocktreeError where !error.isOutage {}
     while true {

@@ -3,6 +3,7 @@
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
+internal import CommandParsing
 private import CLinux
 internal import FUSE
 internal import FoundationEssentials
@@ -15,7 +16,7 @@ internal import Trust
 struct MountCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "mount",
-    abstract: "Mount a directory of the domain as a folder that every program can use.",
+    abstract: "Mount a directory of the domain as a local folder, with FUSE.",
     usage: """
       btrpc mount [--read-only] [--sealed] [--async] [--allow-other] [--cache <seconds>] [--cache-size <size>]
                   [--keep [--keep-size <size>]] [--no-leases] [--owners <file>] [--foreground] [--log <file>]
@@ -26,80 +27,77 @@ struct MountCommand: AsyncParsableCommand {
       btrpc mount --status <folder>
       """,
     discussion: """
-      The command returns when the folder is ready, and a background program serves it until 'btrpc umount'. With \
-      --foreground, the command serves the folder itself, and Ctrl-C unmounts it.
-
-      Programs use the folder with your permissions. Only your own programs can use it, not even those of root. With \
-      --allow-other, all users of this machine can, and have your permissions there. Unless root mounts it, this needs \
-      the line user_allow_other in /etc/fuse.conf.
-
-      Data is stored durably when a program closes the file or calls fsync; these calls fail if it could not be \
-      stored. If no process of the domain can be reached, programs wait for --timeout seconds and then get an \
-      input/output error. The folder works again as soon as a process can be reached. Errors are written to a log \
-      file, with the path of the file.
-
-      The mount caches names and attributes under leases: a change made elsewhere waits until this mount has forgotten \
-      the former state. So programs never see stale data. With --no-leases, a process is asked each time. Use that in \
-      a virtual machine that may be paused.
-
-      With --cache, names and attributes are cached for the given number of seconds instead, also where the domain \
-      grants no leases. Changes made elsewhere show up that late, and programs on two machines can overwrite each \
-      other's changes.
-
-      A mount holds at most 256 MiB of file data in memory, or as much as --cache-size says. The minimum is 16 MiB, \
-      and less memory only slows work on many files at a time. The program itself, data being sent, the kernel's \
-      cache, and a few hundred bytes for each file that the kernel remembers are not counted.
-
-      Files of other owners are shown with the user 'nobody'. With --owners, they are shown with users of this \
-      machine: the file has lines such as '/people/bob bob'. This only changes the display, not permissions.
-
-      With --local-users, which only root can use, the folder behaves like a local filesystem: files belong to users \
-      and groups of this machine, its kernel checks permissions, and there can be FIFOs, sockets and devices. In the \
-      domain, everything is still done with your permissions. --suid and --dev enable set-id bits and devices, as on a \
-      disk.
-
-      With --async, closing a file does not wait: its data is stored within about a second, in the order in which it \
-      was written. fsync still waits. If storing fails after a file was closed, 'sync <folder>' reports it, and \
-      the program that wrote the file can no longer remove or replace other files.
-
-      --defer is --async for names, too: new small files are stored within about a second, many in one step. Other \
-      machines see them that late, so O_EXCL does not exclude their programs. If two machines create the same name, \
-      the later file is stored as <name>.conflict-<number>.
-
-      With --sealed, names and contents are fetched sealed, and verified and decrypted on this machine, with the key \
-      that 'btrpc grant --key' gave you for the directory or one above it: no process decrypts them. The folder is \
-      then read-only, and its files cannot be locked.
-
-      With --keep, the mount copies all files to this machine's disk, encrypted, and copies changes at once. While no \
-      process can be reached, the folder shows these copies, read-only. They stay on the disk for the next mount with \
-      --keep, until --forget removes them. After a recovery or a restoration, copies that the domain lacks are set \
-      aside, and --rescue moves them to a folder.
-
-      --status shows the calls that programs have made on a folder, how long they took, and which are waiting now. \
-      Only the user who mounted it can ask. Lookups of missing files do not count as failures.
-
-      If /sbin/mount.blocktree is a link to btrpc, /etc/fstab can have a line such as
-        /projects /srv/projects blocktree profile=/etc/blocktree/profile,_netdev,nofail 0 0
-
-      Further options there are ro, defer, keep, keep_size=, sealed, async_close (for --async), allow_other, \
-      local_users, suid, dev, no_leases, cache=, cache_size=, timeout=, owners= and log=, with absolute paths, and \
-      those of mount(8) and systemd. 'sync' has no effect. 'defaults' includes neither suid nor dev. mount(8) does not \
-      pass these two on, so give them with -o if you use 'mount -N' or several fstab files. Prefer \
-      bt://DOMAIN/projects: mount(8) follows local symbolic links in a plain path, and 'mount -a' recognizes a mounted \
-      folder only by the long form.
-
-      --defer excludes --keep, --sealed and --cache. --keep, --sealed and --local-users exclude each other.
-
       EXAMPLES:
         btrpc mount /projects ~/projects
-        btrpc mount --read-only --cache 5 / /mnt
-        btrpc mount --owners ~/owners /teams ~/teams
-        btrpc mount --read-only --sealed /projects ~/projects
-        btrpc mount --keep --keep-size 20 /photos ~/photos
+        btrpc mount --keep --keep-size 20G /photos ~/photos
         btrpc mount --list
+
+      The command returns when the folder is ready, and serves it in the background until 'btrpc umount'. Your \
+      programs can use the folder like any other, with your permissions in the domain. They see changes from other \
+      machines at once.
+
+      Data is stored durably when a program closes the file or calls fsync, and these calls fail if it could not be \
+      stored. If no node is reachable, programs wait for --timeout, and then get an input/output error. The folder \
+      works again as soon as a node is reachable. Errors go to a log file, which --list shows.
+
+      DETAILS:
+      Only your own programs can use the folder, not even root's. --allow-other lets all users of this machine use it, \
+      with your permissions. Unless you are root, this needs the line user_allow_other in /etc/fuse.conf.
+
+      The mount caches names and attributes under leases: a change on another machine waits until this mount has \
+      dropped the old state. That is why programs never see stale data. In a virtual machine that may be paused, use \
+      --no-leases, which asks a node each time.
+
+      --cache uses a fixed cache time instead, even where the domain grants no leases. Changes from other machines \
+      then appear that late, and programs on two machines can overwrite each other's changes.
+
+      A mount holds at most 256 MiB of file data in memory, or the amount in --cache-size. The minimum is 16 MiB. A \
+      smaller cache only slows down work on many files at once. The limit does not include the program itself, data \
+      being sent, the kernel's cache, and a few hundred bytes for each file that the kernel remembers.
+
+      Files of other owners appear to belong to 'nobody'. To show local user names instead, give --owners a file with \
+      lines such as '/people/bob bob'. This changes only the display, not the permissions.
+
+      --local-users, which needs root, makes the folder behave like a local filesystem. Files belong to this machine's \
+      users and groups, the kernel checks permissions, and FIFOs, sockets and devices can be created. The domain still \
+      sees only your permissions. --suid and --dev enable setuid bits and devices, as on a disk.
+
+      With --async, closing a file does not wait. Its data is stored within about a second, in the order in which it \
+      was written. fsync still waits. If storing fails after the file was closed, 'sync FOLDER' reports it, and the \
+      program that wrote the file can no longer remove or replace other files.
+
+      --defer also delays creating small files, and stores many in one batch within about a second. Other machines see \
+      the files that late, so O_EXCL does not protect against their programs. If two machines create the same name, \
+      the later file is stored as NAME.conflict-NUMBER.
+
+      With --sealed, no node decrypts the names and contents: this machine verifies and decrypts them. You need the \
+      key of the directory or of one above it, from 'btrpc grant --key'. The folder is read-only, and its files cannot \
+      be locked.
+
+      --keep makes the files available offline. The mount keeps an encrypted, up-to-date copy of all files on this \
+      machine's disk, and shows it read-only while no node is reachable. The copy stays for the next mount with \
+      --keep, until --forget removes it. If the domain lacks some of these files after a recovery or a restore, the \
+      mount sets them aside, and --rescue moves them to a folder.
+
+      --defer cannot be combined with --keep, --sealed or --cache. You can use only one of --keep, --sealed and \
+      --local-users.
+
+      If a folder is slow, --status shows the calls that programs have made, how long they took, and which are waiting \
+      now. Only the user who mounted the folder can ask. Lookups of missing files do not count as failures.
+
         btrpc mount --status ~/projects
-        btrpc --json mount --status ~/projects | jq '.waiting[].path'
-        btrpc umount ~/projects
+
+      To mount at boot, /sbin/mount.blocktree must be a link to btrpc. Then add a line to /etc/fstab:
+
+        /projects /srv/projects blocktree profile=/etc/bt/profile,_netdev,nofail 0 0
+
+      The other options in fstab are ro, defer, keep, keep_size=, sealed, async_close (for --async), allow_other, \
+      local_users, suid, dev, no_leases, cache=, cache_size=, timeout=, owners= and log=, and those of mount(8) and \
+      systemd. Paths must be absolute. 'sync' has no effect. 'defaults' includes neither suid nor dev. mount(8) does \
+      not pass these two on, so give them with -o if you use 'mount -N' or several fstab files.
+
+      In fstab, prefer bt://DOMAIN/projects to /projects. mount(8) follows local symbolic links in a plain path, and \
+      'mount -a' recognizes a mounted folder only by the long form.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -117,12 +115,12 @@ struct MountCommand: AsyncParsableCommand {
   @Flag(help: "Mount read-only.")
   var readOnly = false
 
-  @Flag(name: .customLong("sealed"), help: "Decrypt here, with your own key. The folder is read-only.")
+  @Flag(name: .customLong("sealed"), help: "Decrypt on this machine, with your own key. The folder is read-only.")
   var decryptsLocally = false
 
   @Flag(
     name: .customLong("keep"),
-    help: "Copy all files to this machine, and show the copies while no process can be reached.")
+    help: "Copy all files to this machine, and show the copies while no node can be reached.")
   var keepsFiles = false
 
   @Option(
@@ -159,15 +157,15 @@ struct MountCommand: AsyncParsableCommand {
   @Flag(help: "Let all users of this machine use the folder, with your permissions.")
   var allowOther = false
 
-  @Flag(help: "Ask a process each time, instead of caching names and attributes under leases.")
+  @Flag(help: "Ask a node each time, instead of caching names and attributes under leases.")
   var noLeases = false
 
   @Option(
     name: .customLong("cache"),
     help: ArgumentHelp(
-      "Cache names and attributes for this many seconds, without leases. Changes made elsewhere show up that "
+      "Cache names and attributes for this time, such as 5s, without leases. Changes made elsewhere show up that "
         + "late.", valueName: "seconds"))
-  var cacheSeconds = 0.0
+  var cacheTime = DurationArgument(seconds: 0)
 
   @Option(
     help: ArgumentHelp(
@@ -233,7 +231,7 @@ struct MountCommand: AsyncParsableCommand {
     } else if self.folder == nil {
       throw ValidationError("Name a directory of the domain, and a folder of this machine.")
     }
-    guard (0...Self.cacheSecondsMax).contains(self.cacheSeconds) else {
+    guard (0...Self.cacheSecondsMax).contains(self.cacheTime.seconds) else {
       throw ValidationError("--cache takes 0 to \(Int(Self.cacheSecondsMax)) seconds.")
     }
     guard MemoryCacheSize.allowedMebibytes.contains(self.cacheSize) else {
@@ -244,7 +242,7 @@ struct MountCommand: AsyncParsableCommand {
     if self.keepsFiles, self.decryptsLocally || self.storesLocalOwners {
       throw ValidationError("--keep cannot be used with --sealed or --local-users.")
     }
-    if self.defersNewFiles, self.keepsFiles || self.decryptsLocally || self.cacheSeconds > 0 {
+    if self.defersNewFiles, self.keepsFiles || self.decryptsLocally || self.cacheTime.seconds > 0 {
       throw ValidationError("--defer cannot be used with --keep, --sealed or --cache.")
     }
     if self.suid || self.dev, !self.storesLocalOwners {
@@ -342,7 +340,7 @@ struct MountCommand: AsyncParsableCommand {
     (mount.allowsExecution, mount.allowsSymbolicLinks) = (!self.noexec, !self.nosymfollow)
     mount.offline = kept.map { OfflineMountOptions($0, configuration) }
     mount.usesLeases = !self.noLeases
-    mount.cacheTime = .seconds(self.cacheSeconds)
+    mount.cacheTime = .seconds(self.cacheTime.seconds)
     mount.cacheSize = MemoryCacheSize(mebibytes: self.cacheSize)
     if let ownersFile { mount.userIDs = try OwnersFile(contentsOf: ownersFile).users }
     let signals = Signals.receivedNumbers([SIGINT, SIGTERM, SIGHUP])

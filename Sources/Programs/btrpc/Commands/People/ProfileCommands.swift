@@ -3,12 +3,22 @@
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
+internal import CommandParsing
 internal import Trust
 
 /// `btrpc profile`
 struct ProfileCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "profile", abstract: "Show the profile, or make one.",
+    commandName: "profile",
+    abstract: "Show, create and renew profiles.",
+    discussion: """
+      EXAMPLES:
+        btrpc profile show
+        btrpc profile renew --root-key /media/safe/root-key.pem
+
+      A profile is the directory with which btrpc connects: it has your keys, your credential, and the addresses of \
+      some nodes. Usually, 'btnode setup' or 'btrpc setup' creates it for you.
+      """,
     subcommands: [
       ProfileShow.self, ProfileRequest.self, ProfileJoin.self, ProfileRenew.self, ProfileRecover.self,
       SetProfileDNSName.self,
@@ -18,17 +28,25 @@ struct ProfileCommand: AsyncParsableCommand {
 /// `btrpc profile show`
 struct ProfileShow: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "show", abstract: "Show your identity, your domain, and the processes that calls start from.",
+    commandName: "show",
+    abstract: "Show your identity, your domain, and the nodes that btrpc tries first.",
     discussion: """
-      profile.json names processes with the filesystem service. Adding or removing a process updates only the profile \
-      that does it, and never removes its last process. Mounts and other Swift programs reread the file if no process \
-      answers.
+      EXAMPLES:
+        btrpc profile show
+        btrpc --profile home/profile profile show
 
-      members.json remembers further members, and addresses from DNS. btrpc and the libraries share it, and you can \
-      delete it at any time. Commands refresh it at most once a minute; running Swift programs with a credential do so \
+      Use this to check which user and domain your commands use.
+
+      DETAILS:
+      The profile's file profile.json lists nodes with the filesystem service. Adding or removing a node updates only \
+      the profile that runs the command, and never removes its last node. Mounts and other Swift programs read the \
+      file again if no node responds.
+
+      members.json caches further nodes, and addresses from DNS. btrpc and the libraries share it, and you can delete \
+      it at any time. Commands refresh it at most once a minute. Running Swift programs with a credential refresh it \
       after a second, and then every minute. An address that timed out is tried last for a day.
 
-      A read-only profile learns nothing. With --address, or another name in --dns, members.json is neither used nor \
+      A read-only profile caches nothing. With --address, or another name in --dns, members.json is neither used nor \
       changed. It is discarded if you replace all addresses in profile.json.
       """)
 
@@ -77,13 +95,17 @@ struct ProfileShow: AsyncParsableCommand {
 struct ProfileRequest: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "request",
-    abstract: "Make keys in a new profile directory, and print the request for a credential.",
+    abstract: "Create keys in a new profile, and print its request for a credential.",
     discussion: """
-      For an existing profile, the request is for its present keys. Use this to renew its credential if the authority \
-      is on another machine ('btrpc user add --replace ...').
-
       EXAMPLES:
         btrpc profile request ~/.config/blocktree > ann.request
+
+      This is the first step of joining without an invitation code. Send the request to the domain's owner, who runs \
+      'btrpc user add' and sends a join package back. Install that with 'btrpc profile join'.
+
+      DETAILS:
+      For an existing profile, the request is for its current keys. Use this to renew the credential when the \
+      intermediate CA is on another machine. There, run 'btrpc user add' with --replace.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -108,10 +130,13 @@ struct ProfileRequest: AsyncParsableCommand {
 struct ProfileJoin: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "join",
-    abstract: "Complete a profile with the join package that was issued for its request.",
+    abstract: "Install the credential that was issued for a profile's request.",
     discussion: """
       EXAMPLES:
         btrpc profile join ~/.config/blocktree --credential ann.join
+
+      This is the last step of joining without an invitation code, after 'btrpc profile request' and 'btrpc user add'. \
+      The profile is then ready to use.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -136,29 +161,32 @@ struct ProfileJoin: AsyncParsableCommand {
 struct ProfileRenew: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "renew",
-    abstract: "Renew the profile's certificate, even if it has expired. The keys stay the same.",
+    abstract: "Renew the profile's certificate, even if it has expired.",
     discussion: """
-      A profile with an authority renews its own credential, and does so automatically when it is used. Other profiles \
-      need a profile with an authority for their path, or the root principal's key. That key also renews the authority \
-      in the profile. No process needs to run. A person's devices last as long, once the domain has seen the new \
-      certificate.
-
       EXAMPLES:
         btrpc profile renew --root-key /media/safe/root-key.pem
         btrpc --profile ann profile renew --authority home/profile
+
+      The keys stay the same, and no node needs to run. A profile with an intermediate CA, such as the owner's, renews \
+      its own certificate automatically when you use it. For any other profile, you need the root key, or a profile \
+      with an intermediate CA for its path.
+
+      DETAILS:
+      The root key also renews the profile's intermediate CA. A user's devices stay valid as long as the user, once \
+      the domain has seen the new certificate.
       """)
 
   @OptionGroup var options: GlobalOptions
 
   @Option(
-    name: .customLong("authority"), help: ArgumentHelp("A profile that holds an authority.", valueName: "dir"),
+    name: .customLong("authority"), help: ArgumentHelp("A profile that holds an intermediate CA.", valueName: "dir"),
     completion: .directory)
   var authorityProfile: String?
 
-  @Option(help: ArgumentHelp("The root principal's key.", valueName: "file"), completion: .file())
+  @Option(help: ArgumentHelp("The root key.", valueName: "file"), completion: .file())
   var rootKey: String?
 
-  @Option(help: "How many days the credential is valid (default: as long as the authority).")
+  @Option(help: "How many days the credential is valid (default: as long as the intermediate CA).")
   var days: Int?
 
   func validate() throws {
@@ -195,7 +223,7 @@ struct ProfileRenew: AsyncParsableCommand {
 
   private func announce() async {
     var options: GlobalOptions = self.options
-    options.timeout = min(options.timeout, 5)
+    options.timeout = DurationArgument(seconds: min(options.timeout.seconds, 5))
     do {
       try await withClient(try options.loadProfile(), configuration: options.clientConfiguration) {
         try await Devices($0).announceRenewal()
@@ -216,14 +244,17 @@ struct ProfileRenew: AsyncParsableCommand {
 struct SetProfileDNSName: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "dns",
-    abstract: "Set the domain's DNS name, which is used to find processes if none in the profile can be reached.",
+    abstract: "Set the DNS name with which btrpc finds the domain's nodes.",
     discussion: """
-      DNS must have SRV records for _blocktree._tcp.NAME, which name processes of the domain's root directory, or \
-      addresses for NAME itself, where processes listen on port 7777. btrpc only trusts processes of the domain.
-
       EXAMPLES:
         btrpc profile dns blocktree.example.org
         btrpc profile dns --remove
+
+      btrpc looks the name up if it cannot reach any node in the profile. Create SRV records for _blocktree._tcp.NAME \
+      that point to nodes of the root cluster. If the nodes listen on port 7777, address records for NAME itself are \
+      enough.
+
+      DNS only supplies addresses: btrpc still checks that each node belongs to the domain.
       """)
 
   @OptionGroup var options: GlobalOptions
