@@ -281,6 +281,11 @@ generate: ## Regenerates the generated code and the API reference from Schema.
 	scripts/generate
 	scripts/generate-go
 
+.PHONY: command-reference
+command-reference: ## Regenerates docs/commands.md from the help of the programs of `make build`.
+	scripts/generate-commands .build/release > .build/commands.md
+	mv .build/commands.md docs/commands.md
+
 .PHONY: check-browser
 check-browser: ## Checks the scripts and styles of the web page with Biome and TypeScript.
 	scripts/check-browser
@@ -333,7 +338,7 @@ check-paths: ## Checks that no file names a place of one machine.
 	scripts/check-paths
 
 .PHONY: check-promises
-check-promises: ## Checks that each promise of docs/guarantees.md names a test that CI runs.
+check-promises: ## Checks that each promise of Tests/Guarantees.md names a test that CI runs.
 	@scripts/install-packages $(LINT_PACKAGES)
 	scripts/check-promises
 
