@@ -106,11 +106,12 @@ extension Blocktree_V1_BackupService {
         /// > 
         /// > If no member can return a sector or tree node any more, the backup has everything else, and the trailer names the
         /// > file. Reads of that data also fail with DATA_LOSS after a restore. Earlier releases end such a backup with that
-        /// > error.
+        /// > error. The trailer also names files whose record, or whose list of blocks, is damaged or missing in the index of
+        /// > a cluster's only voter. The backup lacks these rows.
         /// > 
         /// > Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
         /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
-        /// > DATA_LOSS for a damaged index if no other member votes, with the metadata "part" and its place.
+        /// > DATA_LOSS for other damage to the index if no other member votes, with the metadata "part" and its place.
         /// > 
         /// > For operators; only reads.
         ///
@@ -196,11 +197,12 @@ extension Blocktree_V1_BackupService {
         /// > 
         /// > If no member can return a sector or tree node any more, the backup has everything else, and the trailer names the
         /// > file. Reads of that data also fail with DATA_LOSS after a restore. Earlier releases end such a backup with that
-        /// > error.
+        /// > error. The trailer also names files whose record, or whose list of blocks, is damaged or missing in the index of
+        /// > a cluster's only voter. The backup lacks these rows.
         /// > 
         /// > Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
         /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
-        /// > DATA_LOSS for a damaged index if no other member votes, with the metadata "part" and its place.
+        /// > DATA_LOSS for other damage to the index if no other member votes, with the metadata "part" and its place.
         /// > 
         /// > For operators; only reads.
         ///
@@ -284,11 +286,12 @@ extension Blocktree_V1_BackupService {
         /// > 
         /// > If no member can return a sector or tree node any more, the backup has everything else, and the trailer names the
         /// > file. Reads of that data also fail with DATA_LOSS after a restore. Earlier releases end such a backup with that
-        /// > error.
+        /// > error. The trailer also names files whose record, or whose list of blocks, is damaged or missing in the index of
+        /// > a cluster's only voter. The backup lacks these rows.
         /// > 
         /// > Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
         /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
-        /// > DATA_LOSS for a damaged index if no other member votes, with the metadata "part" and its place.
+        /// > DATA_LOSS for other damage to the index if no other member votes, with the metadata "part" and its place.
         /// > 
         /// > For operators; only reads.
         ///
@@ -460,11 +463,12 @@ extension Blocktree_V1_BackupService {
         /// > 
         /// > If no member can return a sector or tree node any more, the backup has everything else, and the trailer names the
         /// > file. Reads of that data also fail with DATA_LOSS after a restore. Earlier releases end such a backup with that
-        /// > error.
+        /// > error. The trailer also names files whose record, or whose list of blocks, is damaged or missing in the index of
+        /// > a cluster's only voter. The backup lacks these rows.
         /// > 
         /// > Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
         /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
-        /// > DATA_LOSS for a damaged index if no other member votes, with the metadata "part" and its place.
+        /// > DATA_LOSS for other damage to the index if no other member votes, with the metadata "part" and its place.
         /// > 
         /// > For operators; only reads.
         ///
@@ -568,11 +572,12 @@ extension Blocktree_V1_BackupService {
         /// > 
         /// > If no member can return a sector or tree node any more, the backup has everything else, and the trailer names the
         /// > file. Reads of that data also fail with DATA_LOSS after a restore. Earlier releases end such a backup with that
-        /// > error.
+        /// > error. The trailer also names files whose record, or whose list of blocks, is damaged or missing in the index of
+        /// > a cluster's only voter. The backup lacks these rows.
         /// > 
         /// > Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
         /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
-        /// > DATA_LOSS for a damaged index if no other member votes, with the metadata "part" and its place.
+        /// > DATA_LOSS for other damage to the index if no other member votes, with the metadata "part" and its place.
         /// > 
         /// > For operators; only reads.
         ///
@@ -677,11 +682,12 @@ extension Blocktree_V1_BackupService.ClientProtocol {
     /// > 
     /// > If no member can return a sector or tree node any more, the backup has everything else, and the trailer names the
     /// > file. Reads of that data also fail with DATA_LOSS after a restore. Earlier releases end such a backup with that
-    /// > error.
+    /// > error. The trailer also names files whose record, or whose list of blocks, is damaged or missing in the index of
+    /// > a cluster's only voter. The backup lacks these rows.
     /// > 
     /// > Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
     /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
-    /// > DATA_LOSS for a damaged index if no other member votes, with the metadata "part" and its place.
+    /// > DATA_LOSS for other damage to the index if no other member votes, with the metadata "part" and its place.
     /// > 
     /// > For operators; only reads.
     ///
@@ -775,11 +781,12 @@ extension Blocktree_V1_BackupService.ClientProtocol {
     /// > 
     /// > If no member can return a sector or tree node any more, the backup has everything else, and the trailer names the
     /// > file. Reads of that data also fail with DATA_LOSS after a restore. Earlier releases end such a backup with that
-    /// > error.
+    /// > error. The trailer also names files whose record, or whose list of blocks, is damaged or missing in the index of
+    /// > a cluster's only voter. The backup lacks these rows.
     /// > 
     /// > Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
     /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
-    /// > DATA_LOSS for a damaged index if no other member votes, with the metadata "part" and its place.
+    /// > DATA_LOSS for other damage to the index if no other member votes, with the metadata "part" and its place.
     /// > 
     /// > For operators; only reads.
     ///

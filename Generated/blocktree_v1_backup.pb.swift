@@ -121,6 +121,14 @@ public nonisolated struct Blocktree_V1_BackupHeader: Sendable {
   /// The format level of the cluster. Set only if the member compares ranges in this call.
   public var formatLevel: UInt32 = 0
 
+  /// The address at which the process listens, as "host:port", for a restore on a new machine. Empty from earlier
+  /// releases.
+  public var listen: String = String()
+
+  /// The addresses that its operator has chosen for other machines to dial, at most 16. Empty if the process detects its
+  /// address, or publishes `listen`.
+  public var advertise: [String] = []
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -421,7 +429,7 @@ nonisolated extension Blocktree_V1_BackupResponse: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Blocktree_V1_BackupHeader: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".BackupHeader"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{3}sector_size\0\u{1}index\0\u{1}term\0\u{1}domain\0\u{3}time_ns\0\u{1}process\0\u{3}may_be_stale\0\u{3}format_level\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{3}sector_size\0\u{1}index\0\u{1}term\0\u{1}domain\0\u{3}time_ns\0\u{1}process\0\u{3}may_be_stale\0\u{3}format_level\0\u{1}listen\0\u{1}advertise\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -438,6 +446,8 @@ nonisolated extension Blocktree_V1_BackupHeader: SwiftProtobuf.Message, SwiftPro
       case 7: try { try decoder.decodeSingularStringField(value: &self.process) }()
       case 8: try { try decoder.decodeSingularBoolField(value: &self.mayBeStale) }()
       case 9: try { try decoder.decodeSingularUInt32Field(value: &self.formatLevel) }()
+      case 10: try { try decoder.decodeSingularStringField(value: &self.listen) }()
+      case 11: try { try decoder.decodeRepeatedStringField(value: &self.advertise) }()
       default: break
       }
     }
@@ -471,6 +481,12 @@ nonisolated extension Blocktree_V1_BackupHeader: SwiftProtobuf.Message, SwiftPro
     if self.formatLevel != 0 {
       try visitor.visitSingularUInt32Field(value: self.formatLevel, fieldNumber: 9)
     }
+    if !self.listen.isEmpty {
+      try visitor.visitSingularStringField(value: self.listen, fieldNumber: 10)
+    }
+    if !self.advertise.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.advertise, fieldNumber: 11)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -484,6 +500,8 @@ nonisolated extension Blocktree_V1_BackupHeader: SwiftProtobuf.Message, SwiftPro
     if lhs.process != rhs.process {return false}
     if lhs.mayBeStale != rhs.mayBeStale {return false}
     if lhs.formatLevel != rhs.formatLevel {return false}
+    if lhs.listen != rhs.listen {return false}
+    if lhs.advertise != rhs.advertise {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

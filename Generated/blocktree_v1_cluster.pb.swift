@@ -653,6 +653,10 @@ public nonisolated struct Blocktree_V1_ClusterDisk: Sendable {
   /// Size of the log, including segments that are kept for reuse.
   public var logBytes: UInt64 = 0
 
+  /// Identifies the filesystem that holds the store, until the machine restarts: the first 16 bytes of the SHA-256 of
+  /// Linux's boot id, followed by the device number in decimal. Empty if unknown, and from earlier releases.
+  public var filesystemID: Data = Data()
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -1575,7 +1579,7 @@ nonisolated extension Blocktree_V1_ClusterCatchUp: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Blocktree_V1_ClusterDisk: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ClusterDisk"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}used_bytes\0\u{3}allocated_bytes\0\u{3}free_bytes\0\u{3}log_bytes\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}used_bytes\0\u{3}allocated_bytes\0\u{3}free_bytes\0\u{3}log_bytes\0\u{3}filesystem_id\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1587,6 +1591,7 @@ nonisolated extension Blocktree_V1_ClusterDisk: SwiftProtobuf.Message, SwiftProt
       case 2: try { try decoder.decodeSingularUInt64Field(value: &self.allocatedBytes) }()
       case 3: try { try decoder.decodeSingularUInt64Field(value: &self.freeBytes) }()
       case 4: try { try decoder.decodeSingularUInt64Field(value: &self.logBytes) }()
+      case 5: try { try decoder.decodeSingularBytesField(value: &self.filesystemID) }()
       default: break
       }
     }
@@ -1605,6 +1610,9 @@ nonisolated extension Blocktree_V1_ClusterDisk: SwiftProtobuf.Message, SwiftProt
     if self.logBytes != 0 {
       try visitor.visitSingularUInt64Field(value: self.logBytes, fieldNumber: 4)
     }
+    if !self.filesystemID.isEmpty {
+      try visitor.visitSingularBytesField(value: self.filesystemID, fieldNumber: 5)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1613,6 +1621,7 @@ nonisolated extension Blocktree_V1_ClusterDisk: SwiftProtobuf.Message, SwiftProt
     if lhs.allocatedBytes != rhs.allocatedBytes {return false}
     if lhs.freeBytes != rhs.freeBytes {return false}
     if lhs.logBytes != rhs.logBytes {return false}
+    if lhs.filesystemID != rhs.filesystemID {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -29,8 +29,8 @@ struct BTNode: AsyncParsableCommand {
       """,
     version: "btnode \(Release.name)",
     subcommands: [
-      Setup.self, Init.self, Request.self, Join.self, Run.self, Renew.self, Restore.self, Reattach.self,
-      DiscardStore.self, Demo.self,
+      Setup.self, Init.self, Request.self, Join.self, Run.self, Renew.self, Restore.self, Rejoin.self,
+      Reattach.self, DiscardStore.self, Demo.self,
     ])
 
   /// Like ArgumentParser's own function, but prints a failure as one line with the exit status 1. The status for wrong
@@ -39,7 +39,8 @@ struct BTNode: AsyncParsableCommand {
     // The reader of our output may exit early. That must not end this program by a signal.
     signal(SIGPIPE, SIG_IGN)
     do {
-      var command = try Self.parseAsRoot()
+      var command = try Self.parseAsRoot(
+        CommandSuggestion.withoutFutileHelp(Array(CommandLine.arguments.dropFirst()), of: Self.self))
       if var asynchronous = command as? any AsyncParsableCommand {
         try await asynchronous.run()
       } else {

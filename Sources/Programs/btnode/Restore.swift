@@ -10,37 +10,39 @@ internal import Trust
 struct Restore: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "restore",
-    abstract: "Restore a node from a backup, as the first node of its cluster.",
+    abstract: "Restore a node from a backup or a damaged store, as the first node of its cluster.",
     discussion: """
       EXAMPLES:
-        btnode restore --dir home --backup cluster.backup --root-key root-key.pem
+        btnode restore --dir node1 --from /mnt/disk/backups --root-key root-key.pem
+        btnode restore --dir node1 --from node1/generation-1 --accept-loss
 
-      Use this if a cluster has lost its disks. To get back only some files, use 'btrpc backup get' instead.
+      Use this if no node of a cluster works any more. To get back only some files, use 'btrpc backup get' instead.
 
-      Changes made after the backup are lost. First stop any two-way sync with the domain: it would undo the newer \
-      work in its own copy, too.
+      --from takes a folder of 'btrpc backup', of which the newest backup is used, or one backup file. With --from -, \
+      the command reads standard input. Changes made after the backup are lost. First stop any two-way sync with the \
+      domain: it would undo the newer work in its own copy, too.
 
       On a new machine, you need only the backup and the root key, which is the file root-key.pem from 'btnode setup'. \
-      The command checks the whole backup. Then it creates DIR, with new keys for the node that made the backup, and \
-      with a profile for the domain's owner. Start the node with 'btnode run'.
+      The command creates DIR, with new keys for the node that made the backup, and a profile for the domain's owner. \
+      It ends with the next steps.
 
-      The backup is a file ID.backup in a folder of 'btrpc backup', or a file from 'btrpc cluster backup'. With \
-      --backup -, the command reads standard input.
+      If the only node's store is too damaged to start, name that store with --from. The command copies its intact \
+      files into a new store, and names the lost ones. It keeps the damaged store, so the disk needs room for both.
 
       DETAILS:
       The owner's old profile keeps working if it is beside the root key, or if you name it with --profile. Otherwise \
-      the owner gets new keys, and the old ones are refused.
+      the owner gets new keys, and the old ones are refused. The node keeps the addresses that you chose for it.
 
       The root key cannot decrypt key-isolated directories (see 'btrpc help revoke'). For those, you need the owner's \
       old profile, or another holder of their key, which you name with --key-from.
 
-      If the node's directory still exists, the command uses it, along with the root key if that is still there. The \
-      directory must not contain a store (generation-1), so move a damaged store away first.
+      If the node's directory still exists, the command uses it, along with the root key if that is still there. If it \
+      contains a store, add --set-aside.
 
-      The cluster's other nodes may have changes that the backup lacks. With the root key, the restored node begins a \
-      new incarnation of the cluster: the other nodes discard their data as soon as they reach it, and rejoin \
-      automatically. Without the root key, you must move the stores of all other nodes away before you start the \
-      restored node.
+      The cluster's other nodes may have changes that the backup lacks. The command names those that still answer, and \
+      refuses to salvage a store while one does. With the root key, the restored node begins a new incarnation of the \
+      cluster: the other nodes set their data aside as soon as they reach it, and rejoin. Without the root key, you \
+      must run 'btnode rejoin' for all other nodes before you start the restored one.
 
       To test a backup while the cluster is running, use 'btrpc backup verify', or restore it on a machine that cannot \
       reach the cluster. --apart works only in a node's existing directory.
@@ -57,9 +59,16 @@ struct Restore: AsyncParsableCommand {
   @OptionGroup var directoryOption: DirectoryOption
 
   @Option(
-    help: ArgumentHelp(
-      "A backup that 'btrpc cluster backup' or 'btrpc backup' made.", valueName: "file"), completion: .file())
-  var backup: String
+    help: ArgumentHelp("A folder of backups, a backup file, or a store.", valueName: "path"), completion: .file())
+  var from: String?
+
+  @Option(
+    help: ArgumentHelp("Like --from with a backup file, but leaves the owner's profile in DIR.", valueName: "file"),
+    completion: .file())
+  var backup: String?
+
+  @Flag(help: "If DIR has a store, keep that under another name.")
+  var setAside: Bool = false
 
   @Option(help: ArgumentHelp("The root key.", valueName: "file"), completion: .file())
   var rootKey: String?
@@ -70,7 +79,7 @@ struct Restore: AsyncParsableCommand {
   var keepsIncarnation = false
 
   @Flag(
-    name: .customLong("accept-loss"), help: "If the backup is damaged, restore the intact files, and name the others.")
+    name: .customLong("accept-loss"), help: "If the source is damaged, restore the intact files, and name the others.")
   var skipsDamage: Bool = false
 
   @Option(
@@ -114,6 +123,7 @@ struct Restore: AsyncParsableCommand {
 
   func validate() throws {
     _ = try self.principalSelection()
+    guard (self.from == nil) != (self.backup == nil) else { throw ValidationError("Give either --from or --backup.") }
     if self.keepsIncarnation, self.rootKey != nil { throw ValidationError("Give either --root-key or --apart.") }
   }
 
@@ -153,137 +163,18 @@ struct Restore: AsyncParsableCommand {
       place: place)
     restoration.skipsDamage = self.skipsDamage
     restoration.keyDirectories = self.keyDirectories
-    let result = try await restoration.run(backup: self.backup)
-    Output.line(
-      "restored \(result.process) from log entry \(result.backup.index): \(result.backup.recordCount) records; "
-        + "it is the only process of its cluster now"
-        + (result.incarnation.map { ", in incarnation \($0)" }
-          ?? "; make sure that no other process runs with its old store"))
-    if result.backup.mayBeStale {
-      Output.line(
-        "warning: the backup may be stale: its process could not catch up with a leader, so an earlier backup may have "
-          + "more recent changes")
+    restoration.setsStoreAside = self.setAside
+    let source: RestoreSource = try self.from.map(RestoreSource.init(path:)) ?? .backup(self.backup ?? "")
+    let report: RestoreReport = RestoreReport(result: try await restoration.run(from: source), directory: directory)
+    report.printOutcome()
+    let unit: SystemdUnit? = SystemdUnit.isAvailable ? SystemdUnit(of: directory.path) : nil
+    var profile: OwnerProfileInstaller.LocationWithAdvice? = report.result.recreatedOwner.map { _ in
+      .init(path: directory.profile)
     }
-    for warning in result.keyWarnings { Output.line("warning: \(warning)") }
-    self.printDamagedFiles(result.backup)
-    if let losses = result.losses { self.printLosses(losses, generation: result.backup.generation) }
-    Output.line("permissions and members of shared folders are those of the backup: repeat later changes")
-    if result.backup.generation == 1 { Output.line("all links for outsiders have ended, if there were any") }
-    Output.line("sites that were delegated after the backup are missing, if there were any: see 'btnode help reattach'")
-    self.printPrincipals(result)
-    if let revived = result.recreatedProcess { try await self.printNextSteps(revived, result.process, directory) }
-  }
-
-  /// Names the files that lack data in the backup. Their paths are encrypted there.
-  private func printDamagedFiles(_ backup: BackupSummary) {
-    if backup.damagedFiles.isEmpty { return }
-    let more = backup.omittedDamagedFileCount > 0 ? ", and \(backup.omittedDamagedFileCount) more" : ""
-    Output.line(
-      "the backup lacks data of these files, which no process had any more: "
-        + backup.damagedFiles.map { "\($0)" }.joined(separator: ", ") + more)
-  }
-
-  private func printLosses(_ losses: RestoreLosses, generation: UInt64) {
-    if losses.files.isEmpty, losses.unidentifiedCount == 0 { return Output.line("no file was skipped") }
-    Output.line("warning: these files are damaged in the backup; get them from another one with 'btrpc backup get':")
-    for (inode, paths) in losses.files.sorted(by: { $0.key < $1.key }) {
-      if paths.isEmpty { Output.line("  \(generation):\(inode), whose path is unknown") }
-      for path in paths {
-        // Other people choose names, which must not control the terminal.
-        let isPlain: Bool = path.unicodeScalars.allSatisfy {
-          ![.control, .format].contains($0.properties.generalCategory)
-        }
-        let name: String = isPlain ? path : path.unicodeScalars.map { $0.escaped(asASCII: true) }.joined()
-        Output.line("  \(name) (\(generation):\(inode))\(path.hasSuffix("/") ? ", and the files in it" : "")")
-      }
+    // Scripts that use --backup expect the profile in the directory. But systemd gives that to another user.
+    if profile != nil, self.from != nil || unit != nil {
+      profile = try await OwnerProfileInstaller(directory: directory).install()
     }
-    if losses.unidentifiedCount > 0 {
-      Output.line("  \(losses.unidentifiedCount) more, whose ids are unknown; 'btrpc check' finds their names")
-    }
-  }
-
-  /// Prints what was made on a new machine, and the next steps.
-  private func printNextSteps(
-    _ revived: ClusterRestoration.RecreatedProcess, _ process: TreePath, _ directory: NodeDirectory
-  )
-    async throws
-  {
-    let unit = SystemdUnit.isAvailable ? SystemdUnit(of: directory.path) : nil
-    // systemd gives the directory to another user, and the profile with it.
-    let profile =
-      if unit != nil, revived.owner != nil {
-        try await OwnerProfileInstaller(directory: directory).install()
-      } else {
-        OwnerProfileInstaller.LocationWithAdvice(path: directory.profile)
-      }
-    let start = unit.map(OwnerProfileInstaller.startCommand) ?? ["btnode", "run", "--dir", directory.path]
-    Output.line(
-      "\n\(process) has new keys, and listens on \(revived.listen); other machines connect to \(revived.address).")
-    if let owner = revived.owner {
-      Output.line(
-        revived.hasFormerKeys
-          ? "\(profile.path) is the profile of \(owner), with its old keys."
-          : "\(profile.path) is a new profile of \(owner). Old profiles of that person are refused from now on.")
-    }
-    if let advice = profile.advice { Output.line(advice) }
-    Output.line(
-      """
-
-      Start the process:   \(start.map(ShellWord.quoted).joined(separator: " "))
-      Look around:         btrpc --profile \(profile.path) ls /
-      Other people:        btrpc --address \(revived.address) ls /
-      Lost for good:       btrpc --profile \(profile.path) process remove PATH, for each other process
-      In others' hands:    btrpc --profile \(profile.path) rekey /, if a stranger may have the lost machine
-      """)
-  }
-
-  /// The maximum number of principals that are listed.
-  private static let listedPrincipalCountMax = 1_000
-
-  /// Lists principals of the backup, because only people can tell which of them should be removed.
-  private func printPrincipals(_ result: ClusterRestoration.Result) {
-    func time(_ nanoseconds: Int64) -> String { "\(Timestamp(nanoseconds: nanoseconds))".prefix(19) + "Z" }
-    let made = time(result.backup.nanoseconds)
-    let out = result.principals.filter { $0.invalidation != nil }
-    if !out.isEmpty {
-      Output.line("kept out, as they were removed or got new keys after the backup was made, at \(made):")
-      self.printList(out) { principal in
-        principal.invalidation.map { "\($0.isReplaced ? "other keys" : "removed") at \(time($0.time))" } ?? ""
-      }
-    }
-    if result.hasFormerCredentialList { return }
-    let back = result.principals.filter { $0.invalidation == nil && $0.path != result.process }
-    if back.isEmpty { return }
-    Output.line(
-      "it is unknown who was removed after the backup was made, at \(made). These have access again:")
-    self.printList(back) { principal in
-      "issued at "
-        + time(Int64(clamping: principal.issued.multipliedReportingOverflow(by: 1_000_000).partialValue))
-    }
-    // The keys in a new directory were issued for this store, and the backup does not know them.
-    let unwanted = result.recreatedProcess == nil ? "the store" : self.directoryOption.directory
-    Output.line(
-      "If one of them was removed since then, move \(unwanted) away and restore again with --except PATH, or remove it "
-        + "with 'btrpc rm' as soon as the node runs.")
-  }
-
-  /// Prints a line for each principal, and the number of those that are left out.
-  private func printList(
-    _ principals: [ClusterRestoration.PrincipalInBackup], note: (ClusterRestoration.PrincipalInBackup) -> String
-  ) {
-    for principal in principals.prefix(Self.listedPrincipalCountMax) {
-      Output.line("  \(principal.path)  \(principal.kind.kindName), \(note(principal))")
-    }
-    let more = principals.count - Self.listedPrincipalCountMax
-    if more > 0 { Output.line("  and \(more) more") }
-  }
-}
-
-extension VerifiedCredential.PrincipalKind {
-  fileprivate var kindName: String {
-    switch self {
-    case .process: "process"
-    case .user: "person"
-    }
+    report.printNextSteps(profile: profile, unit: unit)
   }
 }

@@ -104,7 +104,7 @@ struct Btrpc: AsyncParsableCommand {
     _ = ChildDescriptors.inherited
     if FstabMount.isInvokedByMount { Glibc.exit(await FstabMount.run(self.arguments)) }
     do {
-      var command = try await self.asyncParseAsRoot(self.arguments)
+      var command = try await self.asyncParseAsRoot(CommandSuggestion.withoutFutileHelp(self.arguments, of: self))
       if var command = command as? any AsyncParsableCommand {
         try await command.run()
       } else {

@@ -170,7 +170,7 @@ package struct Node: Sendable {
       if end.reason == .storeRolledBack {
         throw NodeError.inconsistent(
           "\(place.path) is older than the recovery that began with it, so its disk was rolled back; the other "
-            + "processes of the cluster have newer data: move this store away, and start the process again to join")
+            + "processes of the cluster have newer data: run 'btnode rejoin', and start the process again")
       }
       if end.mustNotReuseContext || Task.isCancelled { break }
     }

@@ -91,19 +91,20 @@ extension NodeError: CustomStringConvertible {
     case .store(let path, .locked): "\(path) is in use by another running node"
     case .store(let path, .newerFormat(let found, let supported)):
       "\(path) has format \(found); this release only knows formats up to \(supported); use a newer release"
-    case .store(let path, .notAStore): "\(path) is not a store"
+    case .store(let path, .notAStore): "\(path) is not a store; \(Self.damageAdvice(for: path))"
     case .store(let path, .noSpace): "\(path) cannot be opened, as its disk is full; make room on it"
     case .store(let path, .io(.failed(_, let code))):
       "\(path) cannot be opened: \(String(cString: strerror(code)))"
     case .store(let path, .io(.notFound)):
       "\(path) cannot be opened, as a part is missing ('store', 'log' or 'data'); put it back, or see docs/recovery.md"
     case .store(let path, .damaged(let place)):
-      "\(path) cannot be opened: damaged(\(place)); \(Self.damageAdvice)"
+      "\(path) cannot be opened: damaged(\(place)); \(Self.damageAdvice(for: path))"
     case .store(let path, let error): "\(path) cannot be opened: \(error)"
     case .storeFailed(let why):
       "the store has failed, and the node stopped to avoid serving wrong data: \(why); check the disk, then start again"
     case .storeDamaged(let place):
-      "the store is damaged, and the node stopped to avoid serving wrong data: \(place); \(Self.damageAdvice)"
+      "the store is damaged, and the node stopped to avoid serving wrong data: \(place); "
+        + Self.damageAdvice(for: "DIR/generation-1")
     case .inconsistent(let why): "the node's files do not belong together: \(why)"
     case .servesNothing(let path):
       "the credential of \(path) names neither the service 'sector' nor 'filesystem', so there is nothing to serve"
@@ -121,8 +122,11 @@ extension NodeError: CustomStringConvertible {
     }
   }
 
-  private static let damageAdvice: String =
-    "keep the store, and start the other members or use 'btnode restore'; see docs/recovery.md#damaged-data"
+  private static func damageAdvice(for store: String) -> String {
+    "keep the store, and start the other members; if there are none, salvage it: btnode restore --dir "
+      + "\(ShellWord.quoted(Self.directory(of: store))) --from \(ShellWord.quoted(store)) --accept-loss; see "
+      + "docs/recovery.md#damaged-data"
+  }
 
   private static func directory(of file: String) -> String { OwnerOnlyFiles.split(file).parent }
 

@@ -114,6 +114,7 @@ extension SectorStore {
         }
         try self.updateHeaderFormat()
         try self.reserve.retryReleasingParts { () throws(StoreError) in try self.live.index.write(layer) }
+        self.marks.noteCheckpoint(layer.lastIndex, term: layer.lastTerm)
       } catch {
         // If the disk is full, the layer stays in memory and the log is kept, so the next attempt may succeed. After
         // any other error, the index cannot be trusted.

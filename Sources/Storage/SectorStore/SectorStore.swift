@@ -18,7 +18,7 @@ package final class SectorStore: Sendable {
   /// Creation time in seconds since 1970.
   package let created: Int64
   let files: any FileLayer
-  let directory: String
+  package let directory: String
   let live: LiveState
   let applier: SharedApplier
   let sectors: DataFiles
@@ -28,6 +28,7 @@ package final class SectorStore: Sendable {
   let readers: ReaderThreads
   let backgroundFlusher: BackgroundFlusher
   let reserve: DiskReserve
+  let marks: DurabilityMarks
   /// Number of bytes that the index could use without growing, when last checked.
   let reusableIndexBytes = Atomic(0)
   /// Whether a change was refused for lack of disk space. After the next checkpoint, the store then releases the log
@@ -114,10 +115,11 @@ package final class SectorStore: Sendable {
     configuration.presetMemberID = header.memberID
     let reserve = DiskReserve(files: files, directory: directory, byteCount: configuration.diskReserveBytes)
     do throws(StoreError) {
+      let marks: DurabilityMarks = DurabilityMarks(in: directory, files: files)
       let index: any StoreIndex =
-        if let index { index } else { try Self.openIndex(in: directory, reserve, files: files) }
+        if let index { index } else { try Self.openIndex(in: directory, reserve, marks, files: files) }
       let store = try SectorStore(
-        directory: directory, configuration: configuration, created: header.created, reserve: reserve,
+        directory: directory, configuration: configuration, created: header.created, reserve: reserve, marks: marks,
         files: ReserveReleasingFiles(files: files, reserve: reserve), appliesLog: appliesLog, index: index, lock: lock)
       store.headerFormat.withLock { $0 = header.format }
       // Refill the reserve before the first write, which could otherwise be refused.
@@ -136,8 +138,14 @@ package final class SectorStore: Sendable {
 
   /// Opens the index. SQLite writes when it opens a database, which can need the reserve.
   private static func openIndex(
-    in directory: String, _ reserve: DiskReserve, files: any FileLayer
+    in directory: String, _ reserve: DiskReserve, _ marks: DurabilityMarks, files: any FileLayer
   ) throws(StoreError) -> any StoreIndex {
+    // SQLite would drop the transactions behind damage to its log, and overwrite the main file with older pages.
+    if let written = marks.checkpoint?.index,
+      IndexRemains.lastApplied(in: try IndexPages(in: directory))?.index ?? .zero < written
+    {
+      throw .damaged(.index("the last checkpoint is missing"))
+    }
     while true {
       do throws(StoreError) {
         return try reserve.retryReleasingParts { () throws(StoreError) in
@@ -175,33 +183,22 @@ package final class SectorStore: Sendable {
   }
 
   private init(
-    directory: String, configuration: StoreConfiguration, created: Int64, reserve: DiskReserve, files: any FileLayer,
-    appliesLog: Bool, index: any StoreIndex, lock: any FileLock
+    directory: String, configuration: StoreConfiguration, created: Int64, reserve: DiskReserve, marks: DurabilityMarks,
+    files: any FileLayer, appliesLog: Bool, index: any StoreIndex, lock: any FileLock
   ) throws(StoreError) {
     self.configuration = configuration
     self.created = created
     self.directory = directory
     self.files = files
     self.reserve = reserve
+    self.marks = marks
     self.lock = lock
     self.readers = ReaderThreads()
     self.queue = ConditionLock(
       WriteQueue(countMax: configuration.queueCountMax, bytesMax: StoreConfiguration.queueBytesMax))
     let applied = try index.lastApplied()
     let facts = try index.facts()
-    // Refuse a format level that this release does not know. If the store comes from a snapshot, its header does not
-    // contain the level yet.
-    _ = try FormatLevel(factValue: facts[FormatLevel.factKey])
-    self.live = LiveState(
-      AppliedState(
-        appliedIndex: applied.index, appliedTerm: applied.term, inodeMax: try index.inodeMax(),
-        sessions: SessionHeaderTable(
-          countMax: configuration.sessionCountMax, ownerCountMax: configuration.sessionsPerOwnerMax,
-          headers: try index.sessions()),
-        facts: facts, quotas: try QuotaTable(facts: facts), truncations: try index.truncations(),
-        cacheBytesMax: configuration.bytesPerCacheMax,
-        retainedEntriesMin: configuration.retainedEntriesMin, retainedLogBytesMin: configuration.retainedLogBytesMin,
-        retainedSlotsMax: configuration.checkpointThresholdSupersededBytes / StoreConfiguration.nodeSize), index: index)
+    self.live = LiveState(try AppliedState(of: index, facts: facts, applied: applied, configuration), index: index)
     // Report damaged sessions now, not when a scrub reaches them: other members still know these sessions.
     let damagedSessions = try index.damagedSessions()
     self.live.damage.withLock { report in for place in damagedSessions { report.note(place) } }
@@ -222,7 +219,7 @@ package final class SectorStore: Sendable {
       [self.sectors, self.nodes], stepBytes: configuration.flushThresholdBytes)
     let log = try SegmentedLog.open(
       at: directory + "/log", generation: configuration.generation, segmentBytes: configuration.logSegmentBytes,
-      covered: applied.index, files: files)
+      covered: applied.index, marks: marks, wasClosed: ClosingState.exists(in: directory, files: files), files: files)
     self.harmlessDamage = log.harmlessDamage
     let (live, checkpoints) = (self.live, self.checkpoints)
     var writer = Writer(

@@ -29,6 +29,10 @@ struct StoreHeader: Equatable {
         }
     }
 
+    var level: FormatLevel {
+      FormatLevel.allCases.last { Self(level: $0, hasTruncations: false).rawValue <= self.rawValue } ?? .first
+    }
+
     /// The number of the header's format for a format level. Not valid for the first level.
     static func number(of level: UInt32) -> UInt32 { level &+ 1 }
   }

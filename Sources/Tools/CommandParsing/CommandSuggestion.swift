@@ -38,6 +38,17 @@ package enum CommandSuggestion {
     return nil
   }
 
+  /// The arguments without the request for help, if that is for a command which does not exist. Otherwise, the parser
+  /// would print the general help, and report success.
+  package static func withoutFutileHelp(_ arguments: [String], of program: any ParsableCommand.Type) -> [String] {
+    let rest: [String] = arguments.filter { !["help", "-h", "--help"].contains($0) }
+    guard let word = arguments.first(where: { $0 != "help" }), !word.hasPrefix("-") else { return arguments }
+    let exists: Bool = program.configuration.subcommands.contains {
+      $0._commandName == word || $0.configuration.aliases.contains(word)
+    }
+    return exists ? arguments : Array(rest.prefix(1))
+  }
+
   private static func nearest(to word: String, among names: [String]) -> [String] {
     let equivalent: [String] = names.filter { self.synonyms[word]?.contains($0) == true }
     guard equivalent.isEmpty else { return equivalent }

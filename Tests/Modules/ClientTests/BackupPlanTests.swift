@@ -76,6 +76,17 @@ struct BackupPlanTests {
     #expect(BackupRetention(last: 1).backupsToRemove(from: backups) == ["0", "4"])
   }
 
+  @Test("The last backup before a restore stays, whether the term rises or falls")
+  func backupBeforeRestore() throws {
+    let terms: [UInt64] = [3, 4, 3 << 32, 3 << 32 + 1, 2 << 32, 2 << 32]
+    let backups = zip(try Self.daily(6), terms).enumerated().map { index, item in
+      var backup = RetentionCandidate(id: "\(index)", cluster: .init(domain: "d", generation: 1), time: item.0)
+      backup.coverage = BackupCoverage(term: item.1, index: UInt64(index), mayBeStale: false)
+      return backup
+    }
+    #expect(BackupRetention(last: 1).backupsToRemove(from: backups) == ["0", "2", "4"])
+  }
+
   // MARK: Schedule
 
   @Test("A backup is due once in each period, and once after several missed ones")

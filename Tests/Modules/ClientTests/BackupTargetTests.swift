@@ -49,6 +49,20 @@ struct BackupTargetTests {
     }
   }
 
+  @Test("a new target that names another machine is refused, but one that exists is used")
+  func otherMachine() async throws {
+    let remote = ["sftp://me@nas/backups", "s3://bucket", "me@nas:backups", "me@nas:", "nas:/backups"]
+    for text in remote + ["12:30", "nas:backups", "./nas:/backups", "/mnt/me@nas:/a", "me@nas"] {
+      #expect(BackupTarget(argument: text)?.namesOtherMachine == remote.contains(text), "\(text)")
+    }
+    let place = LocalBackupLocation("\(self.scratch.path)/nas:")
+    let target = RememberedTarget(
+      .folder(place.storePath, colonSpelling: "nas:/"), targetProfile: nil, profile: self.profile)
+    await #expect(throws: CommandFailure.self) { try await target.open(place, for: "", .newTarget) }
+    _ = try await BackupStore.openOrCreate(at: place)
+    _ = try await target.open(place, for: "", .firstUse)
+  }
+
   @Test("a plan of an earlier release protects its target, which gets an identity when it is back")
   func earlierRelease() async throws {
     let place = LocalBackupLocation("\(self.scratch.path)/usb")

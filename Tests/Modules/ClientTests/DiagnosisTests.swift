@@ -99,6 +99,44 @@ struct DiagnosisTests {
     #expect(diagnosis.lines.count == count + (diagnosis.isWell ? 1 : 0), sourceLocation: place)
   }
 
+  @Test("Members from before a restore are a problem, although they have a leader")
+  func formerIncarnation() {
+    var restored = Self.status(1, of: 1)
+    restored.incarnation = 2
+    let diagnosis = Self.diagnosis([Self.process(restored)] + Self.members { $1.incarnation = 1 }.dropFirst())
+    #expect(!diagnosis.isWell && diagnosis.findings.first?.about == ["/node2", "/node3"])
+    #expect(diagnosis.findings.first?.command == "btnode rejoin --dir DIR")
+  }
+
+  @Test("A format level that all members can raise is a remark")
+  func formatLevel() {
+    func diagnosis(_ levels: [UInt32]) -> Diagnosis {
+      Self.diagnosis(Self.members { ($1.formatLevel, $1.supportedFormatLevel) = (3, levels[$0 - 1]) })
+    }
+    self.expect(diagnosis([4, 4, 4]), [(.info, "the cluster of / has format level 3, but supports 4")])
+    self.expect(diagnosis([4, 3, 4]), [])
+  }
+
+  @Test("Backups that all share the store's disk are a remark, and an incomplete one is a problem")
+  func backupsBesideStore() {
+    func diagnosis(_ disks: [UInt8], lostFiles: [String]? = nil) -> Diagnosis {
+      var status = Self.status(1, of: 1)
+      status.disk.filesystemID = Data([1])
+      return Self.diagnosis([Self.process(status)]) { facts in
+        facts.backups = disks.map { disk in
+          var plan = BackupPlan(target: "/\(disk)", since: Self.now.seconds)
+          (plan.memory.generation, plan.memory.lastBackup, plan.memory.lostFiles) = (1, Self.now.seconds, lostFiles)
+          return plan
+        }
+        for disk in disks { facts.backupFilesystemIDs["/\(disk)"] = [disk] }
+      }
+    }
+    self.expect(diagnosis([1]), [(.info, "all backups of / are on the same disk as the store of /node1")])
+    self.expect(diagnosis([1, 2]), [])
+    self.expect(
+      diagnosis([2], lostFiles: ["1:9"]), [(.warning, "the last backup at /2 is incomplete: it lacks data of 1:9")])
+  }
+
   @Test("a failing job is named with its process, its start, and its error if known", arguments: ["", "no room"])
   func failingJob(error: String) {
     var job: Blocktree_V1_ClusterFailingJob = Blocktree_V1_ClusterFailingJob()
@@ -250,7 +288,7 @@ struct DiagnosisTests {
     new.members.removeFirst(2)
     (new.incarnation, new.membershipIndex) = (2, 0)
     let recovered: Finding? = Self.diagnosis([Self.process(old), Self.process(new)]).findings.first
-    #expect(recovered?.remedy.contains("move its store away") == true)
+    #expect(recovered?.command == "btnode rejoin --dir DIR")
   }
 
   @Test("If no process is reachable, the diagnosis names the cause")
@@ -266,11 +304,12 @@ struct DiagnosisTests {
       (.otherProcess("/node9"), "/node9 is at 10.0.0.1:7777", "btrpc process remove /node1"),
       (.notInDomain, "is not a process of this domain", nil),
       (.noAddress, "no address is known", "btnode run --dir DIR"),
-      (.other("it is odd"), "it is odd", nil),
+      (.other("it is odd"), "it is odd", "btnode restore --dir DIR --from BACKUPS --root-key FILE"),
     ]
     for (fault, problem, command) in faults {
       let diagnosis = Self.diagnosis([Self.silent(1, fault)]) { $0.profileDirectory = "my profile" }
-      #expect(diagnosis.findings.count == 1 && diagnosis.findings.first?.severity == .critical, "\(fault)")
+      let isDown = [.refused, .timedOut, .noRoute].contains(fault)
+      #expect(diagnosis.findings.map(\.severity) == [.critical] + (isDown ? [.info] : []), "\(fault)")
       #expect(diagnosis.findings.first?.problem.contains(problem) == true, "\(diagnosis.lines)")
       #expect(diagnosis.findings.first?.command == command, "\(diagnosis.lines)")
     }
@@ -468,13 +507,13 @@ struct DiagnosisTests {
       [(.warning, "data of /node1 may still be damaged"), (.warning, "data of /node2 may still be damaged")])
   }
 
-  @Test("An only member with a damaged index is told to save its files, and to keep its former stores")
+  @Test("An only member with a damaged index is told to salvage its store, and to keep its former stores")
   func onlyCopy() {
     var status = Self.status(1, of: 1)
     status.scrub.damages = [.with { $0.cause = .needsNewStore }]
     status.storesSetAside = ["generation-1.superseded-1"]
     let findings = Self.diagnosis([Self.process(status)]).findings
-    #expect(findings.first?.command == "btrpc get -r / FOLDER")
+    #expect(findings.first?.command == "btnode restore --dir DIR --from DIR/generation-1 --accept-loss")
     #expect(!findings.contains { $0.command == "rm -r DIR/generation-1.superseded-1" })
   }
 
@@ -695,7 +734,7 @@ struct DiagnosisTests {
       let headings = text.split(separator: "\n").filter { $0.hasPrefix("#") }.map { heading in
         heading.drop { $0 == "#" || $0 == " " }.lowercased().replacing(" ", with: "-").filter { $0 != "," }
       }
-      #expect(parts.count == 1 || headings.contains(parts[1]), "\(page)")
+      #expect(parts.count == 1 || headings.contains(parts[1]) || text.contains("<a id=\"\(parts[1])\">"), "\(page)")
     }
   }
 }

@@ -101,9 +101,9 @@ struct ProcessRenewalTests {
     }
 
     let restoration = ClusterRestoration(NodeDirectory(node.directory), rootKey: "\(safe)/root-key.pem")
-    let result = try await restoration.run(backup: backup)
-    let revived = try #require(result.recreatedProcess)
-    #expect(revived.owner?.description == "/owner" && revived.hasFormerKeys == hasProfile)
+    let result = try await restoration.run(from: .backup(backup))
+    let revived = try #require(result.recreatedOwner)
+    #expect(revived.path.description == "/owner" && revived.hasFormerKeys == hasProfile)
     let second = try await node.start()
     var profiles = [try node.profile]
     if hasProfile { profiles.append(try Profile(contentsOf: "\(safe)/profile")) }
@@ -134,10 +134,10 @@ struct ProcessRenewalTests {
     // No file can replace a directory.
     try FileManager.default.createDirectory(atPath: directory.rootCertificate, withIntermediateDirectories: false)
     let restoration = ClusterRestoration(directory, rootKey: directory.rootKey)
-    await #expect(throws: NodeError.self) { try await restoration.run(backup: backup) }
+    await #expect(throws: NodeError.self) { try await restoration.run(from: .backup(backup)) }
     #expect(!FileManager.default.fileExists(atPath: store))
     try FileManager.default.removeItem(atPath: directory.rootCertificate)
-    _ = try await restoration.run(backup: backup)
+    _ = try await restoration.run(from: .backup(backup))
     _ = try await node.start()
   }
 

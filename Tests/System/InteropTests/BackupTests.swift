@@ -74,7 +74,7 @@ struct BackupTests {
     // Lose the disk.
     let store = "\(self.node.directory)/generation-1"
     let occupied = try await self.run("btnode", ["restore", "--dir", self.node.directory, "--backup", backup])
-    #expect(occupied.status == 1 && occupied.errors.contains("move it away"), "\(occupied)")
+    #expect(occupied.status == 1 && occupied.errors.contains("--set-aside"), "\(occupied)")
     try FileManager.default.moveItem(atPath: store, toPath: "\(self.directory)/lost")
 
     // A damaged backup leaves no store.

@@ -20,6 +20,12 @@ package struct BackupCoverage: Hashable, Sendable {
   /// Whether this backup ends with a later log entry than another one of the same cluster.
   package func isAhead(of other: BackupCoverage) -> Bool { (self.term, self.index) > (other.term, other.index) }
 
+  /// Whether this backup is of the same history as an earlier one. A restore or a recovery changes the term by far more
+  /// than elections do.
+  package func continues(_ earlier: BackupCoverage) -> Bool {
+    max(self.term, earlier.term) - min(self.term, earlier.term) < 1 << 20
+  }
+
   /// Leaves out each possibly stale backup that is not ahead of the backups before it. The last of the rest is the one
   /// to restore.
   ///

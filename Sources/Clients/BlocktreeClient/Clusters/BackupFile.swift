@@ -84,7 +84,7 @@ public struct BackupSummary: Hashable, Sendable {
     self.init(header, trailer)
   }
 
-  init?(_ header: Blocktree_V1_BackupHeader, _ trailer: Blocktree_V1_BackupTrailer) {
+  package init?(_ header: Blocktree_V1_BackupHeader, _ trailer: Blocktree_V1_BackupTrailer) {
     guard let domain = Digest32(bytes: header.domain) else { return nil }
     self.domain = DomainID(digest: domain).description
     self.generation = header.generation

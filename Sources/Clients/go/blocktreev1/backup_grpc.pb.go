@@ -36,11 +36,12 @@ type BackupServiceClient interface {
 	//
 	// If no member can return a sector or tree node any more, the backup has everything else, and the trailer names the
 	// file. Reads of that data also fail with DATA_LOSS after a restore. Earlier releases end such a backup with that
-	// error.
+	// error. The trailer also names files whose record, or whose list of blocks, is damaged or missing in the index of
+	// a cluster's only voter. The backup lacks these rows.
 	//
 	// Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
 	// checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
-	// DATA_LOSS for a damaged index if no other member votes, with the metadata "part" and its place.
+	// DATA_LOSS for other damage to the index if no other member votes, with the metadata "part" and its place.
 	//
 	// For operators; only reads.
 	Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (BackupService_BackupClient, error)
@@ -157,11 +158,12 @@ type BackupServiceServer interface {
 	//
 	// If no member can return a sector or tree node any more, the backup has everything else, and the trailer names the
 	// file. Reads of that data also fail with DATA_LOSS after a restore. Earlier releases end such a backup with that
-	// error.
+	// error. The trailer also names files whose record, or whose list of blocks, is damaged or missing in the index of
+	// a cluster's only voter. The backup lacks these rows.
 	//
 	// Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
 	// checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
-	// DATA_LOSS for a damaged index if no other member votes, with the metadata "part" and its place.
+	// DATA_LOSS for other damage to the index if no other member votes, with the metadata "part" and its place.
 	//
 	// For operators; only reads.
 	Backup(*BackupRequest, BackupService_BackupServer) error

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import BlocktreeClient
 internal import Inodes
 internal import Logging
 internal import Raft
@@ -63,6 +64,12 @@ extension Node {
     self.reportWaiting(
       "this process has no store yet: waiting to become a member of the cluster, and to receive its data",
       metadata: ["process": "\(own)"])
+    // Keep waiting, because the list may be outdated.
+    if MemberListFile.listsNoOtherMember(self.directory) {
+      self.logger.error(
+        "no other member is known, so no data may come: put the store back, or stop this process and restore a backup",
+        metadata: ["command": "btnode restore --dir \(ShellWord.quoted(self.directory.path)) --from BACKUPS"])
+    }
     try await self.run(services + [DuplicateProcessStop(own: own, run: run)])
   }
 }

@@ -81,6 +81,53 @@ struct StoreLocation: Sendable {
     }
   }
 
+  // MARK: Restored stores
+
+  var restoringStorePath: String { self.prefix + ".restoring" }
+
+  /// The directories with data that a new store would replace.
+  var occupiedPaths: [String] {
+    [self.path, self.incomingStorePath].filter { path in
+      guard OwnerOnlyFiles.exists(path) else { return false }
+      // A mount point keeps the files of other programs.
+      return (try? self.files.list(path))?.contains {
+        self.fixed == nil || $0 == SectorStore.headerName || SectorStore.isContentName($0)
+      } ?? true
+    }
+  }
+
+  func isAt(_ other: String) -> Bool {
+    URL(filePath: other).resolvingSymlinksInPath().path == URL(filePath: self.path).resolvingSymlinksInPath().path
+  }
+
+  /// Sets aside all data here, and returns the new location of the store, if there was one.
+  func vacate() throws(NodeError) -> String? {
+    var location: String?
+    for taken in self.occupiedPaths.reversed() {
+      location = try (taken == self.path ? self : StoreLocation(taken, files: self.files)).setStoreAside("replaced")
+    }
+    return location
+  }
+
+  /// Replaces the store by the one at ``restoringStorePath``, and then calls `finish`. If that fails, the new store is
+  /// deleted, so that the restore can be repeated.
+  ///
+  /// - Returns: the new location of the former store.
+  func installRestoredStore(then finish: () throws -> Void) throws -> String? {
+    let former: String? = try self.vacate()
+    do {
+      do { try self.files.rename(self.restoringStorePath, to: self.incomingStorePath) } catch {
+        throw NodeError.inconsistent("\(self.restoringStorePath) cannot be renamed: \(error)")
+      }
+      try self.installIncomingStore()
+      try finish()
+    } catch {
+      try? self.deleteStore()
+      throw former.map { NodeError.restoreFailed("\(error); the former store is in \($0)") } ?? error
+    }
+    return former
+  }
+
   // MARK: Stores that were set aside
 
   /// A process with this many damaged stores set aside does not set aside another one: a person must check its disk.
@@ -119,7 +166,7 @@ struct StoreLocation: Sendable {
   }
 
   /// Appends the time to a path, and a number if necessary.
-  private static func unusedPath(_ start: String) -> String {
+  static func unusedPath(_ start: String) -> String {
     let time = WallClock.date().formatted(Date.ISO8601FormatStyle(dateSeparator: .omitted, timeSeparator: .omitted))
     var target = "\(start)-\(time)"
     var number = 1

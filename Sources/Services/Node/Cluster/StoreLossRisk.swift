@@ -17,7 +17,7 @@ enum StoreLossRisk {
       store.incarnation == leader.incarnation && store.appliedIndex <= leader.lastLogIndex
       && leader.members.contains { $0.member == store.member }
     if isInHistory { return nil }
-    return "it may have changes that the cluster lacks, as after a recovery or restore; move it away to keep them"
+    return "it may have changes that the cluster lacks, as after a recovery or restore; 'btnode rejoin' keeps them"
   }
 
   static func lastGoodCopy(leader: LeaderInspection.Status) -> String? {

@@ -7,23 +7,21 @@ internal import Sectors
 internal import SnapshotItems
 internal import Trust
 
-/// The files that a restore could not bring back, because the backup is damaged.
+/// The files that a restore could not bring back, because its source is damaged.
 package struct RestoreLosses: Sendable {
   /// The paths of each file by its inode number; none if they are unknown. Those of directories end with a slash.
   package var files: [UInt64: [String]] = [:]
+  /// Likewise, the files that are intact, but lack their last changes.
+  package var outdatedFiles: [UInt64: [String]] = [:]
   /// The number of further lost files, of which not even the id is known.
   package var unidentifiedCount: UInt64 = 0
 }
 
-/// Turns the intact items of a damaged backup into a valid snapshot, and tracks the files that lack data.
+/// Turns the intact items of a damaged backup or store into a valid snapshot, and tracks the files that lack data.
 struct BackupSalvage: Sendable {
   private struct File {
-    var isDirectory: Bool
-    /// Too high for some files with holes, so it counts only near a gap.
-    var awaitedBlockCount: UInt64
-    /// The most awaited tree nodes that may not exist, because they cover only holes.
-    var holeNodeCountMax: UInt64
     var version: UInt64
+    var isDirectory: Bool
     /// The level of the top tree node, at least 1.
     var topLevel: UInt8
   }
@@ -34,14 +32,7 @@ struct BackupSalvage: Sendable {
   private var counts: SnapshotCounts = SnapshotCounts()
   /// The first items of a group that has several.
   private var partialGroup: [SnapshotBlocks] = []
-  private var isAfterGap: Bool = false
-  /// The highest inode whose blocks may have been in a gap.
-  private var gapEnd: UInt64?
-  /// The inodes with records whose blocks have not ended yet, in order.
-  private var pendingInodes: ArraySlice<UInt64> = []
-  /// Files near gaps that lack no more blocks than their holes explain.
-  private var doubtfulInodes: [UInt64] = []
-  private var intactGroupCount: UInt64 = 0
+  private var census: BlockCensus = BlockCensus()
   private var lastGroup: BlockGroupKey?
   /// Held back until the last item tells whether records are lost.
   private var facts: [(key: String, value: [UInt8])] = []
@@ -53,6 +44,8 @@ struct BackupSalvage: Sendable {
     "the backup has lost the cluster's own state, which all files need; restore another backup, or try 'btrpc backup "
       + "get'")
 
+  var hasRootDirectory: Bool { self.files[Inodes.FileID.rootDirectory.inode.rawValue] != nil }
+
   /// Adds the remains of a backup to a new store. Blocks.
   mutating func copy(_ file: BackupFileReader, sectorSize: Int, to store: StoreFromSnapshotBuilder) throws
     -> BackupSummary
@@ -62,7 +55,7 @@ struct BackupSalvage: Sendable {
     let summary: BackupSummary? = try remains.read { try store.add(try self.add(scanner.add($0))) }
     try store.add(try self.add(scanner.add(.gap)))
     guard let summary, self.lostRecordCount != nil,
-      summary.generation != Generation.root.rawValue || self.files[Inodes.FileID.rootDirectory.inode.rawValue] != nil
+      summary.generation != Generation.root.rawValue || self.hasRootDirectory
     else { throw Self.lostState }
     return summary
   }
@@ -72,10 +65,7 @@ struct BackupSalvage: Sendable {
   /// - Throws: if certificates or facts are lost. Facts keep removed people out, and inode numbers unique.
   mutating func add(_ found: [SnapshotItemScanner.Found]) throws -> [SnapshotItem] {
     try found.flatMap { found -> [SnapshotItem] in
-      guard case .item(let item) = found else {
-        self.isAfterGap = true
-        return []
-      }
+      guard case .item(let item) = found else { return [] }
       let placeholders: [SnapshotItem] = self.advance(to: item)
       return try placeholders + self.add(item)
     }
@@ -89,18 +79,9 @@ struct BackupSalvage: Sendable {
       case .blocks(let blocks): blocks.key.inode
       default: .max
       }
-    if exchange(&self.isAfterGap, with: false) { self.gapEnd = next }
-    var placeholders: [SnapshotItem] = []
-    while let inode = self.pendingInodes.first, inode < next {
-      self.pendingInodes.removeFirst()
-      guard let gapEnd, inode <= gapEnd, let file = self.files[inode], file.awaitedBlockCount > 0 else { continue }
-      if file.awaitedBlockCount > file.holeNodeCountMax {
-        placeholders += self.markAsDamaged(inode, file)
-      } else {
-        self.doubtfulInodes.append(inode)
-      }
-    }
-    return placeholders
+    let known: Int = self.census.incompleteInodes.count
+    self.census.finishFiles(before: next)
+    return self.census.incompleteInodes[known...].flatMap { self.markAsDamaged($0) }
   }
 
   private mutating func add(_ item: SnapshotItem) throws -> [SnapshotItem] {
@@ -109,10 +90,9 @@ struct BackupSalvage: Sendable {
       let record: InodeRecord? = try? InodeRecord(serialized: stored.bytes)
       let isDirectory: Bool = record?.attributes.part.type == .directory
       self.files[stored.inode] = File(
-        isDirectory: isDirectory, awaitedBlockCount: record.map { Self.blockCount(of: $0.content.part) } ?? 0,
-        holeNodeCountMax: record.map { Self.holeNodeCountMax(of: $0.content.part) } ?? 0,
-        version: stored.version, topLevel: UInt8(clamping: max(record?.content.part.treeLevels ?? 1, 1)))
-      self.pendingInodes.append(stored.inode)
+        version: stored.version, isDirectory: isDirectory,
+        topLevel: UInt8(clamping: max(record?.content.part.treeLevels ?? 1, 1)))
+      self.census.add(item.encoded())
       if isDirectory { self.directories.add(item.encoded()) }
       self.counts.records += 1
     case .blocks(let blocks): return self.add(blocks)
@@ -133,11 +113,7 @@ struct BackupSalvage: Sendable {
         stated.records >= self.counts.records
       else { throw Self.lostState }
       self.lostRecordCount = stated.records - self.counts.records
-      if stated.blockGroups == self.intactGroupCount { self.doubtfulInodes = [] }
-      self.damagedInodes.formUnion(self.doubtfulInodes)
       self.noteLostFiles(stated.records - self.counts.records)
-      // It is too late for their placeholders.
-      self.noteLostFiles(UInt64(self.doubtfulInodes.count))
       self.counts.facts = UInt64(self.facts.count)
       return self.facts.map { SnapshotItem.fact(key: $0.key, value: $0.value) } + [.end(self.counts)]
     }
@@ -154,7 +130,8 @@ struct BackupSalvage: Sendable {
 
   /// A store takes a missing group for a hole, so scrubs and backups need a placeholder to see the loss. It goes into
   /// the group after the top tree node, where it hides no intact block and no hole.
-  private mutating func markAsDamaged(_ inode: UInt64, _ file: File) -> [SnapshotItem] {
+  private mutating func markAsDamaged(_ inode: UInt64) -> [SnapshotItem] {
+    guard let file = self.files[inode] else { return [] }
     self.damagedInodes.insert(inode)
     // An earlier restore may have marked the file.
     if let last = self.lastGroup, (last.inode, last.level, last.group) >= (inode, file.topLevel, 1) { return [] }
@@ -164,23 +141,6 @@ struct BackupSalvage: Sendable {
       checksums: [UInt32(truncatingIfNeeded: Checksum.of(bytes))], bytes: bytes)
     self.counts.blockGroups += 1
     return [.blocks(blocks)]
-  }
-
-  private static func holeNodeCountMax(of content: ContentPart) -> UInt64 {
-    let holes: UInt64 = content.knownHoleSectorCount
-    return holes == 0 || content.treeLevels == 0
-      ? 0 : holes / UInt64(TreeShape.leavesPerNode) * 2 + UInt64(content.treeLevels)
-  }
-
-  private static func blockCount(of content: ContentPart) -> UInt64 {
-    guard content.inlineContent.isEmpty, content.sectorCount > content.knownHoleSectorCount else { return 0 }
-    var width: UInt64 = content.sectorCount
-    var count: UInt64 = width - content.knownHoleSectorCount
-    for level in 0..<content.treeLevels {
-      width = (width - 1) / UInt64(level == 0 ? TreeShape.leavesPerNode : TreeShape.digestsPerNode) + 1
-      count += width
-    }
-    return count
   }
 
   /// Returns the items of a group once it is complete. A store accepts only whole groups of known records.
@@ -198,12 +158,13 @@ struct BackupSalvage: Sendable {
     self.partialGroup.append(checked)
     let count: Int = earlierCount + blocks.checksums.count
     guard count == blocks.presentBlockMask.nonzeroBitCount else { return [] }
-    self.files[inode]?.awaitedBlockCount -= min(UInt64(count), file.awaitedBlockCount)
     self.counts.blockGroups += 1
-    self.intactGroupCount += 1
     self.lastGroup = blocks.key
     let items: [SnapshotItem] = exchange(&self.partialGroup, with: []).map(SnapshotItem.blocks)
-    if file.isDirectory { for item in items { self.directories.add(item.encoded()) } }
+    for encoded in items.map({ $0.encoded() }) {
+      self.census.add(encoded)
+      if file.isDirectory { self.directories.add(encoded) }
+    }
     return items
   }
 
@@ -221,17 +182,25 @@ struct BackupSalvage: Sendable {
   }
 
   /// Names the files that lack their record or data. Call this after the last item.
-  func losses(of summary: BackupSummary, _ keys: BackupReaderKeys) async throws -> RestoreLosses {
+  ///
+  /// - Parameter store: the further losses of a salvaged store.
+  func losses(of summary: BackupSummary, _ keys: BackupReaderKeys, store: StoreSalvage.Losses?) async throws
+    -> RestoreLosses
+  {
     let lostCount: UInt64 = self.lostRecordCount ?? 0
-    guard lostCount > 0 || !self.damagedInodes.isEmpty else { return RestoreLosses() }
+    let known: Set<UInt64> = self.damagedInodes.union(store?.outdatedInodes ?? [])
+    guard lostCount > 0 || !known.isEmpty || store?.mayLackRecords == true else { return RestoreLosses() }
     var paths: [UInt64: [String]] = try await self.directories.paths(in: summary, keys) {
-      self.files[$0] == nil || self.damagedInodes.contains($0)
+      self.files[$0] == nil || known.contains($0)
     }
-    for inode in self.damagedInodes where paths[inode] == nil {
+    for inode in known {
       let file: Inodes.FileID = Inodes.FileID(generation: Generation(summary.generation), inode: InodeNumber(inode))
-      paths[inode] = file == .rootDirectory ? ["/"] : []
+      paths[inode] = paths[inode] ?? (file == .rootDirectory ? ["/"] : [])
     }
     let identifiedCount: UInt64 = UInt64(paths.keys.count { self.files[$0] == nil })
-    return RestoreLosses(files: paths, unidentifiedCount: lostCount - min(identifiedCount, lostCount))
+    let lost: [UInt64: [String]] = paths.filter { self.files[$0.key] == nil || self.damagedInodes.contains($0.key) }
+    return RestoreLosses(
+      files: lost, outdatedFiles: paths.filter { lost[$0.key] == nil },
+      unidentifiedCount: lostCount - min(identifiedCount, lostCount))
   }
 }

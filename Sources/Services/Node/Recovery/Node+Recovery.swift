@@ -48,7 +48,7 @@ extension Node {
         throw NodeError.inconsistent(
           """
           \(storage.storeLocation.path) is older than the recovery that began with it, so its disk was rolled back, \
-          and the cluster has no other process: move this store away and use 'btnode restore'; or, to continue with \
+          and the cluster has no other process: use 'btnode restore --set-aside'; or, to continue with \
           the older data, remove "completedRecovery" from \(self.directory.stateFile)
           """)
       }

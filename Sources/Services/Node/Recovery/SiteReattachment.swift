@@ -51,14 +51,14 @@ package struct SiteReattachment: Sendable {
       path: self.directory.warrant(generation: generation), root: identity.root, generation: generation)
     do {
       let store: SectorStore = try await LocalFile.onThread { try SectorStore.open(at: place) }
-      let term: UInt64 = try ClusterRestoration.firstTerm(after: store.status().appliedTerm, of: place)
+      let term: UInt64 = try SoleMemberTransition.firstTerm(after: store.status().appliedTerm, of: place)
       // The parent has also forgotten any drain.
       try await UnservedStore.thaw(store, term: term)
       try await store.checkpoint()
       try await store.close()
-      _ = try await ClusterRestoration.copyCredential(of: self.directory, to: place, term: term)
+      _ = try await SoleMemberTransition.copyCredential(of: self.directory, to: place, term: term)
       var former: FormerCredentials = FormerCredentials()
-      let made = try await ClusterRestoration.makeSoleMember(
+      let made = try await SoleMemberTransition.run(
         place, identity, term: term, known: try warrants.read(), key: rootKeys.signing, &former,
         ClusterRestoration.CredentialValidityChoices(), keys)
       // These copies are from the parent's lost history.

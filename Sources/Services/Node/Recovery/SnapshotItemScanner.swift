@@ -67,13 +67,9 @@ struct SnapshotItemScanner {
   }
 
   private static func correctedFields(of bytes: ArraySlice<UInt8>) -> [UInt8]? {
-    var changed: [UInt8] = Array(bytes.prefix(self.fieldByteCountMax))
-    for bit in 0..<8 * min(changed.count, self.correctedByteCountMax) {
-      changed[bit / 8] ^= 1 << (bit % 8)
-      if let fields = self.verifiedFields(of: changed[...]) { return fields }
-      changed[bit / 8] ^= 1 << (bit % 8)
+    BitErrorCorrector.corrected(Array(bytes.prefix(self.fieldByteCountMax)), inFirst: self.correctedByteCountMax) {
+      self.verifiedFields(of: $0[...])
     }
-    return nil
   }
 
   /// The beginning of an item, up to and including its checksum; nil unless that matches.

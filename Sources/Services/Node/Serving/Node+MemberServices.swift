@@ -40,6 +40,7 @@ extension Node {
         .supportedFormatLevel
     }
     cluster.leaseStreams.provideFormatLevels(by: askFormatLevel)
+    let advertised: [String] = (self.configuration.advertise ?? []).prefix(NetworkAddress.countMax).map { "\($0)" }
     return [
       RepairServiceHandler(cluster),
       ClusterServiceHandler(
@@ -49,7 +50,7 @@ extension Node {
       ) { warrant in
         try await context.pool.runIfActive { try shutdown.beginRecovery(warrant) { inbox.stopReplica() } }
       },
-      BackupServiceHandler(cluster) { [logger = self.logger] in
+      BackupServiceHandler(cluster, addresses: ("\(self.configuration.listen)", advertised)) { [logger = self.logger] in
         logger.warning("a backup may lack recent changes: this process could not catch up with a leader in time")
       },
       MemberServiceHandler(configuration, receiver: parts.inbox.callbacks),

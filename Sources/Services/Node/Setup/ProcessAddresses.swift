@@ -9,9 +9,12 @@ struct ProcessAddresses: Sendable {
   var advertised: NetworkAddress
   /// Nil if `advertised` is fixed.
   var detected: DetectedAddress?
+  var furtherAdvertised: [NetworkAddress] = []
+
+  var published: [NetworkAddress] { [self.advertised] + self.furtherAdvertised }
 
   var storedState: StoredNodeState {
-    var state: StoredNodeState = StoredNodeState(listen: "\(self.listen)", advertise: ["\(self.advertised)"])
+    var state: StoredNodeState = StoredNodeState(listen: "\(self.listen)", advertise: self.published.map { "\($0)" })
     state.detection = self.detected.map { .init(address: $0, published: state.advertise) }
     return state
   }

@@ -43,7 +43,7 @@ struct BackupRangeSender: Sendable {
       try await exchange.flush()
       ranges = try await following
     }
-    var trailer = tally.trailer(of: self.handler.cluster.generation)
+    var trailer = try await self.handler.trailer(after: tally, of: self.snapshot, self.watch)
     trailer.readByteCount = readByteCount
     try await exchange.response.write(.with { $0.trailer = trailer })
   }

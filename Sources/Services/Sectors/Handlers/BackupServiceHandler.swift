@@ -19,6 +19,7 @@ internal import Trust
 package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServiceProtocol {
   let cluster: SectorCluster
   private let onStaleBackup: @Sendable () -> Void
+  private let addresses: (listen: String, advertise: [String])
   private let backupLock = BackupLock()
   let damagedPage = DamagedPagePosition()
 
@@ -31,10 +32,15 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
   /// How long a member tries to catch up before a backup. Enough for several elections.
   private static let catchUpTimeout = Duration.seconds(5)
 
-  /// - Parameter onStaleBackup: called before a backup that may lack recent changes, because this member could not
-  ///   catch up.
-  package init(_ cluster: SectorCluster, onStaleBackup: @escaping @Sendable () -> Void) {
+  /// - Parameters:
+  ///   - addresses: the node's settings, for a restore on a new machine.
+  ///   - onStaleBackup: called before a backup that may lack recent changes, because this member could not catch up.
+  package init(
+    _ cluster: SectorCluster, addresses: (listen: String, advertise: [String]) = ("", []),
+    onStaleBackup: @escaping @Sendable () -> Void
+  ) {
     self.cluster = cluster
+    self.addresses = addresses
     self.onStaleBackup = onStaleBackup
   }
 
@@ -148,8 +154,18 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
         guard let following = try await following else { break }
         page = following
       }
-      return tally.trailer(of: self.cluster.generation)
+      return try await self.trailer(after: tally, of: snapshot, watch)
     }
+  }
+
+  func trailer(
+    after tally: BackupTally, of snapshot: StoreSnapshot, _ watch: StalledClientDetector
+  ) async throws -> Blocktree_V1_BackupTrailer {
+    let damaged: [UInt64] = try await tally.losses.inodes(in: snapshot, of: self.cluster.store) { cursor in
+      defer { watch.noteActivity() }
+      return try await self.readPage(snapshot, after: cursor, byteCountMax: 1, watch)
+    }
+    return tally.trailer(damaged.map { FileID(generation: self.cluster.generation, inode: InodeNumber($0)) })
   }
 
   /// Runs `body` with a snapshot of everything that this member has applied, and translates the store's errors.
@@ -161,6 +177,8 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
       let snapshot = try await self.cluster.store.snapshot()
       // While the snapshot is open, the space of its data is not reused.
       defer { snapshot.close() }
+      // Otherwise, the client asks a member that has these rows.
+      if !self.cluster.members.hasOtherVoters { snapshot.omitDamagedRows() }
       return try await body(snapshot, self.header(snapshot, time, mayBeStale: mayBeStale))
     } catch StoreError.damaged(.fact) where self.cluster.members.hasOtherVoters {
       // Facts are rows of the index, too.
@@ -200,6 +218,7 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
       $0.timeNs = time
       $0.mayBeStale = mayBeStale
       $0.process = self.cluster.member.credential.path.description
+      ($0.listen, $0.advertise) = self.addresses
     }
   }
 
@@ -248,26 +267,20 @@ struct BackupPage: Sendable {
 
 /// Counts and digest of the items sent so far.
 struct BackupTally {
-  /// The schema's limit for ``damagedInodes``.
-  private static let damagedInodesMax = 1_000
+  /// The schema's limit.
+  private static let damagedFilesMax = 1_000
 
+  let losses: BackupLosses = BackupLosses()
   /// Nil once a page was skipped.
   private var digest: RunningDigest? = RunningDigest()
   private var outlineDigest: RunningDigest = RunningDigest()
   private var itemCount: UInt64 = 0
   private var byteCount: UInt64 = 0
   private var counts = SnapshotCounts()
-  private var damagedInodes: [UInt64] = []
-  private var damagedInodeCount: UInt64 = 0
-  private var lastDamagedInode: UInt64?
+  private var lostRecordCount: UInt64 = 0
 
   mutating func add(_ page: BackupPage) {
-    // All blocks of an inode follow one another.
-    for inode in page.damagedInodes where inode != self.lastDamagedInode {
-      self.lastDamagedInode = inode
-      self.damagedInodeCount += 1
-      if self.damagedInodes.count < Self.damagedInodesMax { self.damagedInodes.append(inode) }
-    }
+    self.losses.add(page)
     if let skipped = page.skippedBlockByteCount {
       self.digest = nil
       self.byteCount += UInt64(skipped)
@@ -276,13 +289,13 @@ struct BackupTally {
       self.digest?.update(item)
       self.outlineDigest.update(BackupPiece.outline(of: item))
       self.itemCount += 1
-      self.damagedInodeCount += LostRecordsFact.count(inItem: item) ?? 0
+      self.lostRecordCount += LostRecordsFact.count(inItem: item) ?? 0
       self.byteCount += UInt64(item.count)
     }
     if let counts = page.counts { self.counts = counts }
   }
 
-  func trailer(of generation: Generation) -> Blocktree_V1_BackupTrailer {
+  func trailer(_ damagedFiles: [FileID]) -> Blocktree_V1_BackupTrailer {
     .with {
       $0.itemCount = self.itemCount
       $0.itemByteCount = self.byteCount
@@ -297,8 +310,8 @@ struct BackupTally {
       $0.resultCount = self.counts.results
       $0.certificateCount = self.counts.certificates
       $0.factCount = self.counts.facts
-      $0.damagedFiles = self.damagedInodes.map { "\(FileID(generation: generation, inode: InodeNumber($0)))" }
-      $0.omittedDamagedFiles = self.damagedInodeCount - UInt64(self.damagedInodes.count)
+      $0.damagedFiles = damagedFiles.prefix(Self.damagedFilesMax).map { "\($0)" }
+      $0.omittedDamagedFiles = self.lostRecordCount + UInt64(damagedFiles.dropFirst(Self.damagedFilesMax).count)
     }
   }
 }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import BlocktreeSchema
+internal import FoundationEssentials
 package import GRPCCore
 internal import Inodes
 internal import SectorStore
@@ -21,6 +22,7 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
   private let jobs: JobMonitor
   private let askFormatLevel: FormatLevels.Query
   private let releaseVersion: String
+  private let filesystemID: [UInt8]
   private let nowMilliseconds: @Sendable () -> UInt64
 
   /// The most set-aside stores that an answer lists.
@@ -45,6 +47,7 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
     self.transfers = transfers
     self.jobs = jobs
     self.releaseVersion = release
+    self.filesystemID = FilesystemID.of(cluster.store.directory) ?? []
     self.askFormatLevel = askFormatLevel
     self.nowMilliseconds = clock
     self.performRecovery = recovered
@@ -57,6 +60,7 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
     var response = Blocktree_V1_ClusterServiceGetStatusResponse(ClusterStatus(of: self.cluster))
     self.transfers?.addReports(to: &response)
     response.release = self.releaseVersion
+    response.disk.filesystemID = Data(self.filesystemID)
     response.capabilities = Capabilities.current.rawValue
     response.clockMs = Int64(clamping: self.nowMilliseconds())
     if let maintenance {

@@ -28,7 +28,7 @@ final class DataFiles: Sendable {
     self.directory = directory
     self.prefix = prefix
     self.slotBytes = slotBytes
-    self.slotsPerFile = max(fileBytes / slotBytes, 64)
+    self.slotsPerFile = Self.slotsPerFile(fileBytes: fileBytes, slotBytes: slotBytes)
     self.growthSlots = max(growthBytes / slotBytes, 64)
     var opened = OpenFiles()
     for name in try files.list(directory) where name.hasPrefix(prefix + "-") {
@@ -224,7 +224,9 @@ final class DataFiles: Sendable {
     return pointer.intactChecksum(damaged: bytes)
   }
 
-  private static func name(_ prefix: String, _ number: Int) -> String {
+  static func slotsPerFile(fileBytes: Int, slotBytes: Int) -> Int { max(fileBytes / slotBytes, 64) }
+
+  static func name(_ prefix: String, _ number: Int) -> String {
     let digits = String(number)
     return prefix + "-" + String(repeating: "0", count: max(6 - digits.count, 0)) + digits
   }

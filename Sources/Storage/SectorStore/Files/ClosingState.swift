@@ -65,6 +65,11 @@ struct ClosingState: Sendable {
       entriesRetainedAfter: retainedAfter)
   }
 
+  /// Whether the store was closed in order, and not opened since.
+  static func exists(in directory: String, files: any FileLayer) -> Bool {
+    (try? files.list(directory).contains(Self.fileName)) == true
+  }
+
   /// Reads and removes the file. Nil if the block map must be read instead.
   static func take(from directory: String, _ stamp: Stamp, files: any FileLayer) -> ClosingState? {
     let path: String = directory + "/" + Self.fileName

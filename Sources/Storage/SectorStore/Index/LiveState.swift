@@ -176,3 +176,24 @@ final class LiveState: Sendable {
     }
   }
 }
+
+extension AppliedState {
+  /// The state that an index contains.
+  init(
+    of index: any StoreIndex, facts: [String: [UInt8]], applied: (index: LogIndex, term: UInt64),
+    _ configuration: StoreConfiguration
+  ) throws(StoreError) {
+    // Refuse a format level that this release does not know. If the store comes from a snapshot, its header does not
+    // contain the level yet.
+    _ = try FormatLevel(factValue: facts[FormatLevel.factKey])
+    self.init(
+      appliedIndex: applied.index, appliedTerm: applied.term, inodeMax: try index.inodeMax(),
+      sessions: SessionHeaderTable(
+        countMax: configuration.sessionCountMax, ownerCountMax: configuration.sessionsPerOwnerMax,
+        headers: try index.sessions()),
+      facts: facts, quotas: try QuotaTable(facts: facts), truncations: try index.truncations(),
+      cacheBytesMax: configuration.bytesPerCacheMax,
+      retainedEntriesMin: configuration.retainedEntriesMin, retainedLogBytesMin: configuration.retainedLogBytesMin,
+      retainedSlotsMax: configuration.checkpointThresholdSupersededBytes / StoreConfiguration.nodeSize)
+  }
+}

@@ -3,6 +3,7 @@
 internal import Foundation
 internal import GRDB
 internal import SnapshotItems
+internal import Synchronization
 
 /// A read transaction that stays open, on its own connection.
 ///
@@ -11,6 +12,8 @@ internal import SnapshotItems
 final class SQLiteIndexSnapshot: StoreIndexSnapshot {
   /// Nil after `close`. Locked during reads, so that no read is running when `close` returns.
   private let snapshot: ConditionLock<DatabaseSnapshot?>
+  /// Nil while a damaged row ends a read.
+  private let filter: Mutex<DamagedRowFilter?> = Mutex(nil)
 
   init(_ snapshot: DatabaseSnapshot) { self.snapshot = ConditionLock(snapshot) }
 
@@ -20,8 +23,27 @@ final class SQLiteIndexSnapshot: StoreIndexSnapshot {
     try self.read { try SQLiteIndex.lastApplied($0) }
   }
 
+  func omitDamagedRows() { self.filter.withLock { $0 = DamagedRowFilter() } }
+
+  func omittedRows() throws(StoreError) -> Set<DamagePlace> {
+    guard let omitted = self.filter.withLock({ $0?.omitted }) else { return [] }
+    do { return omitted.union(try self.read(DamagedRowFilter.missingRecords)) } catch {
+      // The table of children is not part of a snapshot.
+      guard case .damaged = error else { throw error }
+      return omitted
+    }
+  }
+
   func rowCounts() throws(StoreError) -> SnapshotCounts {
-    try self.read { database in
+    if self.filter.withLock({ $0?.omitted.isEmpty }) == false {
+      var counts: SnapshotCounts = SnapshotCounts()
+      try self.forEachRow(after: nil) { row in
+        counts.countRow(row.cursor.kind)
+        return true
+      }
+      return counts
+    }
+    return try self.read { database in
       func count(_ rows: String) throws -> UInt64 {
         UInt64(try Int64.fetchOne(database, sql: "SELECT count(*) FROM " + rows) ?? 0)
       }
@@ -41,9 +63,11 @@ final class SQLiteIndexSnapshot: StoreIndexSnapshot {
   ) throws(StoreError) {
     try self.read { database in
       var rest = cursor
+      var filter: DamagedRowFilter? = self.filter.withLock { $0 }
+      defer { self.filter.withLock { $0 = filter } }
       for kind in [SnapshotItemKind.record, .blocks, .session, .result, .certificate, .fact] {
         if let cursor, kind.rawValue < cursor.kind.rawValue { continue }
-        guard try Self.forEachRow(kind, after: rest, in: database, body) else { return }
+        guard try Self.forEachRow(kind, after: rest, in: database, &filter, body) else { return }
         rest = nil
       }
     }
@@ -83,13 +107,13 @@ final class SQLiteIndexSnapshot: StoreIndexSnapshot {
   /// Calls `body` for the rows of one kind behind the cursor, until it returns false. Returns false in that case. The
   /// cursor must be of this kind, or nil.
   private static func forEachRow(
-    _ kind: SnapshotItemKind, after cursor: SnapshotCursor?, in database: Database,
+    _ kind: SnapshotItemKind, after cursor: SnapshotCursor?, in database: Database, _ filter: inout DamagedRowFilter?,
     _ body: (IndexRow) throws(StoreError) -> Bool
   ) throws -> Bool {
     guard let rows = try Self.rowsAfterCursor(kind, after: cursor, in: database) else { return true }
     let truncations = kind == .blocks ? try SQLiteIndex.truncations(database) : [:]
     while let next = try rows.next() {
-      let row = try Self.row(kind, next)
+      guard let row = try filter == nil ? Self.row(kind, next) : filter?.row(kind, next, in: database) else { continue }
       if case .group(let key, let group) = row,
         truncations[key.inode]?.contains(where: { $0.removes(key, version: group.version) }) == true
       {
@@ -159,7 +183,7 @@ final class SQLiteIndexSnapshot: StoreIndexSnapshot {
     return try Row.fetchCursor(database.cachedStatement(sql: sql), arguments: arguments)
   }
 
-  static func row(_ kind: SnapshotItemKind, _ row: Row) throws(StoreError) -> IndexRow {
+  static func row(_ kind: SnapshotItemKind, _ row: some IndexColumns) throws(StoreError) -> IndexRow {
     switch kind {
     case .record: return .record(try SQLiteIndex.record(row.unsigned(0), row, from: 1))
     case .blocks:

@@ -119,7 +119,7 @@ package final class SQLiteIndex: StoreIndex {
   }
 
   /// The record in a row whose columns from `first` on are version, flags, parents, bytes and checksum.
-  static func record(_ inode: UInt64, _ row: Row, from first: Int) throws(StoreError) -> StoredRecord {
+  static func record(_ inode: UInt64, _ row: some IndexColumns, from first: Int) throws(StoreError) -> StoredRecord {
     let parentBytes = row.bytes(first + 2)
     guard let parents = Self.parents(parentBytes), let flags = UInt32(exactly: row.unsigned(first + 1)) else {
       throw .damaged(.record(inode))
@@ -145,7 +145,9 @@ package final class SQLiteIndex: StoreIndex {
   }
 
   /// The group in a row whose columns from `first` on are version, pointers and checksum.
-  static func blockGroup(_ key: BlockGroupKey, _ row: Row, from first: Int) throws(StoreError) -> BlockGroup {
+  static func blockGroup(_ key: BlockGroupKey, _ row: some IndexColumns, from first: Int) throws(StoreError)
+    -> BlockGroup
+  {
     let (version, pointers) = (row.unsigned(first), row.bytes(first + 1))
     guard RowChecksum.blockGroup(key, version, pointers) == row.unsigned(first + 2),
       let group = BlockGroup(version: version, encoded: pointers)
@@ -286,7 +288,7 @@ package final class SQLiteIndex: StoreIndex {
   }
 
   /// Decodes a row with session, owner, opened_at, highest and last_used.
-  static func session(_ row: Row) -> (bytes: [UInt8], header: SessionHeader) {
+  static func session(_ row: some IndexColumns) -> (bytes: [UInt8], header: SessionHeader) {
     let header = SessionHeader(
       owner: row.bytes(1), openedAt: Int64(bitPattern: row.unsigned(2)), highest: row.unsigned(3),
       lastUsed: LogIndex(row.unsigned(4)))
@@ -559,8 +561,13 @@ extension Statement {
   }
 }
 
-extension Row {
-  // These never trap: a column of an unexpected type is damage, which the checksum detects.
+/// The columns of a row. Reading never traps: a column of an unexpected type is damage, which the checksum detects.
+protocol IndexColumns {
+  func unsigned(_ column: Int) -> UInt64
+  func bytes(_ column: Int) -> [UInt8]
+}
+
+extension Row: IndexColumns {
   func unsigned(_ column: Int) -> UInt64 {
     if case .int64(let number) = (self[column] as DatabaseValue).storage { UInt64(bitPattern: number) } else { .max }
   }

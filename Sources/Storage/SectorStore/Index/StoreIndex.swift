@@ -108,8 +108,17 @@ package protocol StoreIndexSnapshot: AnyObject, Sendable {
   /// Compares up to `countMax` rows of the table of children with the records. The next call must continue after the
   /// row `resumeAfter` of the result, which is nil at the end.
   func verifyParentTable(after row: ParentRow?, countMax: Int) throws(StoreError) -> ParentTableScan
+  /// Makes ``forEachRow(after:_:)`` leave out damaged rows where it can. Call it before the first read.
+  func omitDamagedRows()
+  /// The rows that reads have left out, and records that are known to be missing.
+  func omittedRows() throws(StoreError) -> Set<DamagePlace>
   /// Closes the snapshot, after waiting for a running call. May be called more than once.
   func close()
+}
+
+extension StoreIndexSnapshot {
+  package func omitDamagedRows() {}
+  package func omittedRows() -> Set<DamagePlace> { [] }
 }
 
 /// A row found by a scan.

@@ -9,11 +9,15 @@ extension SegmentedLog {
   /// later segment begins no later than the entry after `covered`, the segments before it are removed, and
   /// ``harmlessDamage`` has the damage.
   ///
-  /// - Parameter covered: entries through this one are stored elsewhere.
+  /// - Parameters:
+  ///   - covered: entries through this one are stored elsewhere.
+  ///   - wasClosed: whether the log was closed in order, so that the marks know its end.
   package static func open(
-    at directory: String, generation: UInt64, segmentBytes: Int, covered: LogIndex = .zero, files: any FileLayer
+    at directory: String, generation: UInt64, segmentBytes: Int, covered: LogIndex = .zero,
+    marks: DurabilityMarks? = nil, wasClosed: Bool = false, files: any FileLayer
   ) throws(StoreError) -> SegmentedLog {
     var log = SegmentedLog(files: files, directory: directory, generation: generation, segmentBytes: segmentBytes)
+    log.marks = marks
     var segments: [(sequence: UInt64, file: any StoreFile, bytes: Int)] = []
     do throws(FileError) {
       // Make all names durable. After a failed sync, some may exist only in the kernel's memory, and would be lost
@@ -26,12 +30,15 @@ extension SegmentedLog {
     } catch {
       throw StoreError(error)
     }
-    let empty = log
+    var empty = log
     do throws(StoreError) {
       try log.scanSegments(segments)
       return log
     } catch {
       guard case .damaged(let place) = error else { throw error }
+      if wasClosed, let last = segments.last, let added = try empty.addSegmentIfCovered(after: last, covered) {
+        segments.append((added.sequence, added.file, added.byteCount))
+      }
       guard
         let first = segments.indices.dropFirst().last(where: {
           empty.isLogCompleteIfStarting(at: segments[$0], covered)
@@ -53,6 +60,31 @@ extension SegmentedLog {
         throw StoreError(error)
       }
       return log
+    }
+  }
+
+  /// Begins a segment that makes all others dispensable, if the log had no entries after `covered`.
+  private mutating func addSegmentIfCovered(
+    after last: (sequence: UInt64, file: any StoreFile, bytes: Int), _ covered: LogIndex
+  ) throws(StoreError) -> Segment? {
+    guard let end = self.marks?.logEnd, end.sequence == last.sequence, end.lastIndex == covered else { return nil }
+    do throws(FileError) {
+      // An earlier release may have continued the log without updating the mark.
+      let bytes: [UInt8] = try last.file.readUpTo(count: last.bytes, at: 0)
+      let isContinued: Bool = bytes.withUnsafeBytes { raw in
+        stride(from: end.offset, to: raw.count, by: 8).contains {
+          LogFrameHeader(raw, at: $0, incarnation: end.segmentNonce) != nil
+        }
+      }
+      if isContinued { return nil }
+      var next: SegmentedLog = self
+      try next.addSegment(sequence: last.sequence + 1, firstIndex: covered.next)
+      next.setHardState(end.hardState)
+      try next.sync()
+      self.spares = next.spares
+      return next.segments.last
+    } catch {
+      throw StoreError(error)
     }
   }
 
@@ -134,6 +166,9 @@ extension SegmentedLog {
       throw .damaged(.log(segment: sequence, offset: UInt64(self.end)))
     }
     guard isLast else { return }
+    if let mark = self.marks?.logEnd, (sequence, self.end) < (mark.sequence, mark.offset) {
+      throw .damaged(.log(segment: sequence, offset: UInt64(self.end)))
+    }
     do throws(FileError) {
       // The previous process may have ended after a failed sync. These bytes can then be in the kernel's memory, marked
       // as clean, but not on the disk. Writing them again marks them as dirty, so that the sync covers them.

@@ -55,6 +55,7 @@ package struct SegmentedLog: Sendable {
   let directory: String
   let clusterGeneration: UInt64
   let segmentBytes: Int
+  var marks: DurabilityMarks?
 
   /// The segments of the log, oldest first. The last one is written to. Empty only while opening.
   var segments: [Segment] = []
@@ -179,6 +180,10 @@ package struct SegmentedLog: Sendable {
     try tail.file.sync()
     self.end += byteCount
     self.unwrittenFrames.bytes.removeAll(keepingCapacity: true)
+    self.marks?.note(
+      DurabilityMarks.LogEnd(
+        sequence: tail.sequence, segmentNonce: tail.segmentNonce, offset: self.end, lastIndex: self.lastIndex,
+        hardState: self.hardState))
   }
 
   /// The entry with this index, which must lie between `firstIndex` and `lastIndex`.

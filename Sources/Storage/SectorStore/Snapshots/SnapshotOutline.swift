@@ -49,7 +49,7 @@ package struct SnapshotOutline: Sendable {
   }
 
   /// Divides a group among items as the snapshot does.
-  private static func outlines(
+  static func outlines(
     of row: IndexRow, after cursor: SnapshotCursor?, sectorSize: Int
   ) throws(StoreError) -> [SnapshotOutline] {
     let item = row.comparedItem

@@ -39,6 +39,20 @@ package final class StoreSnapshot: Sendable {
     self.storeState.state.withLock { $0.endSnapshotHold(self.hold) }
   }
 
+  /// Leaves out damaged rows instead of failing, except for certificates and facts. Call it before the first read.
+  package func omitDamagedRows() { self.rows.omitDamagedRows() }
+
+  /// The inodes of which rows were left out. Adds the rows to ``SectorStore/knownDamage``.
+  package func inodesOfOmittedRows() throws(StoreError) -> [UInt64] {
+    try self.rows.omittedRows().compactMap { place in
+      self.storeState.reportDamage(.damaged(place))
+      switch place {
+      case .record(let inode), .blockMap(let inode, _, _): return inode
+      default: return nil
+      }
+    }
+  }
+
   /// Reads the items after a cursor, or from the start. Returns them in the order of their cursors: at least one, and
   /// then more until they take `byteCountMax` bytes, which the last one may exceed. `next` is the cursor to continue
   /// after; nil if the last item is ``SnapshotItem/end(_:)``.

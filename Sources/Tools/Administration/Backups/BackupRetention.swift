@@ -166,6 +166,10 @@ extension BackupRetention {
     }
     // Processes of earlier releases do not mark their stale backups.
     if let furthest = backups.reversed().max(by: { $1.coverage.isAhead(of: $0.coverage) }) { kept.insert(furthest.id) }
+    // The last backup before a restore may be the only copy of the work that the restore has undone.
+    for (former, next) in zip(backups, backups.dropFirst()) where !next.coverage.continues(former.coverage) {
+      kept.insert(former.id)
+    }
     if let whole = current.last(where: { !$0.lacksData }) { kept.insert(whole.id) }
     if let whole = current.last(where: { !$0.lacksData && !$0.lacksFiles }) { kept.insert(whole.id) }
     return kept

@@ -3,6 +3,7 @@
 internal import Trees
 internal import BlocktreeClient
 internal import BlocktreeSchema
+internal import FoundationEssentials
 
 /// Findings about the profile's scheduled backups, based on their last known state.
 extension Diagnosis {
@@ -10,11 +11,37 @@ extension Diagnosis {
     guard let plans = facts.backups else { return [] }
     if plans.isEmpty { return self.noScheduledBackups(facts) }
     let problems: [Finding] = plans.flatMap { plan in
-      [self.damage(plan), self.lateOrFailedBackup(plan, facts.now), self.lateTrial(plan, facts.now)].compactMap {
-        $0
-      }
+      [self.damage(plan), self.loss(plan), self.lateOrFailedBackup(plan, facts.now), self.lateTrial(plan, facts.now)]
+        .compactMap {
+          $0
+        }
     }
-    return problems + self.unscheduledClusters(plans, facts)
+    return problems + self.unscheduledClusters(plans, facts) + self.backupsBesideStores(plans, facts)
+  }
+
+  /// The clusters whose backups all share a filesystem with one of their stores.
+  private static func backupsBesideStores(_ plans: [BackupPlan], _ facts: DomainFacts) -> [Finding] {
+    facts.processes.compactMap { process -> Finding? in
+      guard let status = process.status else { return nil }
+      let own: [BackupPlan] = plans.filter { $0.hasBackups(of: status.generation) }
+      guard !own.isEmpty,
+        own.allSatisfy({ facts.backupFilesystemIDs[$0.target]?.elementsEqual(status.disk.filesystemID) == true })
+      else { return nil }
+      return Finding(
+        .info, own.map(\.target),
+        "all backups of \(process.directory) are on the same disk as the store of \(process.name)",
+        "schedule some to another disk, unless they are copied elsewhere",
+        "btrpc backup schedule\(self.pathOption(process.directory)) FOLDER")
+    }
+  }
+
+  private static func loss(_ plan: BackupPlan) -> Finding? {
+    plan.memory.lostFiles.map { ids in
+      Finding(
+        .warning, [plan.target], "the last backup at \(plan.target) is incomplete: it lacks data of \(self.list(ids))",
+        "find the damaged files, and replace them from an earlier backup",
+        "btrpc check \(ShellWord.quoted(plan.path ?? "/"))")
+    }
   }
 
   /// The clusters that no plan covers, if the profile backs up the root cluster. `smallClusters` reports those with one

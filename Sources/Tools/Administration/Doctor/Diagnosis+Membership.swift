@@ -3,7 +3,7 @@
 internal import BlocktreeClient
 internal import BlocktreeSchema
 
-/// Findings about members that were away while others joined. They refuse the members that they do not know.
+/// Findings about members that have missed changes of their cluster's membership.
 extension Diagnosis {
   static func outdatedMemberships(_ facts: DomainFacts, _ clusters: [DomainFacts.Cluster]) -> [Finding] {
     clusters.flatMap { (cluster: DomainFacts.Cluster) -> [Finding] in
@@ -11,10 +11,30 @@ extension Diagnosis {
     }
   }
 
+  /// Members that have not heard of a restore or recovery. Together, they may still accept changes.
+  static func formerIncarnations(_ facts: DomainFacts, _ clusters: [DomainFacts.Cluster]) -> [Finding] {
+    clusters.compactMap { cluster -> Finding? in
+      let names: [String] = facts.processes.filter { process in
+        process.directory.utf8.elementsEqual(cluster.directory.utf8)
+          && process.status?.generation == cluster.view.generation
+          && process.status?.incarnation ?? .max < cluster.view.incarnation
+      }.map(\.name)
+      guard !names.isEmpty else { return nil }
+      return Finding(
+        .critical, names,
+        "\(self.list(names)) still \(names.count == 1 ? "serves" : "serve") the data from before the restore or recovery of "
+          + "\(cluster.view.process), and changes made there will be lost",
+        "save any newer files, stop \(names.count == 1 ? "it" : "each"), run this, and start it again",
+        self.rejoinCommand)
+    }
+  }
+
+  static let rejoinCommand: String = "btnode rejoin --dir DIR"
+
   private static func outdatedMembership(of process: DomainFacts.Process, in cluster: DomainFacts.Cluster) -> Finding? {
     guard let status = process.status, process.directory.utf8.elementsEqual(cluster.directory.utf8),
       status.leader.member == 0,
-      (status.incarnation, status.membershipIndex) < (cluster.view.incarnation, cluster.view.membershipIndex)
+      status.incarnation == cluster.view.incarnation, status.membershipIndex < cluster.view.membershipIndex
     else { return nil }
     let known: Set<UInt64> = Set(status.members.map(\.member)).subtracting([status.member])
     guard !known.isEmpty, !known.contains(cluster.view.member) else { return nil }
@@ -28,6 +48,7 @@ extension Diagnosis {
     guard process.services.contains("sector"), cluster.view.role == .leader, cluster.spareCount >= 0,
       known.isDisjoint(with: cluster.reachableVoters.map(\.member))
     else { return nil }
-    return Finding(.warning, [process.name], problem, remedy + "stop it, move its store away, and start it again")
+    return Finding(
+      .warning, [process.name], problem, remedy + "stop it, run this, and start it again", self.rejoinCommand)
   }
 }

@@ -120,7 +120,45 @@ extension Diagnosis {
         "the program at \(address) is not a process of this domain",
         "check what listens there, and start \(it)")
     case .noAddress: return finding("no address is known", "start \(it) on its machine", "btnode run --dir DIR")
+    case .other(let why) where facts.processes.count == 1:
+      // Without a store, a process cannot check callers, and refuses them.
+      return finding(
+        why,
+        "see its log; if it has no store, and no other process has the data, put the store back or restore a backup",
+        self.restoreCommand)
     case .other(let why): return finding(why, "see the log of \(isOne ? "the process" : "each")")
+    }
+  }
+
+  private static let restoreCommand: String = "btnode restore --dir DIR --from BACKUPS --root-key FILE"
+
+  /// The way back if no process runs.
+  static func silentDomain(_ facts: DomainFacts) -> [Finding] {
+    let isSilent: Bool = facts.processes.allSatisfy { process in
+      switch process.answer {
+      case .failure(.refused), .failure(.timedOut), .failure(.noRoute): true
+      default: false
+      }
+    }
+    guard isSilent, !facts.processes.isEmpty, facts.staleAddresses.isEmpty else { return [] }
+    return [
+      Finding(
+        .info, [], "no process answers; one that cannot start names the next step in its log",
+        "only if no process has its data any more, restore a backup", self.restoreCommand)
+    ]
+  }
+
+  static func raisableFormatLevels(_ facts: DomainFacts, _ clusters: [DomainFacts.Cluster]) -> [Finding] {
+    clusters.filter(\.hasLeader).compactMap { cluster -> Finding? in
+      let supported: [UInt32] = cluster.view.members.map { member in
+        facts.processes.first { $0.status?.member == member.member }?.status?.supportedFormatLevel ?? 0
+      }
+      guard let level = supported.min(), level > max(cluster.view.formatLevel, 1) else { return nil }
+      return Finding(
+        .info, [cluster.directory],
+        "the cluster of \(cluster.directory) has format level \(cluster.view.formatLevel), but supports \(level)",
+        "raise it once you will not go back to an earlier release",
+        "btrpc cluster raise-format\(self.pathOption(cluster.directory))")
     }
   }
 

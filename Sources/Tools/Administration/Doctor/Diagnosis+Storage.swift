@@ -189,8 +189,8 @@ extension Diagnosis {
         case .needsNewStore where status.members.count == 1:
           findings.append(
             Finding(
-              .critical, [name], problem, "backups can fail now; copy the files out, and then restore a backup",
-              "btrpc get -r \(ShellWord.quoted(process.directory)) FOLDER"))
+              .critical, [name], problem, "stop it, and salvage its store, which names the files that are lost",
+              "btnode restore --dir DIR --from DIR/generation-\(status.generation) --accept-loss"))
         default: findings.append(Finding(.warning, [name], problem, "retry the repair", again))
         }
       } else if scrub.omittedDamages > 0 || scrub.last.healed < scrub.last.found {
@@ -258,8 +258,9 @@ extension Diagnosis {
       let what = task.kind == .drain ? "taking \(task.path) back from its cluster" : "the \(task.kind) of \(task.path)"
       switch (task.state, task.problem) {
       case (.waiting, let problem):
+        // Without a problem, the task waits for its turn.
         return Finding(
-          .warning, [task.path], "\(what) waits\(problem.map { ": \($0)" } ?? "")",
+          problem == nil ? .info : .warning, [task.path], "\(what) waits\(problem.map { ": \($0)" } ?? "")",
           "it continues when the problem is fixed",
           "btrpc tasks \(path)")
       case (.finished, let problem?):

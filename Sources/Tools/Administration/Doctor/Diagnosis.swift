@@ -82,10 +82,13 @@ package struct Diagnosis: Sendable {
         "firewalls.md#when-an-address-changes",
         facts.staleAddresses.map { $0.finding(profileDirectory: facts.profileDirectory) }
       ),
+      ("recovery.md#one-node-is-bad", self.formerIncarnations(facts, clusters)),
       ("recovery.md#a-member-refuses-newer-ones", self.outdatedMemberships(facts, clusters)),
       ("recovery.md#most-processes-are-lost", self.leaderless(clusters)),
       ("clusters.md#lose-one", self.unresponsive(facts, clusters)),
       ("upgrades.md#format-levels", facts.outdatedProcesses.map(\.finding)),
+      ("upgrades.md#format-levels", self.raisableFormatLevels(facts, clusters)),
+      ("recovery.md#restore", self.silentDomain(facts)),
       ("recovery.md#one-disk-is-lost", self.failedStores(facts)),
       ("recovery.md#damaged-data", self.storageDamage(facts)),
       ("recovery.md#restore", facts.keylessDirectories.compactMap { $0.finding(facts) }),
@@ -114,7 +117,12 @@ package struct Diagnosis: Sendable {
 
   /// The diagnosis if the profile cannot be used.
   package init(_ error: ProfileError) {
-    self.findings = [Finding(.critical, [error.path], "the profile cannot be used", error.description)]
+    var finding: Finding = Finding(.critical, [error.path], "the profile cannot be used", error.description)
+    if error.problem == .missing {
+      finding.remedy += "; if the owner's profile is lost, make another"
+      finding.command = "btrpc profile recover --root-key FILE --address HOST:PORT PROFILE"
+    }
+    self.findings = [finding]
     (self.answeringProcessCount, self.clusterCount, self.runningTaskCount) = (0, 0, 0)
   }
 

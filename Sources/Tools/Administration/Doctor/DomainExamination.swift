@@ -55,6 +55,8 @@ package struct DomainExamination: Sendable {
     do { facts.backups = try BackupPlans.read(profileDirectory) } catch {
       omissions.append("backups were not checked: \(ErrorText.sentence(for: error))")
     }
+    let folders: [String] = (facts.backups ?? []).map(\.target).filter { $0.hasPrefix("/") }
+    facts.backupFilesystemIDs = await Self.filesystemIDs(of: folders, within: self.queryTimeout)
     async let looked = self.lookForProcesses()
     // Query the profile's processes even if no other process can be found.
     let known = await self.examine(Self.startingPoints(self.client.profile))
@@ -103,6 +105,24 @@ package struct DomainExamination: Sendable {
       omissions.append("background tasks were not checked, as only owners may see them")
     }
     return Result(facts: facts, omissions: omissions)
+  }
+
+  /// Does not wait for a folder on a network disk that hangs.
+  private static func filesystemIDs(of folders: [String], within limit: Duration) async -> [String: [UInt8]] {
+    if folders.isEmpty { return [:] }
+    let (results, continuation) = AsyncStream.makeStream(of: [String: [UInt8]].self)
+    let timer: Task<Void, any Error> = Task {
+      try await Task.sleep(for: limit)
+      continuation.finish()
+    }
+    defer { timer.cancel() }
+    Task {
+      let ids: [String: [UInt8]]? = try? await LocalFile.onThread {
+        folders.reduce(into: [:]) { $0[$1] = FilesystemID.of($1) }
+      }
+      continuation.yield(ids ?? [:])
+    }
+    return await results.first { _ in true } ?? [:]
   }
 
   // MARK: Processes

@@ -63,7 +63,9 @@ extension BackupTree {
     }
     guard !fitting.isEmpty else {
       return Self.error(
-        .noKey, "you had no key for this file or for a directory above it when the backup was made", path)
+        .noKey,
+        "you had no key for this file or for a directory above it when the backup was made; the owner can use --root-key",
+        path)
     }
     return Self.error(
       .noKey,

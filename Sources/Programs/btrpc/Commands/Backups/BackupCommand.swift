@@ -5,6 +5,7 @@ internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
 internal import BlocktreeSchema
+internal import Trust
 
 /// `btrpc backup`
 struct BackupCommand: AsyncParsableCommand {
@@ -20,8 +21,7 @@ struct BackupCommand: AsyncParsableCommand {
       Backups go to a target: a folder on this machine, or a directory in another domain or cluster. They are \
       incremental, so unchanged data is neither sent nor stored again. Each backup can still be restored on its own.
 
-      To restore some files, use 'btrpc backup get'. To restore a whole domain, use 'btnode restore' with the file \
-      TARGET/ID.backup.
+      To restore some files, use 'btrpc backup get'. To restore a whole domain, use 'btnode restore'.
       """,
     subcommands: [
       BackupCreate.self, BackupList.self, BackupGet.self, BackupVerify.self, BackupPrune.self, BackupRemove.self,
@@ -238,9 +238,11 @@ struct BackupVerify: AsyncParsableCommand {
       EXAMPLES:
         btrpc backup verify /mnt/disk/backups
         btrpc backup verify /mnt/disk/backups 2026-12-22T02-00-05Z
+        btrpc backup verify /mnt/disk/backups --root-key /media/stick/root-key.pem
 
       The command reads all stored data once. Then it restores the latest backup, or the one that you name, into a \
-      temporary directory, and compares the result with what the cluster had. No node needs to run.
+      temporary directory, and checks that each file has all of its data. No node needs to run. With --root-key, it \
+      also checks that this key opens the backup, as a restore will need it to.
 
       The exit status is 1 if something is damaged. 'btrpc doctor' also reports a failed test restore.
 
@@ -252,6 +254,9 @@ struct BackupVerify: AsyncParsableCommand {
 
       On a read-only target, damage is only reported, and the test restore is not recorded. In JSON, staleBackups \
       lists the backups that may lack recent changes.
+
+      A backup cannot have data that the cluster had already lost. The command names such files, and isComplete is \
+      false in JSON, but the exit status is 0.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -266,12 +271,17 @@ struct BackupVerify: AsyncParsableCommand {
     completion: .directory)
   var temporary: String?
 
+  @Option(help: ArgumentHelp("Also test this root key.", valueName: "file"), completion: .file())
+  var rootKey: String?
+
   @Flag(name: .shortAndLong, help: "Show no progress.")
   var quiet = false
 
   private struct Report: Encodable {
     var restored: String
     var isWell: Bool
+    /// Whether the restored backup has all data of all files.
+    var isComplete: Bool
     var problem: String?
     var damagedBackups: [String]
     var damagedPieces: [String]
@@ -298,9 +308,11 @@ struct BackupVerify: AsyncParsableCommand {
     let progress = Progress("verify", total: nil, isQuiet: self.quiet)
     defer { progress.finish() }
     let (note, wanted, temporary) = (progress.makeFileCallback(), self.id, self.temporary)
+    let keys: BackupReaderKeys? = try self.rootKey.map { try BackupReaderKeys(rootKey: $0) }
     let (summary, stale, (trialResult, damage)) = try await self.target.withStore(self.options) { store in
       try await store.withLockEvenIfReadOnly { isReadOnly in
         let (id, backup, _) = try await Self.chooseBackup(wanted, in: store)
+        if let keys { try await Self.require(keys, toOpen: id, in: store) }
         let stale = try await store.readableBackups().filter(\.backup.summary.mayBeStale).map(\.id)
         let result = try await store.verifyAndTestRestore(
           id, backup, in: temporary, isReadOnly: isReadOnly, progress: note)
@@ -312,7 +324,8 @@ struct BackupVerify: AsyncParsableCommand {
     progress.finish()
     self.recordTrialInPlans(trialResult)
     let report = Report(
-      restored: trialResult.id, isWell: trialResult.problem == nil, problem: trialResult.problem,
+      restored: trialResult.id, isWell: trialResult.problem == nil,
+      isComplete: trialResult.problem == nil && DamagedFilesReport.isComplete(summary), problem: trialResult.problem,
       damagedBackups: damage.backups,
       damagedPieces: damage.pieces, mayBeStale: summary.mayBeStale, staleBackups: stale)
     if self.options.json {
@@ -320,15 +333,30 @@ struct BackupVerify: AsyncParsableCommand {
     } else if let problem = report.problem {
       try CommandOutput.printLine(Terminal.escaped(problem))
     } else {
+      let state: String = report.isComplete ? "all backups are complete" : "the backup is incomplete"
       try CommandOutput.printLine(
-        Terminal.escaped(
-          "all backups are complete; \(report.restored) was restored, and \(DamagedFilesReport.trialResult(summary))"))
+        Terminal.escaped("\(state); \(report.restored) was restored, and \(DamagedFilesReport.trialResult(summary))"))
+      if keys != nil { try CommandOutput.printLine("the root key fits") }
     }
     if !self.options.json, !stale.isEmpty {
       try CommandOutput.printLine(
         Terminal.escaped("warning: \(Diagnosis.list(stale)) \(StaleBackupReport.label), and may lack recent changes"))
     }
     if !report.isWell { throw ExitCode.failure }
+  }
+
+  /// A site's backup has nothing that is sealed to the root key, so only its domain is compared.
+  private static func require(_ keys: BackupReaderKeys, toOpen id: String, in store: BackupStore) async throws {
+    let backups: [ReadableBackup] = try await ReadableBackup.all(in: store).readable.filter { $0.id == id }
+    guard backups.first?.domain == keys.domain else {
+      throw CommandFailure("the key is not the root key of the domain that \(id) belongs to")
+    }
+    guard backups.first?.generation == 1 else { return }
+    do { _ = try await BackupTree(keys, BackupChoice(backups, of: keys.domain)).list(.root) } catch let error
+      as BlocktreeError where error.isBackupDamage
+    {
+      // The check that follows reports damage, and sets it aside.
+    }
   }
 
   /// The named backup, or the last one. Warns of newer ones that it skips.

@@ -30,6 +30,12 @@ struct BackupTrialResult: Codable, Sendable {
     return "no known damage since a later backup; verify again"
   }
 
+  /// Whether the restore itself has failed for this backup or an earlier one. The cluster may still have the cause.
+  fileprivate func castsDoubt(on id: String, _ backup: BackupSummary) -> Bool {
+    self.problem?.hasPrefix(self.id + ":") == true && id >= self.id
+      && (self.domain, self.generation) == (backup.domain, backup.generation)
+  }
+
   /// Reads all results. An unreadable file counts as empty, and the next trial replaces it.
   static func all(_ store: BackupStore) async throws -> [BackupTrialResult] {
     do {
@@ -84,6 +90,7 @@ extension BackupStore {
     let now = Timestamp.now
     let damaged: Set<String> = Set(try await BackupHealing(self, suspects: suspects).damagedBackups(checksLists: true))
     let entries: [BackupEntry] = try await self.listBackups()
+    let trials: [BackupTrialResult] = try await BackupTrialResult.all(self)
     let backups = entries.compactMap { entry -> RetentionCandidate? in
       // Skip unreadable backups: their cluster and time are unknown, so the user must decide.
       guard let summary = try? entry.backup.get().summary else { return nil }
@@ -91,7 +98,7 @@ extension BackupStore {
         id: entry.id, cluster: BackedUpCluster(domain: summary.domain, generation: summary.generation),
         madeAt: summary.nanoseconds, now: now)
       candidate.coverage = BackupCoverage(summary)
-      candidate.lacksData = !summary.damagedFiles.isEmpty
+      candidate.lacksData = !summary.damagedFiles.isEmpty || trials.contains { $0.castsDoubt(on: entry.id, summary) }
       candidate.lacksFiles = summary.omittedDamagedFileCount > 0
       candidate.isDamaged = damaged.contains(entry.id)
       return candidate
@@ -195,6 +202,7 @@ struct BackupPlanRun: Sendable {
       memory.generation = generation
       memory.lastBackup = Self.secondsSince1970(Self.lastCurrent(of: backups))
       memory.problem = backups.last.flatMap { StaleBackupReport.warning($0.id, $0.backup.summary) }
+      memory.lostFiles = backups.last.flatMap { DamagedFilesReport.ids($0.backup.summary) }.map { Array($0.prefix(16)) }
       (memory.lastTrial, memory.trialProblem) = (trialResult?.time, trialResult?.problem)
       return memory
     }

@@ -24,7 +24,8 @@ struct BackupPrune: AsyncParsableCommand {
       cluster), the root cluster's backups just before and after it are also kept, because they have the site's keys.
 
       A damaged or stale backup is never kept in place of a better one. The last backup with no missing data is always \
-      kept, and so is the one that is furthest in the cluster's Raft log.
+      kept, and so is the one that is furthest in the cluster's Raft log. The last backup before a restore or a \
+      recovery stays until you remove it with 'btrpc backup remove'.
 
       Backups that are dated in the future are counted separately, because this machine's clock may be wrong.
       """)

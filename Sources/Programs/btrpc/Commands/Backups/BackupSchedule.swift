@@ -223,7 +223,12 @@ struct ScheduledBackupRun: ClientCommand {
   func run(_ client: Client) async throws {
     let directory = self.options.profileDirectory
     var hasFailed = false
-    for plan in try BackupPlans.read(directory) {
+    let scheduled: [BackupPlan] = try BackupPlans.read(directory)
+    // Not a failure: a timer may run for each user of a machine.
+    if scheduled.isEmpty {
+      CommandOutput.printError("btrpc: no backups are scheduled; see 'btrpc help backup schedule'")
+    }
+    for plan in scheduled {
       var memory = plan.memory
       do {
         memory = try await self.run(plan, client)

@@ -8,8 +8,8 @@ internal import Trust
 
 /// The location of backups, as given on the command line.
 package enum BackupTarget: Hashable, Sendable, ExpressibleByArgument {
-  /// An absolute local path.
-  case folder(String)
+  /// An absolute local path, and the argument if its first name has a colon, like the address of another machine.
+  case folder(String, colonSpelling: String? = nil)
   /// A directory and its domain; nil for the profile's domain.
   case directory(String, domain: String?)
 
@@ -20,7 +20,7 @@ package enum BackupTarget: Hashable, Sendable, ExpressibleByArgument {
       guard !argument.isEmpty, argument != "-" else { return nil }
       var path = Self.absolute(argument)
       while path.utf8.count > 1, path.utf8.last == UInt8(ascii: "/") { path.removeLast() }
-      self = .folder(path)
+      self = .folder(path, colonSpelling: argument.prefix { $0 != "/" }.contains(":") ? argument : nil)
       return
     }
     if let path = RemotePath(argument: String(argument.dropFirst(Self.scheme.count))) {
@@ -32,6 +32,13 @@ package enum BackupTarget: Hashable, Sendable, ExpressibleByArgument {
     }
   }
 
+  /// Whether the argument has the form `scheme://`, `user@host:` or `host:/`.
+  var namesOtherMachine: Bool {
+    guard case .folder(_, let spelling?) = self else { return false }
+    let start: Substring = spelling.prefix { $0 != "/" }
+    return start.hasSuffix(":") && start.count < spelling.count || start.prefix { $0 != ":" }.contains("@")
+  }
+
   /// Makes a local path absolute, so that a scheduled run can use it from any working directory.
   package static func absolute(_ path: String) -> String {
     path.hasPrefix("/") ? path : "\(FileManager.default.currentDirectoryPath)/\(path)"
@@ -40,7 +47,7 @@ package enum BackupTarget: Hashable, Sendable, ExpressibleByArgument {
   /// The text form, which the initialiser parses again. Of the bytes in a URI, only percent signs are encoded.
   package var text: String {
     switch self {
-    case .folder(let path): path
+    case .folder(let path, _): path
     case .directory(let path, nil): Self.scheme + path
     case .directory(let path, let domain?): Self.scheme + domain + RemotePath.escapingPercentSigns(path)
     }
@@ -56,7 +63,7 @@ package enum BackupTarget: Hashable, Sendable, ExpressibleByArgument {
     _ body: @escaping @Sendable (any BackupLocation) async throws -> Result
   ) async throws -> Result {
     switch self {
-    case .folder(let path): return try await body(LocalBackupLocation(path))
+    case .folder(let path, _): return try await body(LocalBackupLocation(path))
     case .directory(let path, let domain):
       func checkedLocation(_ client: Client) throws -> DomainBackupLocation {
         guard let domain, domain != client.profile.domain else { return DomainBackupLocation(path, of: client) }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Administration
 internal import Trees
 internal import BlocktreeClient
 internal import Foundation
@@ -44,6 +45,14 @@ struct BackupTrial: Sendable {
     let files = BlockDiscardingFiles(store: place)
     do {
       let expected = try await self.restore(backup, to: place, configuration, files)
+      // The trailer lists only some files if there are very many.
+      let unreported: [UInt64] = expected.incompleteInodes.filter { inode in
+        !summary.damagedFiles.contains { $0.inode == inode }
+      }
+      guard UInt64(unreported.count) <= summary.omittedDamagedFileCount else {
+        let ids: [String] = unreported.map { "\(summary.generation):\($0)" }
+        throw Mismatch(reason: "it lacks data of \(Diagnosis.list(ids))")
+      }
       let digest = try await Self.outlineDigest(of: place, configuration, files, without: expected.lostItems)
       guard digest == expected.outlineDigest else {
         throw Mismatch(
@@ -79,7 +88,7 @@ struct BackupTrial: Sendable {
   ///   checksum of a lost block, but the item has that of its placeholder.
   private func restore(
     _ backup: StoredBackup, to storePath: String, _ configuration: StoreConfiguration, _ files: any FileLayer
-  ) async throws -> (lostItems: Set<SnapshotCursor>, outlineDigest: Digest32) {
+  ) async throws -> (lostItems: Set<SnapshotCursor>, outlineDigest: Digest32, incompleteInodes: [UInt64]) {
     let summary = backup.summary
     let snapshot = try await LocalFile.onThread {
       try StoreFromSnapshotBuilder.beginOrResume(
@@ -88,6 +97,7 @@ struct BackupTrial: Sendable {
     defer { snapshot.releaseDirectory() }
     var lostItems: Set<SnapshotCursor> = []
     var digest = RunningDigest()
+    var census: BlockCensus = BlockCensus()
     _ = try await self.store.readItems(backup) { encoded in
       let items = try await LocalFile.onThread {
         let items = try encoded.map { bytes in
@@ -98,6 +108,7 @@ struct BackupTrial: Sendable {
         return items
       }
       for (item, bytes) in zip(items, encoded) {
+        census.add(bytes)
         if item.groupWithLostBlocks == nil {
           digest.update(BackupPiece.outline(of: bytes))
         } else {
@@ -106,7 +117,7 @@ struct BackupTrial: Sendable {
       }
     }
     try await LocalFile.onThread { try snapshot.finish(hardState: LogTermAndVote(term: summary.term)) }
-    return (lostItems, digest.digest)
+    return (lostItems, digest.digest, census.incompleteInodes)
   }
 
   private static func outlineDigest(

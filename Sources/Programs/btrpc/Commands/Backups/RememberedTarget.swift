@@ -26,7 +26,7 @@ struct RememberedTarget: Sendable {
   init(_ target: BackupTarget, targetProfile: String?, profile: String) {
     (self.target, self.profile) = (target, profile)
     switch target {
-    case .folder(let path): self.places = [Self.normalized(path), Self.normalized(Self.resolvingLinks(path))]
+    case .folder(let path, _): self.places = [Self.normalized(path), Self.normalized(Self.resolvingLinks(path))]
     case .directory(let path, let domain):
       let domain: String? = domain ?? (try? BackupReaderKeys(profile: targetProfile ?? profile))?.domain
       self.places = ["bt://\(domain ?? "")\(Self.normalized(path))"]
@@ -79,12 +79,20 @@ struct RememberedTarget: Sendable {
       }
       store = present
     } else {
+      if case .folder(_, let spelling?) = self.target, self.target.namesOtherMachine {
+        throw CommandFailure(
+          "\(spelling) is not a folder of this machine. To keep backups there, mount it, or copy a local target with "
+            + "rclone; see docs/backups.md#keep-a-copy-off-site. For a local folder of that name, put ./ before it")
+      }
       // Profiles of earlier releases know their targets only from plans.
       let isKnown: Bool = try !known.isEmpty || BackupPlans.read(self.profile).contains(where: self.isTarget)
       guard admission == .newTarget || admission == .firstUse && !isKnown else {
         throw self.refusal("There are no backups at \(self.target.text) any more; is its disk there?")
       }
       store = try await BackupStore.openOrCreate(at: location)
+    }
+    if case .folder(let path, _?) = self.target {
+      CommandOutput.printError(Terminal.escaped("btrpc: warning: the backups are in a folder of this machine: \(path)"))
     }
     if let identity = try await Self.identify(location) { self.remember(identity, isNew: !known.contains(identity)) }
     return store

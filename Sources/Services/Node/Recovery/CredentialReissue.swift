@@ -1,0 +1,235 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import BlocktreeClient
+internal import BlocktreeSchema
+internal import Filesystem
+internal import FoundationEssentials
+private import Glibc
+internal import Inodes
+internal import SectorStore
+internal import Sectors
+internal import Support
+internal import Transport
+internal import Trust
+
+/// Issues the credentials that a restored root cluster lacks, and writes them into its store.
+///
+/// When a machine is lost, so are the keys of its process, and perhaps the owner's profile. A backup has no keys,
+/// except for the root directory's key, sealed to the root principal. So the root principal's key can replace both.
+struct CredentialReissue {
+  struct Owner {
+    let path: TreePath
+    let keys: PrincipalKeys
+    let chain: CertificateChain
+    var authority: Profile.Authority?
+    let hasFormerKeys: Bool
+  }
+
+  struct Outcome {
+    let identity: NodeDirectory.Identity
+    /// Nil if the process keeps its credential.
+    let process: (file: CredentialFile, addresses: ProcessAddresses)?
+    /// Nil if the owner needs no new profile.
+    let owner: Owner?
+    let addresses: ProcessAddresses
+  }
+
+  private let directory: NodeDirectory
+  private let present: NodeDirectory.Identity?
+  private let rootKeys: PrincipalKeys
+  private let restoration: ClusterRestoration
+  private let root: CertificateAuthority
+  private let now: Date = WallClock.date()
+  /// Whether the directory has never been a complete node.
+  private let isNew: Bool
+
+  init(
+    in directory: NodeDirectory, present: NodeDirectory.Identity?, rootKeys: PrincipalKeys,
+    _ restoration: ClusterRestoration
+  ) throws {
+    (self.directory, self.present, self.rootKeys, self.restoration) = (directory, present, rootKeys, restoration)
+    self.root = try CertificateAuthority(newRoot: rootKeys.signing, at: self.now)
+    self.isNew = !OwnerOnlyFiles.exists(directory.credential)
+  }
+
+  /// Returns nil if nothing is missing.
+  func run(in place: String, _ source: RestoreImport.Outcome, _ former: inout FormerCredentials) async throws
+    -> Outcome?
+  {
+    let store: SectorStore = try await LocalFile.onThread { try SectorStore.open(at: place) }
+    do {
+      let outcome: Outcome? = try await self.run(in: store, source, &former)
+      try await store.close()
+      return outcome
+    } catch {
+      store.stopWithoutCheckpoint()
+      throw error
+    }
+  }
+
+  private func run(
+    in store: SectorStore, _ source: RestoreImport.Outcome, _ former: inout FormerCredentials
+  ) async throws -> Outcome? {
+    // A gateway cannot take the place of a member.
+    if let present, present.credential.directory != .root || !present.file.services.contains(.sector) { return nil }
+    let credentials: CredentialIndex = try await store.runOnReaderThread { () throws(StoreError) in
+      try UnservedStore.credentials(of: store)
+    }
+    let top: InodeRecord = try await Self.record(.rootDirectory, in: store)
+    var replacements: [(old: CredentialEntry, new: CredentialFile)] = []
+    var identity: NodeDirectory.Identity? = self.present.flatMap { credentials.isSectorHost($0.credential) ? $0 : nil }
+    let ownerEntry: CredentialEntry? = credentials.entry(top.attributes.part.rules.owner)
+    let isOwnerLockedOut: Bool = ownerEntry.map { self.isLockedOut($0, by: former) } ?? false
+    if identity != nil, !isOwnerLockedOut { return nil }
+    let entry: CredentialEntry = try self.process(toReplace: credentials, maker: source.summary.process)
+    let addresses: ProcessAddresses = try RestoredAddresses.choose(
+      self.isNew ? self.restoration.processSettings : .init(), in: self.directory, source.header, entry.credential)
+    let verifier: ChainVerifier = ChainVerifier(root: self.root.root)
+    if identity == nil {
+      let keys: PrincipalKeys = OwnerOnlyFiles.exists(self.directory.key) ? try self.directory.keys() : PrincipalKeys()
+      let file: CredentialFile = try self.issue(.process, replacing: entry, keys, addresses: addresses.published)
+      identity = .init(root: self.root.root, keys: keys, file: try file.verify(with: verifier, at: self.now))
+      replacements.append((entry, file))
+    }
+    guard let identity else { return nil }
+    let process: (CredentialFile, ProcessAddresses)? = replacements.first.map { ($0.new, addresses) }
+    var owner: Owner?
+    if let ownerEntry, ownerEntry.path != entry.path, self.isNew || isOwnerLockedOut {
+      owner = isOwnerLockedOut ? nil : try self.ownerFromProfile(ownerEntry)
+      if owner == nil {
+        let keys: PrincipalKeys = PrincipalKeys()
+        let file: CredentialFile = try self.issue(.user, replacing: ownerEntry, keys, addresses: [])
+        replacements.append((ownerEntry, file))
+        owner = Owner(path: ownerEntry.path, keys: keys, chain: file.chain, authority: nil, hasFormerKeys: false)
+      }
+    }
+    var newAuthority: Digest32?
+    if owner?.authority == nil {
+      owner?.authority = try self.makeAuthority()
+      newAuthority = owner?.authority?.keys.signing.verifyingKey.keyID
+    }
+    try await self.write(replacements, authority: newAuthority, top, to: store, as: identity, term: source.term)
+    for (old, new) in replacements where old.credential.claims.keyID != new.claims.keyID {
+      former.note(
+        FormerCredential(old.credential, removed: WallClock.nanoseconds(), isReplaced: true, verifier: verifier))
+    }
+    return Outcome(identity: identity, process: process, owner: owner, addresses: addresses)
+  }
+
+  /// Whether the user got new keys after the backup, and the operator has not decided otherwise.
+  private func isLockedOut(_ entry: CredentialEntry, by former: FormerCredentials) -> Bool {
+    let choices: ClusterRestoration.CredentialValidityChoices = self.restoration.credentialValidityChoices
+    return former.contains(entry.credential.claims) && former[entry.path]?.isReplaced == true
+      && !(choices.invalidated + choices.readmitted).contains(entry.path)
+  }
+
+  /// The node keeps its name if the backup has it. Otherwise, it takes the place of the one that made the backup.
+  private func process(toReplace credentials: CredentialIndex, maker: String) throws(NodeError) -> CredentialEntry {
+    let all: [CredentialEntry] = credentials.processes(in: .root)
+    let named: CredentialEntry? =
+      all.first { $0.path == self.present?.credential.path } ?? all.first { $0.path.description == maker }
+    guard let entry = named ?? all.first else {
+      throw .restoreFailed("the backup has no process in the root directory")
+    }
+    return entry
+  }
+
+  private func write(
+    _ replacements: [(old: CredentialEntry, new: CredentialFile)], authority: Digest32?, _ top: InodeRecord,
+    to store: SectorStore, as identity: NodeDirectory.Identity, term: UInt64
+  ) async throws {
+    let recovery: RootClusterRecovery = RootClusterRecovery(
+      root: self.rootKeys, process: identity.credential, key: identity.keys.signing, time: WallClock.nanoseconds())
+    var records: [InodeRecord] = []
+    for (old, new) in replacements {
+      records.append(recovery.replacing(try await Self.record(old.fileID, in: store), by: new))
+    }
+    records.append(try recovery.addingReadcaps(replacements.map(\.new), to: top, authority: authority))
+    try await UnservedStore.replaceRecords(
+      records, in: store, acceptedBy: .init(credential: identity.credential, key: identity.keys.signing), term: term,
+      time: WallClock.nanoseconds())
+  }
+
+  private static func record(_ file: Inodes.FileID, in store: SectorStore) async throws -> InodeRecord {
+    let found: InodeRecord? = try await store.runOnReaderThread { () throws(StoreError) in
+      try UnservedStore.record(file, in: store)
+    }
+    guard let found else { throw NodeError.restoreFailed("the backup lacks the record \(file)") }
+    return found
+  }
+
+  private func issue(
+    _ kind: VerifiedCredential.PrincipalKind, replacing former: CredentialEntry, _ keys: PrincipalKeys,
+    addresses: [NetworkAddress]
+  ) throws(TrustError) -> CredentialFile {
+    let (milliseconds, marks) = (WallClock.milliseconds(), former.credential.claims)
+    // No credential can follow one with the highest serial.
+    guard marks.serial < .max else { throw .malformed }
+    let request = try CredentialRequest(
+      keys: keys, addresses: addresses, addressesSerial: milliseconds, issuedAtMilliseconds: milliseconds)
+    // This is the only process, so it needs all services of the domain.
+    let services = kind == .process ? marks.services + [.sector, .filesystem] : []
+    return try self.root.issueCredentialFile(
+      kind, at: former.path, request: request, services: services, validity: self.root.validity(from: self.now),
+      serial: max(milliseconds, marks.serial + 1), issuedAtMilliseconds: milliseconds)
+  }
+
+  /// The owner from a profile that was not lost, if the backup knows that user. A profile that was named explicitly
+  /// must match, because its user does not want new keys.
+  private func ownerFromProfile(_ entry: CredentialEntry) throws -> Owner? {
+    let named = try self.restoration.processSettings.ownerProfile.map { try Profile(contentsOf: $0) }
+    guard let profile = named ?? self.restoration.profileBesideRootKey.flatMap({ try? Profile(contentsOf: $0) }),
+      profile.root.verifyingKey == self.root.root.verifyingKey, let caller = profile.caller,
+      caller.credential.path == entry.path, caller.credential.keyID == entry.credential.claims.keyID
+    else {
+      if named == nil { return nil }
+      throw NodeError.restoreFailed("the profile does not have the keys of \(entry.path) in the backup")
+    }
+    return Owner(
+      path: entry.path, keys: caller.keys, chain: caller.credential.chain, authority: profile.authority,
+      hasFormerKeys: true)
+  }
+
+  private func makeAuthority() throws(TrustError) -> Profile.Authority {
+    let keys: PrincipalKeys = PrincipalKeys()
+    let chain: CertificateChain = try self.root.issueAuthority(
+      for: .root, key: keys.signing.verifyingKey, validity: self.root.validity(from: self.now))
+    return Profile.Authority(chain: chain, keys: keys)
+  }
+}
+
+extension CredentialReissue.Outcome {
+  /// Writes everything except for the store. The credential comes last, because it makes the directory a complete node.
+  func write(to directory: NodeDirectory, sectorSize: Int) throws {
+    if !OwnerOnlyFiles.exists(directory.credential) {
+      if !OwnerOnlyFiles.exists(directory.key) { try directory.create(self.identity.keys, at: directory.key) }
+      try OwnerOnlyFiles.write(Array(self.identity.root.pemRepresentation.utf8), to: directory.rootCertificate)
+      var state: StoredNodeState = self.addresses.storedState
+      (state.generation, state.sectorSize) = (Generation.root.rawValue, sectorSize)
+      if OwnerOnlyFiles.exists(directory.stateFile) {
+        let former: StoredNodeState = try StoredNodeState(readingFrom: directory.stateFile)
+        (state.dns, state.settings) = (former.dns, former.settings)
+      }
+      try state.write(to: directory.stateFile)
+    }
+    if let owner = self.owner {
+      // The former profile may have the only keys of key-isolated directories.
+      if OwnerOnlyFiles.exists(directory.profile),
+        rename(directory.profile, StoreLocation.unusedPath(directory.profile + ".replaced")) != 0
+      {
+        throw NodeError.systemError("rename", directory.profile)
+      }
+      try Profile.create(
+        at: directory.profile, root: self.identity.root, credential: owner.chain, keys: owner.keys,
+        authority: owner.authority, path: owner.path,
+        processes: [.init(path: self.identity.credential.path.description, addresses: self.addresses.forLocalProfile)])
+    }
+    guard let process else { return }
+    let isNew: Bool = !OwnerOnlyFiles.exists(directory.credential)
+    do { try OwnerOnlyFiles.write(process.file.bytes, to: directory.credential) } catch {
+      // Another attempt makes other keys.
+      for path in [directory.credential, directory.profile] where isNew { OwnerOnlyFiles.removeTree(path) }
+      throw error
+    }
+  }
+}

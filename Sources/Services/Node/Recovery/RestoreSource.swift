@@ -1,0 +1,77 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import BlocktreeClient
+internal import BlocktreeSchema
+internal import SectorStore
+internal import Support
+internal import Trust
+
+/// The data from which a node is restored.
+package enum RestoreSource: Hashable, Sendable {
+  /// A backup file; `-` for standard input.
+  case backup(String)
+  /// A folder of `btrpc backup`, which stands for its newest backup.
+  case target(String)
+  /// The directory of a store, which may be damaged.
+  case store(String)
+
+  /// Tells the kind of source by the files at a path.
+  package init(path: String) throws(NodeError) {
+    guard !path.hasPrefix("bt://") else {
+      throw .restoreFailed("\(path) is not on this machine; first copy a backup to a file with 'btrpc backup export'")
+    }
+    guard path != "-", OwnerOnlyFiles.exists(path + "/.") else {
+      self = .backup(path)
+      return
+    }
+    guard !OwnerOnlyFiles.exists(NodeDirectory(path).stateFile) else {
+      throw .restoreFailed("\(path) is a node's directory; name the store in it, such as \(path)/generation-1")
+    }
+    let isStore: Bool = ["index.sqlite", "log"].contains { OwnerOnlyFiles.exists("\(path)/\($0)") }
+    self = isStore ? .store(path) : .target(path)
+  }
+
+  package var path: String {
+    switch self {
+    case .backup(let path), .target(let path), .store(let path): path
+    }
+  }
+
+  package var isStore: Bool { if case .store = self { true } else { false } }
+
+  /// The word for the source in messages.
+  package var noun: String { self.isStore ? "store" : "backup" }
+
+  /// Replaces a target by its newest backup among those that fit.
+  func resolved(domain: DomainID, where fits: (BackupSummary) -> Bool) async throws -> RestoreSource {
+    guard case .target(let folder) = self else { return self }
+    var backups: [(id: String, summary: BackupSummary)] = []
+    var unreadable: [String] = []
+    for entry in try await BackupStore.open(LocalBackupLocation(folder)).listBackups() {
+      guard let summary = try? entry.backup.get().summary else {
+        unreadable.append(entry.id)
+        continue
+      }
+      if summary.domain == domain.description, fits(summary) { backups.append((entry.id, summary)) }
+    }
+    let newest: String? = BackupCoverage.withoutOutdated(backups) { BackupCoverage($0.summary) }.last?.id
+    // Ids are times. Never go back further than the operator expects.
+    if let skipped = unreadable.max(), skipped > newest ?? "" {
+      throw NodeError.restoreFailed(
+        "the backup \(skipped) cannot be read, and may be the newest; name a file ID.backup in \(folder) instead")
+    }
+    guard let newest else {
+      throw NodeError.restoreFailed("\(folder) has no backup of this domain and cluster; see 'btrpc backup list'")
+    }
+    return .backup("\(folder)/\(newest).backup")
+  }
+
+  /// Nil if it cannot be read in advance.
+  func generation() async throws -> UInt64? {
+    try await LocalFile.onThread {
+      if case .store(let path) = self { return try StoreSalvage.generation(ofStoreAt: path) }
+      // Standard input can be read only once.
+      return self.path == "-" ? nil : try BackupFileReader(self.path).header.generation
+    }
+  }
+}

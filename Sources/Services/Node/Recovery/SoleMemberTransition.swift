@@ -1,0 +1,168 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import BlocktreeClient
+internal import Filesystem
+internal import Inodes
+internal import Raft
+internal import SectorStore
+internal import Sectors
+internal import Support
+internal import Trust
+
+/// Begins a new history in a restored or reattached store, with one node as the only member.
+enum SoleMemberTransition {
+  /// Added to the term of the backup. The terms of the former members cannot have grown by this much since then.
+  private static let termGap: UInt64 = 1 << 32
+  private static let termMax: UInt64 = 1 << 60
+
+  /// The term with which a new history begins. Raft takes entries with the same index and term for the same entry. So a
+  /// random term keeps two restores of one backup apart.
+  static func firstTerm(after former: UInt64, of path: String) throws(NodeError) -> UInt64 {
+    guard former <= Self.termMax - 2 * Self.termGap else { throw .restoreFailed("\(path) has a term that is too high") }
+    return former + Self.termGap + .random(in: 0..<Self.termGap)
+  }
+
+  private static func warnings(_ report: RestoredKeys.Report) -> [String] {
+    var warnings: [String] = report.closedDirectories.map { directory in
+      let holders: String = directory.holders.map(\.description).joined(separator: ", ")
+      return "the cut-off directory \(directory.id) stays closed; restore again with --key-from and the former profile "
+        + "or directory of one of these: \(holders)"
+    }
+    if report.dependentCount > 0 {
+      warnings.append(
+        "only the parent cluster has the names and keys of \(report.dependentCount) of the files at the top level; "
+          + "'btrpc doctor' will tell whether they still fit")
+    }
+    return warnings
+  }
+
+  /// Adds a credential that the node got after the backup to the store of a delegated directory's cluster.
+  ///
+  /// - Returns: whether the store knew the process with other keys.
+  static func copyCredential(of directory: NodeDirectory, to place: String, term: UInt64) async throws -> Bool {
+    let credential = try CredentialFile(bytes: try OwnerOnlyFiles.read(directory.credential))
+    let store = try await LocalFile.onThread { try SectorStore.open(at: place) }
+    do {
+      let known: CredentialEntry? = try await store.runOnReaderThread { () throws(StoreError) in
+        try UnservedStore.credentials(of: store).entry(credential.claims.domainPath.path)
+      }
+      _ = try await UnservedStore.replaceCredentialCopy(of: credential, in: store, term: term)
+      try await store.close()
+      return known?.credential.claims.keyID != credential.claims.keyID
+    } catch {
+      store.stopWithoutCheckpoint()
+      throw error
+    }
+  }
+
+  /// - Parameters:
+  ///   - known: the latest recovery that this process knows of.
+  ///   - key: the root principal's key, if available.
+  ///   - former: the credentials that are no longer valid. Changed by the decisions in `choice`.
+  /// - Returns: the warrant of the next incarnation, nil without the key, as the incarnation then stays the same; and
+  ///   the principals of the backup.
+  static func run(
+    _ directory: String, _ identity: NodeDirectory.Identity, term: UInt64, known: RecoveryWarrant?, key: SigningKey?,
+    _ former: inout FormerCredentials, _ choice: ClusterRestoration.CredentialValidityChoices, _ keys: RestoredKeys
+  ) async throws -> (
+    warrant: RecoveryWarrant?, principals: [ClusterRestoration.PrincipalInBackup], keyWarnings: [String]
+  ) {
+    let credential = identity.credential
+    let store = try await LocalFile.onThread { try SectorStore.open(at: directory) }
+    do {
+      let credentials = try await store.runOnReaderThread { () throws(StoreError) in
+        try UnservedStore.credentials(of: store)
+      }
+      guard credentials.isSectorHost(credential) else {
+        throw NodeError.restoreFailed(
+          "the backup does not have the credential of this node (\(credential.path)); restore it into an empty "
+            + "directory, with --root-key")
+      }
+      let principals = try Self.principalsInBackup(credentials, identity, &former, choice)
+      if let home = try ClusterHome(of: store) {
+        // Neither the backup nor `former` has a principal that was both added and removed after the backup. So no
+        // credential that was issued before now can be added any more.
+        former.note(FormerCredentials.DirectoryMinimumNewSerial(directory: home.path, serial: WallClock.milliseconds()))
+      }
+      let present = try ClusterIncarnation(of: store, root: identity.root)
+      var warrant: RecoveryWarrant?
+      if let key {
+        let incarnation = max(present.number.rawValue, known?.incarnation ?? 1) + 1
+        do {
+          warrant = try RecoveryWarrant(
+            signedBy: key, root: identity.root, generation: store.configuration.generation, incarnation: incarnation,
+            process: credential.path, member: store.configuration.presetMemberID ?? 0,
+            issuedAtMilliseconds: WallClock.milliseconds())
+        } catch {
+          throw NodeError.restoreFailed("the key is not that of the domain's root principal")
+        }
+      } else if ClusterIncarnation(known).supersedes(present) {
+        throw NodeError.restoreFailed(
+          "the backup is older than the last recovery of the cluster; to restore it, name the root principal's key "
+            + "with --root-key")
+      }
+      try await ClusterRecovery.makeStoreSoleMember(
+        store, as: credential.path, term: term, warrant: warrant, former: former)
+      let report: RestoredKeys.Report = try await keys.apply(to: store, term: term, at: WallClock.nanoseconds())
+      try await UnservedStore.skipLostNumbers(in: store, term: term)
+      try await store.checkpoint()
+      try await RestoredAccess.revoke(in: store, term: term, at: WallClock.nanoseconds())
+      try await store.close()
+      return (warrant, principals, Self.warnings(report))
+    } catch {
+      store.stopWithoutCheckpoint()
+      throw error
+    }
+  }
+
+  /// The principals of the backup. Marks those that are no longer valid, by the remembered removals and the decisions
+  /// of people.
+  private static func principalsInBackup(
+    _ credentials: CredentialIndex, _ identity: NodeDirectory.Identity, _ former: inout FormerCredentials,
+    _ choice: ClusterRestoration.CredentialValidityChoices
+  ) throws -> [ClusterRestoration.PrincipalInBackup] {
+    for path in choice.readmitted {
+      guard credentials.entry(path) != nil else {
+        throw NodeError.restoreFailed("the backup has no credential at \(path)")
+      }
+      former.forget(path)
+    }
+    let verifier = ChainVerifier(root: identity.root)
+    for path in choice.invalidated {
+      guard let entry = credentials.entry(path) else {
+        throw NodeError.restoreFailed("the backup has no credential at \(path)")
+      }
+      former.note(
+        FormerCredential(
+          entry.credential, removed: WallClock.nanoseconds(), isReplaced: false, verifier: verifier))
+    }
+    // Devices are locked out with their person.
+    for entry in credentials.all where !former.contains(entry.credential.claims) {
+      guard let device = entry.device, let person = credentials.entry(device.person),
+        let removal = former[device.person],
+        !device.belongs(to: person.credential.claims, formerSerial: removal.serial)
+      else { continue }
+      former.note(
+        FormerCredential(entry.credential, removed: removal.removedAtNanoseconds, isReplaced: false, verifier: verifier)
+      )
+    }
+    let principals = credentials.all.map { entry in
+      let marks = entry.credential.claims
+      let kind = try? entry.credential.verifyAsOfIssue(with: verifier).credential.kind
+      return ClusterRestoration.PrincipalInBackup(
+        path: entry.path, kind: kind ?? (marks.services.isEmpty ? .user : .process), issued: marks.issuedAtMilliseconds,
+        invalidation: former.contains(marks)
+          ? former[entry.path].map {
+            ClusterRestoration.CredentialInvalidationDetails(time: $0.removedAtNanoseconds, isReplaced: $0.isReplaced)
+          }
+          : nil)
+    }
+    let own = identity.credential.path
+    guard principals.allSatisfy({ $0.path != own || $0.invalidation == nil }) else {
+      throw NodeError.restoreFailed(
+        "this node's credential in the backup (\(own)) was removed or replaced since then; restore at another process, "
+          + "or use --readmit \(own)")
+    }
+    return principals
+  }
+}

@@ -1,0 +1,117 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import BlocktreeClient
+import BlocktreeSchema
+import Foundation
+import SwiftProtobuf
+import TestSupport
+import Testing
+import Transport
+import Trust
+
+@testable import Node
+@testable import SectorStore
+
+@Suite("Restores, and backups of a damaged only member")
+struct RestoreTests {
+  private static func backUp(_ node: NodeUnderTest, to folder: String) async throws -> BackupSummary {
+    try await withClient(node.profile) { client in
+      let store = try await BackupStore.openOrCreate(at: LocalBackupLocation(folder))
+      return try await store.withLock { try await store.add(client.cluster, suspects: [], progress: nil).summary }
+    }
+  }
+
+  @Test("a backup names the files whose rows are missing, and no file with holes")
+  func missingRows() async throws {
+    let node = try await NodeUnderTest.initialized()
+    var process = try await node.start()
+    let inodes = try await withClient(node.profile) { client in
+      var inodes: [UInt64] = []
+      for (name, size) in [("small", 9_000), ("large", 600_000), ("holes", 600_000), ("whole", 600_000)] {
+        inodes.append(try await client.write([UInt8](repeating: 1, count: size), to: "/\(name)").id.inode)
+      }
+      // After this, the record no longer knows the number of holes.
+      for size: UInt64 in [5_000_000, 2_000_000] { _ = try await client.truncate("/holes", to: size) }
+      return inodes
+    }
+    let target = node.scratch.path + "/backups"
+    #expect(try await Self.backUp(node, to: target).damagedFiles.isEmpty)
+    try await process.stop()
+    let index = try SQLiteIndex(path: node.directory + "/generation-1/index.sqlite")
+    var layer = ChangeLayer()
+    (layer.lastIndex, layer.lastTerm) = try index.lastApplied()
+    layer.put(.empty, key: BlockGroupKey(inode: inodes[0], level: 0, group: 0))
+    layer.put(.empty, key: BlockGroupKey(inode: inodes[1], level: 0, group: 1))
+    try index.write(layer)
+    index.close()
+    try FileManager.default.removeItem(atPath: node.directory + "/generation-1/closing-state")
+    process = try await node.start()
+    #expect(try await Self.backUp(node, to: target).damagedFiles.map(\.inode) == inodes.prefix(2).sorted())
+    try await process.stop()
+  }
+
+  @Test("a restored directory takes the newest backup of a target again, and keeps its store when told to")
+  func again() async throws {
+    let node = try await NodeUnderTest.initialized()
+    let (target, key) = (node.scratch.path + "/backups", node.scratch.path + "/root-key.pem")
+    var process = try await node.start()
+    for byte: UInt8 in [1, 2] {
+      try await withClient(node.profile) { _ = try await $0.write([byte], to: "/file") }
+      _ = try await Self.backUp(node, to: target)
+    }
+    try await process.stop()
+    try FileManager.default.moveItem(atPath: node.directory + "/root-key.pem", toPath: key)
+    try FileManager.default.removeItem(atPath: node.directory)
+    var restoration = ClusterRestoration(NodeDirectory(node.directory), rootKey: key)
+    _ = try await restoration.run(from: RestoreSource(path: target))
+    await #expect(throws: NodeError.self) { try await restoration.run(from: RestoreSource(path: target)) }
+    restoration.setsStoreAside = true
+    for damagesCredential in [false, true] {
+      if damagesCredential { try Data().write(to: URL(filePath: node.directory + "/credential")) }
+      let result = try await restoration.run(from: RestoreSource(path: target))
+      #expect(result.storeSetAside.map { SectorStore.exists(at: $0) } == true && result.recreatedProcess != nil)
+      process = try await node.start()
+      #expect(try await withClient(node.profile) { try await $0.readAll("/file").bytes } == [2])
+      try await process.stop()
+    }
+  }
+
+  @Test("a member that still answers is named, and prevents a salvage")
+  func answeringMember() async throws {
+    let node = try await NodeUnderTest.initialized()
+    let (target, copy) = (node.scratch.path + "/backups", node.scratch.path + "/copy")
+    try await node.start().stop()
+    _ = try await Program("/bin/cp", ["-a", "--sparse=always", node.directory + "/generation-1", copy]).end()
+    let process = try await node.start()
+    _ = try await Self.backUp(node, to: target)
+    var restoration = ClusterRestoration(
+      NodeDirectory(node.scratch.path + "/a/b"), rootKey: node.directory + "/root-key.pem")
+    restoration.skipsDamage = true
+    let refusal = await #expect(throws: NodeError.self) { try await restoration.run(from: RestoreSource(path: copy)) }
+    #expect(refusal?.description.hasPrefix("/node1 still answers") == true)
+    #expect(
+      try await restoration.run(from: RestoreSource(path: target)).answeringMembers.map(\.description) == ["/node1"])
+    try await process.stop()
+    #expect(throws: NodeError.self) { try Rejoining.prepare(NodeDirectory(node.directory)) }
+  }
+
+  @Test("chosen addresses stay, and a node that detected its address does so again")
+  func addresses() async throws {
+    let node = try await NodeUnderTest.initialized()
+    let credential = try CredentialFile(
+      bytes: Array(try Data(contentsOf: URL(filePath: node.directory + "/credential"))))
+    func choose(_ listen: String, _ advertise: [String]) throws -> StoredNodeState {
+      try RestoredAddresses.choose(
+        .init(), in: NodeDirectory(node.scratch.path + "/new"),
+        .with { ($0.listen, $0.advertise) = (listen, advertise) },
+        credential
+      ).storedState
+    }
+    let (detected, named) = (try choose("0.0.0.0:7001", []), try choose("0.0.0.0:7001", ["a.test:1", "b.test:2"]))
+    #expect(detected.listen == "0.0.0.0:7001" && detected.detectedAddress != nil)
+    #expect(named.listen == "0.0.0.0:7001" && named.advertise == ["a.test:1", "b.test:2"] && named.detection == nil)
+    #expect(try choose("127.0.0.1:7001", ["127.0.0.1:7001"]).advertise == ["127.0.0.1:7001"])
+    let moved = try choose("192.0.2.1:7001", ["192.0.2.1:7001"])
+    #expect(moved.listen == "0.0.0.0:7001" && moved.detectedAddress != nil)
+  }
+}
