@@ -109,7 +109,7 @@ struct MonitoringFilesTests {
       let headings = page.matches(of: #/(?m)^#+ (.+)$/#).map { heading in
         heading.1.lowercased().replacing(#/[^\w\- ]/#, with: "").replacing(" ", with: "-")
       }
-      #expect(headings.contains(place[1]), "\(alert)")
+      #expect(headings.contains(place[1]) || page.contains("<a id=\"\(place[1])\">"), "\(alert)")
     }
   }
 

@@ -75,7 +75,7 @@ struct ScrubKeeperTests {
     let node: NodeUnderTest = try await self.nodeWithDamagedIndex()
     try FileManager.default.removeItem(atPath: "\(node.directory)/generation-1/index.sqlite")
     #expect(try await node.run(["run", "--dir", node.directory]).status == 1)
-    #expect(node.logText.contains("use 'btnode restore'"), "\(node.logText)")
+    #expect(node.logText.contains("btnode restore --dir \(node.directory) --from"), "\(node.logText)")
   }
 
   @Test("An only member whose store has no header does not wait to join")

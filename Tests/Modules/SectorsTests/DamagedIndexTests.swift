@@ -78,13 +78,19 @@ struct DamagedIndexTests {
     }
   }
 
-  @Test("A backup from the only member of a cluster fails with data loss")
+  @Test("A backup from the only member of a cluster leaves out a damaged row")
   func backupAlone() async throws {
     try await withService { service in
       let test = service.test
       _ = try await self.commitOperation(in: test.group, by: test.member)
       try await self.damageResult(in: test.group.store, at: "\(test.directory)/store")
-      #expect(await self.failingBackup(from: service.server, as: test.domain.ann).reason == "DATA_LOSS")
+      let trailer = try await service.server.call(as: test.domain.ann) { connection in
+        try await Blocktree_V1_BackupService.Client(wrapping: connection.connection.client).backup(.init()) {
+          try await $0.messages.first { $0.hasTrailer }?.trailer
+        }
+      }
+      #expect(trailer?.resultCount == 0 && trailer?.sessionCount == 1 && trailer?.damagedFiles == [])
+      #expect(try test.group.store.knownDamage.places.count == 1)
     }
   }
 
