@@ -42,7 +42,8 @@ struct RestoreReport {
       let more: String = backup.omittedDamagedFileCount > 0 ? ", and \(backup.omittedDamagedFileCount) more" : ""
       Output.line(
         "the backup lacks data of these files, which no process had any more: "
-          + backup.damagedFiles.map { "\($0)" }.joined(separator: ", ") + more)
+          + backup.damagedFiles.map { "\($0)" }.joined(separator: ", ") + more
+          + "; an earlier backup may have them")
     }
     if let losses = result.losses { self.printLosses(losses) }
     if !result.source.isStore {
@@ -60,7 +61,8 @@ struct RestoreReport {
       self.printFiles(losses.outdatedFiles, directoryNote: ", which may lack its newest files")
     }
     if losses.files.isEmpty, losses.unidentifiedCount == 0 {
-      if losses.outdatedFiles.isEmpty, self.result.storeWarnings.isEmpty { Output.line("no file was skipped") }
+      let isWhole: Bool = self.result.storeWarnings.isEmpty && self.result.backup.damagedFiles.isEmpty
+      if isWhole, losses.outdatedFiles.isEmpty { Output.line("no file was skipped") }
       return
     }
     let source: String =
@@ -70,6 +72,8 @@ struct RestoreReport {
     if losses.unidentifiedCount > 0 {
       Output.line("  \(losses.unidentifiedCount) more, whose ids are unknown; 'btrpc check' finds their names")
     }
+    Output.line(
+      "first free their names with 'btrpc check --remove', and choose a backup from before the damage with --at")
   }
 
   private func printFiles(_ files: [UInt64: [String]], directoryNote: String) {
@@ -111,8 +115,8 @@ struct RestoreReport {
         + Self.time(Int64(clamping: principal.issued.multipliedReportingOverflow(by: 1_000_000).partialValue))
     }
     Output.line(
-      "If one of them was removed since then, restore again with --set-aside and --except PATH, or use 'btrpc user "
-        + "remove' or 'btrpc process remove' as soon as the node runs.")
+      "If one of them was removed since then, restore again with --set-aside, --except PATH and --profile for "
+        + "your profile, or use 'btrpc user remove' or 'btrpc process remove' as soon as the node runs.")
   }
 
   /// Prints a line for each principal, and the number of those that are left out.

@@ -106,6 +106,10 @@ struct DiagnosisTests {
     let diagnosis = Self.diagnosis([Self.process(restored)] + Self.members { $1.incarnation = 1 }.dropFirst())
     #expect(!diagnosis.isWell && diagnosis.findings.first?.about == ["/node2", "/node3"])
     #expect(diagnosis.findings.first?.command == "btnode rejoin --dir DIR")
+    // The others were recovered after the backup.
+    (restored.member, restored.members[0].member, restored.leader.member, restored.term) = (9, 9, 9, 1 << 32)
+    let twins = Self.diagnosis([Self.process(restored)] + Self.members { $1.incarnation = 2 }.dropFirst())
+    #expect(twins.findings.first?.about == ["/node2", "/node3"])
   }
 
   @Test("A format level that all members can raise is a remark")

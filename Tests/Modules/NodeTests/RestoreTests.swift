@@ -27,7 +27,9 @@ struct RestoreTests {
     var process = try await node.start()
     let inodes = try await withClient(node.profile) { client in
       var inodes: [UInt64] = []
-      for (name, size) in [("small", 9_000), ("large", 600_000), ("holes", 600_000), ("whole", 600_000)] {
+      for (name, size) in [
+        ("small", 9_000), ("large", 600_000), ("gone", 9_000), ("holes", 600_000), ("whole", 600_000),
+      ] {
         inodes.append(try await client.write([UInt8](repeating: 1, count: size), to: "/\(name)").id.inode)
       }
       // After this, the record no longer knows the number of holes.
@@ -42,11 +44,20 @@ struct RestoreTests {
     (layer.lastIndex, layer.lastTerm) = try index.lastApplied()
     layer.put(.empty, key: BlockGroupKey(inode: inodes[0], level: 0, group: 0))
     layer.put(.empty, key: BlockGroupKey(inode: inodes[1], level: 0, group: 1))
+    layer.put(.removed, inode: inodes[2])
     try index.write(layer)
     index.close()
     try FileManager.default.removeItem(atPath: node.directory + "/generation-1/closing-state")
     process = try await node.start()
-    #expect(try await Self.backUp(node, to: target).damagedFiles.map(\.inode) == inodes.prefix(2).sorted())
+    #expect(try await Self.backUp(node, to: target).damagedFiles.map(\.inode) == inodes.prefix(3).sorted())
+    try await process.stop()
+    // Later backups must not count as complete, or pruning would delete the only one with these files.
+    var restoration = ClusterRestoration(NodeDirectory(node.directory))
+    restoration.setsStoreAside = true
+    _ = try await restoration.run(from: RestoreSource(path: target))
+    process = try await node.start()
+    let later = try await Self.backUp(node, to: target)
+    #expect(later.damagedFiles.map(\.inode) == inodes.prefix(2).sorted() && later.omittedDamagedFileCount == 1)
     try await process.stop()
   }
 
@@ -67,8 +78,16 @@ struct RestoreTests {
     await #expect(throws: NodeError.self) { try await restoration.run(from: RestoreSource(path: target)) }
     restoration.setsStoreAside = true
     for damagesCredential in [false, true] {
-      if damagesCredential { try Data().write(to: URL(filePath: node.directory + "/credential")) }
+      if damagesCredential {
+        try Data().write(to: URL(filePath: node.directory + "/credential"))
+        var settings = ClusterRestoration.RecreatedProcessSettings()
+        settings.ownerProfile = node.directory + "/profile"
+        restoration = ClusterRestoration(NodeDirectory(node.directory), rootKey: key, place: settings)
+        restoration.setsStoreAside = true
+      }
       let result = try await restoration.run(from: RestoreSource(path: target))
+      // A named profile keeps working, although the backup has older keys.
+      #expect((result.recreatedOwner == nil) == damagesCredential)
       #expect(result.storeSetAside.map { SectorStore.exists(at: $0) } == true && result.recreatedProcess != nil)
       process = try await node.start()
       #expect(try await withClient(node.profile) { try await $0.readAll("/file").bytes } == [2])

@@ -46,11 +46,15 @@ struct StoreLocation: Sendable {
     try self.removeReplacedStore()
   }
 
-  private func installIncomingStore(in fixed: FixedStoreDirectory) throws(NodeError) {
-    guard OwnerOnlyFiles.exists(self.path) else {
+  func requireReachable() throws(NodeError) {
+    guard self.fixed == nil || OwnerOnlyFiles.exists(self.path) else {
       throw .inconsistent(
         "\(self.path) links to a directory that cannot be reached; mount its disk, or remove the link")
     }
+  }
+
+  private func installIncomingStore(in fixed: FixedStoreDirectory) throws(NodeError) {
+    try self.requireReachable()
     do throws(FileError) {
       try fixed.finishInterruptedMove()
       if self.isStore(self.incomingStorePath) { try fixed.replaceStore(by: self.incomingStorePath) }

@@ -179,6 +179,7 @@ package struct ClusterRestoration: Sendable {
       throw Self.userFacingError(error, given.path, given.path)
     }
     let location: StoreLocation = StoreLocation(directory.store(generation: node.generation), files: HostFiles())
+    try location.requireReachable()
     if let taken = location.occupiedPaths.first, !self.setsStoreAside, !location.isAt(source.path) {
       throw NodeError.restoreFailed("\(taken) exists; to keep it under another name, add --set-aside")
     }
@@ -210,7 +211,8 @@ package struct ClusterRestoration: Sendable {
       case .malformed(directory.credential, _), .untrusted(directory.credential, _):
         // Only the parent cluster can issue the credential of a site's node.
         let generation: UInt64? = try StoredNodeState(readingFrom: directory.stateFile).generation
-        guard rootKeys != nil, generation ?? 1 == Generation.root.rawValue else { throw error }
+        guard generation ?? 1 == Generation.root.rawValue else { throw error }
+        if rootKeys == nil { throw .restoreFailed("\(error); to replace it, add --root-key FILE") }
       default: throw error
       }
     }
@@ -272,8 +274,8 @@ package struct ClusterRestoration: Sendable {
       source: source, directory: place, generation: node.generation, domain: node.root.domain,
       skipsDamage: self.skipsDamage)
     let imported: RestoreImport.Outcome = try await LocalFile.onThread { try copy.run() }
-    let answering: [TreePath] = try await self.answeringMembers(
-      among: try await Self.members(ofStoreAt: place, in: node.home.path), source, node)
+    let review: ImportedStoreReview = try await .run(at: place, imported, home: node.home.path)
+    let answering: [TreePath] = try await self.answeringMembers(among: review.members, source, node)
     var (reissued, hasNewKeys): (CredentialReissue.Outcome?, Bool) = (nil, false)
     if let rootKeys = node.rootKeys, node.generation == Generation.root.rawValue {
       let reissue: CredentialReissue = try CredentialReissue(
@@ -297,7 +299,7 @@ package struct ClusterRestoration: Sendable {
     var result: Result = Result(
       source: source, backup: imported.summary, process: identity.credential.path, hasFormerCredentialList: hasList,
       principals: made.principals, incarnation: made.warrant?.incarnation, storeWarnings: imported.storeWarnings,
-      warnings: made.keyWarnings, answeringMembers: answering)
+      warnings: made.keyWarnings + review.warnings, answeringMembers: answering)
     result.recreatedProcess = reissued?.process.map {
       .init(listen: $0.addresses.listen, address: $0.addresses.advertised)
     }
@@ -305,16 +307,6 @@ package struct ClusterRestoration: Sendable {
     let reader: BackupReaderKeys = .init(root: node.root, agreement: (node.rootKeys ?? identity.keys).agreement)
     result.losses = try await imported.salvage?.losses(of: imported.summary, reader, store: imported.storeLosses)
     return (result, reissued)
-  }
-
-  private static func members(ofStoreAt place: String, in home: TreePath) async throws -> [KnownProcess] {
-    try await LocalFile.onThread {
-      let store: SectorStore = try SectorStore.open(at: place)
-      defer { store.stopWithoutCheckpoint() }
-      return try UnservedStore.credentials(of: store).processes(in: home)
-        .filter { $0.credential.claims.services.contains(.sector) }
-        .map { KnownProcess(path: $0.path, addresses: $0.credential.addresses?.addresses.addresses ?? []) }
-    }
   }
 
   private func answeringMembers(

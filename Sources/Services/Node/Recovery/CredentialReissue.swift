@@ -93,8 +93,11 @@ struct CredentialReissue {
     }
     guard let identity else { return nil }
     let process: (CredentialFile, ProcessAddresses)? = replacements.first.map { ($0.new, addresses) }
-    var owner: Owner?
-    if let ownerEntry, ownerEntry.path != entry.path, self.isNew || isOwnerLockedOut {
+    var (owner, newAuthority): (Owner?, Digest32?) = (nil, nil)
+    if let ownerEntry, isOwnerLockedOut, let (keys, authority) = self.successor(of: ownerEntry) {
+      replacements.append((ownerEntry, try self.issue(.user, replacing: ownerEntry, keys, addresses: [])))
+      newAuthority = authority?.keys.signing.verifyingKey.keyID
+    } else if let ownerEntry, ownerEntry.path != entry.path, self.isNew || isOwnerLockedOut {
       owner = isOwnerLockedOut ? nil : try self.ownerFromProfile(ownerEntry)
       if owner == nil {
         let keys: PrincipalKeys = PrincipalKeys()
@@ -103,8 +106,7 @@ struct CredentialReissue {
         owner = Owner(path: ownerEntry.path, keys: keys, chain: file.chain, authority: nil, hasFormerKeys: false)
       }
     }
-    var newAuthority: Digest32?
-    if owner?.authority == nil {
+    if owner != nil, owner?.authority == nil {
       owner?.authority = try self.makeAuthority()
       newAuthority = owner?.authority?.keys.signing.verifyingKey.keyID
     }
@@ -121,6 +123,15 @@ struct CredentialReissue {
     let choices: ClusterRestoration.CredentialValidityChoices = self.restoration.credentialValidityChoices
     return former.contains(entry.credential.claims) && former[entry.path]?.isReplaced == true
       && !(choices.invalidated + choices.readmitted).contains(entry.path)
+  }
+
+  /// The keys that the owner got after the backup, if the operator has named their profile.
+  private func successor(of entry: CredentialEntry) -> (PrincipalKeys, Profile.Authority?)? {
+    guard let profile = self.restoration.processSettings.ownerProfile.flatMap({ try? Profile(contentsOf: $0) }),
+      profile.root.verifyingKey == self.root.root.verifyingKey, let caller = profile.caller,
+      caller.credential.path == entry.path, caller.credential.keyID != entry.credential.claims.keyID
+    else { return nil }
+    return (caller.keys, profile.authority)
   }
 
   /// The node keeps its name if the backup has it. Otherwise, it takes the place of the one that made the backup.

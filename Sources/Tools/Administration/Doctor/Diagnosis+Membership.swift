@@ -16,8 +16,7 @@ extension Diagnosis {
     clusters.compactMap { cluster -> Finding? in
       let names: [String] = facts.processes.filter { process in
         process.directory.utf8.elementsEqual(cluster.directory.utf8)
-          && process.status?.generation == cluster.view.generation
-          && process.status?.incarnation ?? .max < cluster.view.incarnation
+          && process.status.map { self.isOfOtherHistory($0, than: cluster.view) } == true
       }.map(\.name)
       guard !names.isEmpty else { return nil }
       return Finding(
@@ -27,6 +26,16 @@ extension Diagnosis {
         "save any newer files, stop \(names.count == 1 ? "it" : "each"), run this, and start it again",
         self.rejoinCommand)
     }
+  }
+
+  /// A restore on a new machine does not know later recoveries, so two histories can have the same incarnation.
+  private static func isOfOtherHistory(
+    _ status: Blocktree_V1_ClusterServiceGetStatusResponse, than view: Blocktree_V1_ClusterServiceGetStatusResponse
+  ) -> Bool {
+    guard status.generation == view.generation else { return false }
+    let hasOwnLeader: Bool = status.leader.member != 0 && !status.members.isEmpty
+    return status.incarnation < view.incarnation
+      || hasOwnLeader && Set(status.members.map(\.member)).isDisjoint(with: view.members.map(\.member))
   }
 
   static let rejoinCommand: String = "btnode rejoin --dir DIR"

@@ -280,7 +280,7 @@ struct BackupVerify: AsyncParsableCommand {
   private struct Report: Encodable {
     var restored: String
     var isWell: Bool
-    /// Whether the restored backup has all data of all files.
+    /// Whether the restored backup has all data of the files that the cluster had.
     var isComplete: Bool
     var problem: String?
     var damagedBackups: [String]
@@ -325,7 +325,7 @@ struct BackupVerify: AsyncParsableCommand {
     self.recordTrialInPlans(trialResult)
     let report = Report(
       restored: trialResult.id, isWell: trialResult.problem == nil,
-      isComplete: trialResult.problem == nil && DamagedFilesReport.isComplete(summary), problem: trialResult.problem,
+      isComplete: trialResult.problem == nil && summary.damagedFiles.isEmpty, problem: trialResult.problem,
       damagedBackups: damage.backups,
       damagedPieces: damage.pieces, mayBeStale: summary.mayBeStale, staleBackups: stale)
     if self.options.json {

@@ -11,10 +11,6 @@ enum DamagedFilesReport {
     backup.damagedFiles.isEmpty ? nil : backup.damagedFiles.map { "\($0)" }
   }
 
-  static func isComplete(_ backup: BackupSummary) -> Bool {
-    backup.damagedFiles.isEmpty && backup.omittedDamagedFileCount == 0
-  }
-
   /// A part of a sentence, with the ids of some files; nil if the backup is whole.
   static func summary(_ backup: BackupSummary) -> String? { self.ids(backup).map { "data of \(Diagnosis.list($0))" } }
 
