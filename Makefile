@@ -153,6 +153,12 @@ bench-upkeep: ## Builds for release, and measures starts, backups, first copies 
 	$(build-shipped) btnode btrpc
 	python3 -B -m scripts.benchmarks.upkeep $(BENCH_OPTIONS)
 
+.PHONY: bench-scale
+bench-scale: ## Builds for release, and counts the work in a domain with sites, at two sizes.
+	@scripts/install-packages $(SHIPPED_PACKAGES) $(UPKEEP_BENCH_PACKAGES) git
+	$(build-shipped) btnode btrpc
+	python3 -B -m scripts.benchmarks.scale $(BENCH_OPTIONS)
+
 .PHONY: bench-calls
 bench-calls: ## Builds for release, and measures one process beside grpc-go and nginx.
 	@scripts/install-packages $(SHIPPED_PACKAGES) $(BENCH_PACKAGES)

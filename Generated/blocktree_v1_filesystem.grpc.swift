@@ -477,6 +477,19 @@ public enum Blocktree_V1_FilesystemService: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "FindEntries" metadata.
+        public enum FindEntries: Sendable {
+            /// Request type for "FindEntries".
+            public typealias Input = Blocktree_V1_FindEntriesRequest
+            /// Response type for "FindEntries".
+            public typealias Output = Blocktree_V1_FindEntriesResponse
+            /// Descriptor for "FindEntries".
+            public static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.FilesystemService"),
+                method: "FindEntries",
+                type: .unary
+            )
+        }
         /// Namespace for "AddCredential" metadata.
         public enum AddCredential: Sendable {
             /// Request type for "AddCredential".
@@ -527,6 +540,7 @@ public enum Blocktree_V1_FilesystemService: Sendable {
             Drain.descriptor,
             ListTasks.descriptor,
             ListShares.descriptor,
+            FindEntries.descriptor,
             AddCredential.descriptor
         ]
     }
@@ -1429,6 +1443,27 @@ extension Blocktree_V1_FilesystemService {
             request: GRPCCore.StreamingServerRequest<Blocktree_V1_ListSharesRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_ListSharesResponse>
+
+        /// Handle the "FindEntries" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Finds the credential files, or the directories with a trash, at or below a directory. The results are those of a
+        /// > walk with List, and need the same permissions. The search does not enter other clusters, but names them.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Blocktree_V1_FindEntriesRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Blocktree_V1_FindEntriesResponse` messages.
+        func findEntries(
+            request: GRPCCore.StreamingServerRequest<Blocktree_V1_FindEntriesRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_FindEntriesResponse>
 
         /// Handle the "AddCredential" method.
         ///
@@ -2338,6 +2373,27 @@ extension Blocktree_V1_FilesystemService {
             request: GRPCCore.ServerRequest<Blocktree_V1_ListSharesRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_ListSharesResponse>
+
+        /// Handle the "FindEntries" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Finds the credential files, or the directories with a trash, at or below a directory. The results are those of a
+        /// > walk with List, and need the same permissions. The search does not enter other clusters, but names them.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_FindEntriesRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Blocktree_V1_FindEntriesResponse` message.
+        func findEntries(
+            request: GRPCCore.ServerRequest<Blocktree_V1_FindEntriesRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_FindEntriesResponse>
 
         /// Handle the "AddCredential" method.
         ///
@@ -3251,6 +3307,27 @@ extension Blocktree_V1_FilesystemService {
             context: GRPCCore.ServerContext
         ) async throws -> Blocktree_V1_ListSharesResponse
 
+        /// Handle the "FindEntries" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Finds the credential files, or the directories with a trash, at or below a directory. The results are those of a
+        /// > walk with List, and need the same permissions. The search does not enter other clusters, but names them.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A `Blocktree_V1_FindEntriesRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Blocktree_V1_FindEntriesResponse` to respond with.
+        func findEntries(
+            request: Blocktree_V1_FindEntriesRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Blocktree_V1_FindEntriesResponse
+
         /// Handle the "AddCredential" method.
         ///
         /// > Source IDL Documentation:
@@ -3667,6 +3744,17 @@ extension Blocktree_V1_FilesystemService.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
+            forMethod: Blocktree_V1_FilesystemService.Method.FindEntries.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_FindEntriesRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_FindEntriesResponse>(),
+            handler: { request, context in
+                try await self.findEntries(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
             forMethod: Blocktree_V1_FilesystemService.Method.AddCredential.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_AddCredentialRequest>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_AddCredentialResponse>(),
@@ -4029,6 +4117,17 @@ extension Blocktree_V1_FilesystemService.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_ListSharesResponse> {
         let response = try await self.listShares(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    public func findEntries(
+        request: GRPCCore.StreamingServerRequest<Blocktree_V1_FindEntriesRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_FindEntriesResponse> {
+        let response = try await self.findEntries(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -4518,6 +4617,19 @@ extension Blocktree_V1_FilesystemService.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_ListSharesResponse> {
         return GRPCCore.ServerResponse<Blocktree_V1_ListSharesResponse>(
             message: try await self.listShares(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    public func findEntries(
+        request: GRPCCore.ServerRequest<Blocktree_V1_FindEntriesRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_FindEntriesResponse> {
+        return GRPCCore.ServerResponse<Blocktree_V1_FindEntriesResponse>(
+            message: try await self.findEntries(
                 request: request.message,
                 context: context
             ),
@@ -5597,6 +5709,32 @@ extension Blocktree_V1_FilesystemService {
             deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_ListSharesResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_ListSharesResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "FindEntries" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Finds the credential files, or the directories with a trash, at or below a directory. The results are those of a
+        /// > walk with List, and need the same permissions. The search does not enter other clusters, but names them.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_FindEntriesRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_FindEntriesRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_FindEntriesResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func findEntries<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_FindEntriesRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_FindEntriesRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_FindEntriesResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_FindEntriesResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
         /// Call the "AddCredential" method.
@@ -7071,6 +7209,43 @@ extension Blocktree_V1_FilesystemService {
             )
         }
 
+        /// Call the "FindEntries" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Finds the credential files, or the directories with a trash, at or below a directory. The results are those of a
+        /// > walk with List, and need the same permissions. The search does not enter other clusters, but names them.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_FindEntriesRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_FindEntriesRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_FindEntriesResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        public func findEntries<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_FindEntriesRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_FindEntriesRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_FindEntriesResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_FindEntriesResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Blocktree_V1_FilesystemService.Method.FindEntries.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
         /// Call the "AddCredential" method.
         ///
         /// > Source IDL Documentation:
@@ -8331,6 +8506,38 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_ListSharesRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_ListSharesResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "FindEntries" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Finds the credential files, or the directories with a trash, at or below a directory. The results are those of a
+    /// > walk with List, and need the same permissions. The search does not enter other clusters, but names them.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Blocktree_V1_FindEntriesRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func findEntries<Result>(
+        request: GRPCCore.ClientRequest<Blocktree_V1_FindEntriesRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_FindEntriesResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.findEntries(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_FindEntriesRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_FindEntriesResponse>(),
             options: options,
             onResponse: handleResponse
         )
@@ -9733,6 +9940,42 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
             metadata: metadata
         )
         return try await self.listShares(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "FindEntries" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Finds the credential files, or the directories with a trash, at or below a directory. The results are those of a
+    /// > walk with List, and need the same permissions. The search does not enter other clusters, but names them.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func findEntries<Result>(
+        _ message: Blocktree_V1_FindEntriesRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_FindEntriesResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Blocktree_V1_FindEntriesRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.findEntries(
             request: request,
             options: options,
             onResponse: handleResponse

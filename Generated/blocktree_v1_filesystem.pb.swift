@@ -535,6 +535,114 @@ public nonisolated enum Blocktree_V1_LeaseRecallKind: SwiftProtobuf.Enum, Swift.
 
 }
 
+/// The subject of FindEntries.
+public nonisolated enum Blocktree_V1_SearchSubject: SwiftProtobuf.Enum, Swift.CaseIterable {
+  public typealias RawValue = Int
+
+  /// Not set. Refused.
+  case unspecified // = 0
+
+  /// Credential files.
+  case credentials // = 1
+
+  /// Directories with items in the trash. The search does not enter removed directories.
+  case trash // = 2
+  case UNRECOGNIZED(Int)
+
+  public init() {
+    self = .unspecified
+  }
+
+  public init?(rawValue: Int) {
+    switch rawValue {
+    case 0: self = .unspecified
+    case 1: self = .credentials
+    case 2: self = .trash
+    default: self = .UNRECOGNIZED(rawValue)
+    }
+  }
+
+  public var rawValue: Int {
+    switch self {
+    case .unspecified: return 0
+    case .credentials: return 1
+    case .trash: return 2
+    case .UNRECOGNIZED(let i): return i
+    }
+  }
+
+  // The compiler won't synthesize support with the UNRECOGNIZED case.
+  public static let allCases: [Blocktree_V1_SearchSubject] = [
+    .unspecified,
+    .credentials,
+    .trash,
+  ]
+
+}
+
+/// The reason why FindEntries reports an entry.
+public nonisolated enum Blocktree_V1_FoundEntryKind: SwiftProtobuf.Enum, Swift.CaseIterable {
+  public typealias RawValue = Int
+
+  /// A kind of a later release. Treat it like UNREADABLE.
+  case unspecified // = 0
+
+  /// A credential file.
+  case credential // = 1
+
+  /// A directory with items in its trash, or a sticky one, in which the items of other users are hidden.
+  case trash // = 2
+
+  /// A directory whose trash the caller may not list.
+  case closed // = 3
+
+  /// A directory with a cluster of its own. Search it with another call.
+  case delegated // = 4
+
+  /// A directory that could not be read. Search it with another call to get the error.
+  case unreadable // = 5
+  case UNRECOGNIZED(Int)
+
+  public init() {
+    self = .unspecified
+  }
+
+  public init?(rawValue: Int) {
+    switch rawValue {
+    case 0: self = .unspecified
+    case 1: self = .credential
+    case 2: self = .trash
+    case 3: self = .closed
+    case 4: self = .delegated
+    case 5: self = .unreadable
+    default: self = .UNRECOGNIZED(rawValue)
+    }
+  }
+
+  public var rawValue: Int {
+    switch self {
+    case .unspecified: return 0
+    case .credential: return 1
+    case .trash: return 2
+    case .closed: return 3
+    case .delegated: return 4
+    case .unreadable: return 5
+    case .UNRECOGNIZED(let i): return i
+    }
+  }
+
+  // The compiler won't synthesize support with the UNRECOGNIZED case.
+  public static let allCases: [Blocktree_V1_FoundEntryKind] = [
+    .unspecified,
+    .credential,
+    .trash,
+    .closed,
+    .delegated,
+    .unreadable,
+  ]
+
+}
+
 /// Describes a file, directory or symbolic link.
 public nonisolated struct Blocktree_V1_FileInfo: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
@@ -4655,6 +4763,78 @@ public nonisolated struct Blocktree_V1_LeaseRecall: Sendable {
   fileprivate var _fileID: Blocktree_V1_FileId? = nil
 }
 
+/// Asks for a page of a search.
+public nonisolated struct Blocktree_V1_FindEntriesRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The path of the directory.
+  public var path: String = String()
+
+  /// The subject of the search.
+  public var subject: Blocktree_V1_SearchSubject = .unspecified
+
+  /// `next_cursor` of the previous page; empty for the first page.
+  public var cursor: Data = Data()
+
+  /// Whether to visit the directories whose keys a restore may have lost, too. They are reported if they cannot be read.
+  public var checksKeys: Bool = false
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
+/// A result of FindEntries.
+public nonisolated struct Blocktree_V1_FoundEntry: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The path below the requested directory, which itself is "/".
+  public var relativePath: String = String()
+
+  /// The reason why it is reported.
+  public var kind: Blocktree_V1_FoundEntryKind = .unspecified
+
+  /// For a credential file: its id.
+  public var fileID: Blocktree_V1_FileId {
+    get {_fileID ?? Blocktree_V1_FileId()}
+    set {_fileID = newValue}
+  }
+  /// Returns true if `fileID` has been explicitly set.
+  public var hasFileID: Bool {self._fileID != nil}
+  /// Clears the value of `fileID`. Subsequent reads from it will return its default value.
+  public mutating func clearFileID() {self._fileID = nil}
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _fileID: Blocktree_V1_FileId? = nil
+}
+
+/// Answers FindEntries.
+public nonisolated struct Blocktree_V1_FindEntriesResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The results. A page ends after about a second or 1 MiB, so it can be empty without being the last.
+  public var entries: [Blocktree_V1_FoundEntry] = []
+
+  /// The start of the next page; empty after the last page.
+  public var nextCursor: Data = Data()
+
+  /// Whether names may be missing; see FileInfo.
+  public var isStale: Bool = false
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
 /// Asks for a page of shared folders.
 public nonisolated struct Blocktree_V1_ListSharesRequest: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
@@ -4773,6 +4953,14 @@ nonisolated extension Blocktree_V1_TaskState: SwiftProtobuf._ProtoNameProviding 
 
 nonisolated extension Blocktree_V1_LeaseRecallKind: SwiftProtobuf._ProtoNameProviding {
   public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0LEASE_RECALL_KIND_UNSPECIFIED\0\u{1}LEASE_RECALL_KIND_DESCRIPTION\0\u{1}LEASE_RECALL_KIND_NAMES\0\u{1}LEASE_RECALL_KIND_ABSENT_NAMES\0\u{1}LEASE_RECALL_KIND_ACCESS\0\u{1}LEASE_RECALL_KIND_PATHS\0\u{1}LEASE_RECALL_KIND_ALL_DESCRIPTIONS\0\u{1}LEASE_RECALL_KIND_ALL_NAMES\0")
+}
+
+nonisolated extension Blocktree_V1_SearchSubject: SwiftProtobuf._ProtoNameProviding {
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0SEARCH_SUBJECT_UNSPECIFIED\0\u{1}SEARCH_SUBJECT_CREDENTIALS\0\u{1}SEARCH_SUBJECT_TRASH\0")
+}
+
+nonisolated extension Blocktree_V1_FoundEntryKind: SwiftProtobuf._ProtoNameProviding {
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0FOUND_ENTRY_KIND_UNSPECIFIED\0\u{1}FOUND_ENTRY_KIND_CREDENTIAL\0\u{1}FOUND_ENTRY_KIND_TRASH\0\u{1}FOUND_ENTRY_KIND_CLOSED\0\u{1}FOUND_ENTRY_KIND_DELEGATED\0\u{1}FOUND_ENTRY_KIND_UNREADABLE\0")
 }
 
 nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
@@ -10574,6 +10762,135 @@ nonisolated extension Blocktree_V1_LeaseRecall: SwiftProtobuf.Message, SwiftProt
     if lhs.kind != rhs.kind {return false}
     if lhs._fileID != rhs._fileID {return false}
     if lhs.directories != rhs.directories {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_FindEntriesRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".FindEntriesRequest"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}subject\0\u{1}cursor\0\u{3}checks_keys\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.path) }()
+      case 2: try { try decoder.decodeSingularEnumField(value: &self.subject) }()
+      case 3: try { try decoder.decodeSingularBytesField(value: &self.cursor) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.checksKeys) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.path.isEmpty {
+      try visitor.visitSingularStringField(value: self.path, fieldNumber: 1)
+    }
+    if self.subject != .unspecified {
+      try visitor.visitSingularEnumField(value: self.subject, fieldNumber: 2)
+    }
+    if !self.cursor.isEmpty {
+      try visitor.visitSingularBytesField(value: self.cursor, fieldNumber: 3)
+    }
+    if self.checksKeys != false {
+      try visitor.visitSingularBoolField(value: self.checksKeys, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_FindEntriesRequest, rhs: Blocktree_V1_FindEntriesRequest) -> Bool {
+    if lhs.path != rhs.path {return false}
+    if lhs.subject != rhs.subject {return false}
+    if lhs.cursor != rhs.cursor {return false}
+    if lhs.checksKeys != rhs.checksKeys {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_FoundEntry: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".FoundEntry"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}relative_path\0\u{1}kind\0\u{3}file_id\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.relativePath) }()
+      case 2: try { try decoder.decodeSingularEnumField(value: &self.kind) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._fileID) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.relativePath.isEmpty {
+      try visitor.visitSingularStringField(value: self.relativePath, fieldNumber: 1)
+    }
+    if self.kind != .unspecified {
+      try visitor.visitSingularEnumField(value: self.kind, fieldNumber: 2)
+    }
+    try { if let v = self._fileID {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_FoundEntry, rhs: Blocktree_V1_FoundEntry) -> Bool {
+    if lhs.relativePath != rhs.relativePath {return false}
+    if lhs.kind != rhs.kind {return false}
+    if lhs._fileID != rhs._fileID {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_FindEntriesResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".FindEntriesResponse"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}entries\0\u{3}next_cursor\0\u{3}is_stale\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedMessageField(value: &self.entries) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self.nextCursor) }()
+      case 3: try { try decoder.decodeSingularBoolField(value: &self.isStale) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.entries.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.entries, fieldNumber: 1)
+    }
+    if !self.nextCursor.isEmpty {
+      try visitor.visitSingularBytesField(value: self.nextCursor, fieldNumber: 2)
+    }
+    if self.isStale != false {
+      try visitor.visitSingularBoolField(value: self.isStale, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_FindEntriesResponse, rhs: Blocktree_V1_FindEntriesResponse) -> Bool {
+    if lhs.entries != rhs.entries {return false}
+    if lhs.nextCursor != rhs.nextCursor {return false}
+    if lhs.isStale != rhs.isStale {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -244,6 +244,19 @@ public enum Blocktree_V1_SectorService: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "FindKeyUse" metadata.
+        public enum FindKeyUse: Sendable {
+            /// Request type for "FindKeyUse".
+            public typealias Input = Blocktree_V1_FindKeyUseRequest
+            /// Response type for "FindKeyUse".
+            public typealias Output = Blocktree_V1_FindKeyUseResponse
+            /// Descriptor for "FindKeyUse".
+            public static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.SectorService"),
+                method: "FindKeyUse",
+                type: .unary
+            )
+        }
         /// Namespace for "Status" metadata.
         public enum Status: Sendable {
             /// Request type for "Status".
@@ -276,6 +289,7 @@ public enum Blocktree_V1_SectorService: Sendable {
             SetTask.descriptor,
             PrepareSharing.descriptor,
             FindShares.descriptor,
+            FindKeyUse.descriptor,
             Status.descriptor
         ]
     }
@@ -700,6 +714,26 @@ extension Blocktree_V1_SectorService {
             request: GRPCCore.StreamingServerRequest<Blocktree_V1_FindSharesRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_FindSharesResponse>
+
+        /// Handle the "FindKeyUse" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Tells whether the cluster has, or once had, a readcap for a key. Only for filesystem services.
+        /// > 
+        /// > For nodes only; only reads.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Blocktree_V1_FindKeyUseRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Blocktree_V1_FindKeyUseResponse` messages.
+        func findKeyUse(
+            request: GRPCCore.StreamingServerRequest<Blocktree_V1_FindKeyUseRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_FindKeyUseResponse>
 
         /// Handle the "Status" method.
         ///
@@ -1128,6 +1162,26 @@ extension Blocktree_V1_SectorService {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_FindSharesResponse>
 
+        /// Handle the "FindKeyUse" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Tells whether the cluster has, or once had, a readcap for a key. Only for filesystem services.
+        /// > 
+        /// > For nodes only; only reads.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_FindKeyUseRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Blocktree_V1_FindKeyUseResponse` message.
+        func findKeyUse(
+            request: GRPCCore.ServerRequest<Blocktree_V1_FindKeyUseRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_FindKeyUseResponse>
+
         /// Handle the "Status" method.
         ///
         /// > Source IDL Documentation:
@@ -1555,6 +1609,26 @@ extension Blocktree_V1_SectorService {
             context: GRPCCore.ServerContext
         ) async throws -> Blocktree_V1_FindSharesResponse
 
+        /// Handle the "FindKeyUse" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Tells whether the cluster has, or once had, a readcap for a key. Only for filesystem services.
+        /// > 
+        /// > For nodes only; only reads.
+        ///
+        /// - Parameters:
+        ///   - request: A `Blocktree_V1_FindKeyUseRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Blocktree_V1_FindKeyUseResponse` to respond with.
+        func findKeyUse(
+            request: Blocktree_V1_FindKeyUseRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Blocktree_V1_FindKeyUseResponse
+
         /// Handle the "Status" method.
         ///
         /// > Source IDL Documentation:
@@ -1769,6 +1843,17 @@ extension Blocktree_V1_SectorService.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
+            forMethod: Blocktree_V1_SectorService.Method.FindKeyUse.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_FindKeyUseRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_FindKeyUseResponse>(),
+            handler: { request, context in
+                try await self.findKeyUse(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
             forMethod: Blocktree_V1_SectorService.Method.Status.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_SectorServiceStatusRequest>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_SectorServiceStatusResponse>(),
@@ -1955,6 +2040,17 @@ extension Blocktree_V1_SectorService.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_FindSharesResponse> {
         let response = try await self.findShares(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    public func findKeyUse(
+        request: GRPCCore.StreamingServerRequest<Blocktree_V1_FindKeyUseRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_FindKeyUseResponse> {
+        let response = try await self.findKeyUse(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -2198,6 +2294,19 @@ extension Blocktree_V1_SectorService.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_FindSharesResponse> {
         return GRPCCore.ServerResponse<Blocktree_V1_FindSharesResponse>(
             message: try await self.findShares(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    public func findKeyUse(
+        request: GRPCCore.ServerRequest<Blocktree_V1_FindKeyUseRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_FindKeyUseResponse> {
+        return GRPCCore.ServerResponse<Blocktree_V1_FindKeyUseResponse>(
+            message: try await self.findKeyUse(
                 request: request.message,
                 context: context
             ),
@@ -2709,6 +2818,31 @@ extension Blocktree_V1_SectorService {
             deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_FindSharesResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_FindSharesResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "FindKeyUse" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Tells whether the cluster has, or once had, a readcap for a key. Only for filesystem services.
+        /// > 
+        /// > For nodes only; only reads.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_FindKeyUseRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_FindKeyUseRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_FindKeyUseResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func findKeyUse<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_FindKeyUseRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_FindKeyUseRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_FindKeyUseResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_FindKeyUseResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
         /// Call the "Status" method.
@@ -3419,6 +3553,42 @@ extension Blocktree_V1_SectorService {
             )
         }
 
+        /// Call the "FindKeyUse" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Tells whether the cluster has, or once had, a readcap for a key. Only for filesystem services.
+        /// > 
+        /// > For nodes only; only reads.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_FindKeyUseRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_FindKeyUseRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_FindKeyUseResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        public func findKeyUse<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_FindKeyUseRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_FindKeyUseRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_FindKeyUseResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_FindKeyUseResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Blocktree_V1_SectorService.Method.FindKeyUse.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
         /// Call the "Status" method.
         ///
         /// > Source IDL Documentation:
@@ -4024,6 +4194,37 @@ extension Blocktree_V1_SectorService.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_FindSharesRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_FindSharesResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "FindKeyUse" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Tells whether the cluster has, or once had, a readcap for a key. Only for filesystem services.
+    /// > 
+    /// > For nodes only; only reads.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Blocktree_V1_FindKeyUseRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func findKeyUse<Result>(
+        request: GRPCCore.ClientRequest<Blocktree_V1_FindKeyUseRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_FindKeyUseResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.findKeyUse(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_FindKeyUseRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_FindKeyUseResponse>(),
             options: options,
             onResponse: handleResponse
         )
@@ -4696,6 +4897,41 @@ extension Blocktree_V1_SectorService.ClientProtocol {
             metadata: metadata
         )
         return try await self.findShares(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "FindKeyUse" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Tells whether the cluster has, or once had, a readcap for a key. Only for filesystem services.
+    /// > 
+    /// > For nodes only; only reads.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func findKeyUse<Result>(
+        _ message: Blocktree_V1_FindKeyUseRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_FindKeyUseResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Blocktree_V1_FindKeyUseRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.findKeyUse(
             request: request,
             options: options,
             onResponse: handleResponse

@@ -192,6 +192,10 @@ public nonisolated struct Blocktree_V1_ReadRecordsRequest: Sendable {
   /// refused with TOO_LARGE.
   public var fileIds: [Blocktree_V1_FileId] = []
 
+  /// The digests that the cluster has signed in the acceptances of records that the caller has already, at most 256.
+  /// Earlier releases ignore them.
+  public var knownDigests: [Data] = []
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -204,7 +208,7 @@ public nonisolated struct Blocktree_V1_ReadRecordsResponse: Sendable {
   // methods supported on all messages.
 
   /// The records, in the order of the request. For an inode that does not exist, only the file id is set, and the
-  /// version is 0.
+  /// version is 0. For a record with one of the `known_digests`, only the file id and the version are set.
   public var records: [Blocktree_V1_InodeRecord] = []
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -1467,6 +1471,43 @@ public nonisolated struct Blocktree_V1_FindSharesResponse: Sendable {
   public init() {}
 }
 
+/// Asks about the readcaps for one key.
+public nonisolated struct Blocktree_V1_FindKeyUseRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The SHA-256 of the key-agreement key. Empty to ask only for the child clusters.
+  public var keyID: Data = Data()
+
+  /// `next_inode` of the previous answer; 0 at first.
+  public var firstInode: UInt64 = 0
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
+/// Answers FindKeyUse.
+public nonisolated struct Blocktree_V1_FindKeyUseResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Whether a readcap exists, or was removed by this release or a later one. Can be true for an unused key, too.
+  public var mayBeUsed: Bool = false
+
+  /// The inode number at which the search must continue; 0 if it has ended.
+  public var nextInode: UInt64 = 0
+
+  /// The delegated directories that the cluster stored below the caller's directory when the search began.
+  public var children: [Blocktree_V1_FindSharesResponse.Child] = []
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
 
 fileprivate nonisolated let _protobuf_package = "blocktree.v1"
@@ -1485,7 +1526,7 @@ nonisolated extension Blocktree_V1_SharingStep: SwiftProtobuf._ProtoNameProvidin
 
 nonisolated extension Blocktree_V1_ReadRecordsRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ReadRecordsRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_ids\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_ids\0\u{3}known_digests\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1494,6 +1535,7 @@ nonisolated extension Blocktree_V1_ReadRecordsRequest: SwiftProtobuf.Message, Sw
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
       case 1: try { try decoder.decodeRepeatedMessageField(value: &self.fileIds) }()
+      case 2: try { try decoder.decodeRepeatedBytesField(value: &self.knownDigests) }()
       default: break
       }
     }
@@ -1503,11 +1545,15 @@ nonisolated extension Blocktree_V1_ReadRecordsRequest: SwiftProtobuf.Message, Sw
     if !self.fileIds.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.fileIds, fieldNumber: 1)
     }
+    if !self.knownDigests.isEmpty {
+      try visitor.visitRepeatedBytesField(value: self.knownDigests, fieldNumber: 2)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_ReadRecordsRequest, rhs: Blocktree_V1_ReadRecordsRequest) -> Bool {
     if lhs.fileIds != rhs.fileIds {return false}
+    if lhs.knownDigests != rhs.knownDigests {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -3668,6 +3714,81 @@ nonisolated extension Blocktree_V1_FindSharesResponse.Child: SwiftProtobuf.Messa
     if lhs.generation != rhs.generation {return false}
     if lhs.path != rhs.path {return false}
     if lhs._fileID != rhs._fileID {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_FindKeyUseRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".FindKeyUseRequest"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}key_id\0\u{3}first_inode\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBytesField(value: &self.keyID) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.firstInode) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.keyID.isEmpty {
+      try visitor.visitSingularBytesField(value: self.keyID, fieldNumber: 1)
+    }
+    if self.firstInode != 0 {
+      try visitor.visitSingularUInt64Field(value: self.firstInode, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_FindKeyUseRequest, rhs: Blocktree_V1_FindKeyUseRequest) -> Bool {
+    if lhs.keyID != rhs.keyID {return false}
+    if lhs.firstInode != rhs.firstInode {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_FindKeyUseResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".FindKeyUseResponse"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}may_be_used\0\u{3}next_inode\0\u{1}children\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBoolField(value: &self.mayBeUsed) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.nextInode) }()
+      case 3: try { try decoder.decodeRepeatedMessageField(value: &self.children) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.mayBeUsed != false {
+      try visitor.visitSingularBoolField(value: self.mayBeUsed, fieldNumber: 1)
+    }
+    if self.nextInode != 0 {
+      try visitor.visitSingularUInt64Field(value: self.nextInode, fieldNumber: 2)
+    }
+    if !self.children.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.children, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_FindKeyUseResponse, rhs: Blocktree_V1_FindKeyUseResponse) -> Bool {
+    if lhs.mayBeUsed != rhs.mayBeUsed {return false}
+    if lhs.nextInode != rhs.nextInode {return false}
+    if lhs.children != rhs.children {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

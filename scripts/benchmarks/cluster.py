@@ -19,20 +19,21 @@ class Member:
         self.log: Path = top / f"node{number}.log"
         self.listen: str = f"{network.listen}:{7000 + number}"
         self.address: str = f"{network.dial}:{7000 + number}"
+        self.metrics_port: int = 8000 + number
         self._btnode: list[Argument] = [*network.enter, btnode]
         self._process: subprocess.Popen[bytes] | None = None
 
     def btnode(self, command: str, *options: Argument) -> str:
         return run(*self._btnode, command, "--dir", self.folder, *options)
 
-    def start(self) -> None:
+    def start(self, **settings: str) -> None:
         """Starts the process, without scrubs: their reads would count as those of a job."""
         with self.log.open("wb") as log:
             self._process = subprocess.Popen(
                 [*self._btnode, "run", "--dir", self.folder],
                 stdout=log,
                 stderr=log,
-                env={**os.environ, "BLOCKTREE_SCRUB_RATE_BYTES": "0"},
+                env={**os.environ, "BLOCKTREE_SCRUB_RATE_BYTES": "0", **settings},
             )
 
     def wait_until_ready(self) -> None:

@@ -13,9 +13,9 @@ SMALL_BYTES: int = 4096
 FILES_PER_FOLDER: int = 100
 
 
-def make_tree(top: Path, count: int, size: int = SMALL_BYTES) -> Path:
+def make_tree(top: Path, count: int, size: int = SMALL_BYTES, per_folder: int = FILES_PER_FOLDER) -> Path:
     for index in range(count):
-        folder = top / str(index // FILES_PER_FOLDER)
+        folder = top / str(index // per_folder)
         folder.mkdir(parents=True, exist_ok=True)
         (folder / str(index)).write_bytes(os.urandom(size))
     return top

@@ -31,6 +31,8 @@ extension BlocktreeError {
       metadata: details.metadata, retryDelay: details.retryDelay)
   }
 
+  static let fullRelayMessage: String = "the node can only be reached through a relay, which has too many connections"
+
   init(_ error: ConnectionError) {
     if error.isOwnCertificateRejected {
       self.init(
@@ -39,6 +41,12 @@ extension BlocktreeError {
       return
     }
     let details = StatusDetails(RPCError(error))
+    if error.dialFailure?.isRelayFull == true {
+      self.init(
+        code: .unavailable, reason: .peerUnreachable, message: Self.fullRelayMessage,
+        metadata: details.metadata.merging(["cause": "relay_full"]) { $1 }, retryDelay: details.retryDelay)
+      return
+    }
     let message =
       switch error {
       // The attempts through other nodes belong in the log.

@@ -104,6 +104,8 @@ package final class LinkBroker: ConnectionBroker {
     do {
       return try await self.channel(to: process, needsListener: false)
     } catch {
+      // A full relay may have room at any moment, and each attempt must report that it is the cause.
+      if StatusDetails(describing: error).isRefusalByFullRelay { throw error }
       if !Task.isCancelled { self.state.withLock { $0.history.failed(process, now: .now, self.limits) } }
       throw error
     }

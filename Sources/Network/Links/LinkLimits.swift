@@ -18,9 +18,9 @@ package struct LinkLimits: Hashable, Sendable {
   package static let rememberedOfferCountMax = 8_192
   /// The maximum number of requests for connections that this process handles at a time. An eighth is reserved for its
   /// operators.
-  package static let concurrentRequestsMax = 256
+  package static let concurrentRequestsMax = 1_024
   /// The maximum number of these requests for one principal.
-  package static let concurrentRequestsPerPrincipalMax = 16
+  package static let concurrentRequestsPerPrincipalMax = 64
 
   // MARK: Tunnels
 
@@ -35,7 +35,7 @@ package struct LinkLimits: Hashable, Sendable {
   // MARK: Kept connections
 
   /// The maximum number of reverse connections that this process keeps. Directories share them, see `FairShare`.
-  package static let reverseConnectionCountMax = 512
+  package static let reverseConnectionCountMax = 2_048
   /// The number of processes above to which this one keeps connections. With two, one is left when the other fails.
   package static let ancestorConnectionCount = 2
   /// The maximum number of processes of the same directory to which this one keeps connections.
@@ -84,4 +84,10 @@ package struct LinkLimits: Hashable, Sendable {
   package var callbackRetryDelay = Duration.seconds(60)
 
   package init() {}
+
+  /// The limits of a relay that serves this many connections. Tunnels get half of them, and one principal an eighth.
+  package init(connectionCountMax: Int) {
+    self.tunnelCountMax = max(self.tunnelCountMax, connectionCountMax / 4)
+    self.tunnelCountOfPrincipalMax = max(self.tunnelCountOfPrincipalMax, connectionCountMax / 16)
+  }
 }

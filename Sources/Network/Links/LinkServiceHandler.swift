@@ -136,9 +136,7 @@ package final class LinkServiceHandler: Blocktree_V1_LinkService.SimpleServicePr
     // Tunnels to a relay carry the calls of other principals. They must not use up the process's own tunnels.
     let account = needsListener ? caller.directory : caller.path
     let tunnels = self.tunnelBroker
-    let tokens = try await self.withOperatorReserve(for: caller) { mayUseReserve in
-      try tunnels.prepareTunnel(for: account, to: target, mayUseReserve: mayUseReserve)
-    }
+    let tokens = try await self.prepareTunnel(for: account, of: caller, to: target)
     defer { tunnels.cancelIfUnused(tokens) }
     let channel = try await self.onwardDialer.channel(to: target, needsListener: needsListener)
     let isAccepted = try? await channel.eventLoop.submit { tunnels.acceptEnd(channel, tokens.target) }.get()
@@ -149,6 +147,23 @@ package final class LinkServiceHandler: Blocktree_V1_LinkService.SimpleServicePr
     return .with {
       $0.relay = ConnectCall.TunnelRelay(process: self.own, addresses: [], token: tokens.caller).message
       $0.leadsToListener = needsListener
+    }
+  }
+
+  private func prepareTunnel(
+    for account: TreePath, of caller: VerifiedCredential, to target: TreePath
+  ) async throws -> TunnelBroker.Tokens {
+    do {
+      // Without this check, the ends would be closed on arrival, and the caller would not learn why.
+      guard self.connections.hasRoomForTunnel else {
+        throw LinkError.limitReached("connections", limit: self.connections.countMax)
+      }
+      return try await self.withOperatorReserve(for: caller) { mayUseReserve in
+        try self.tunnelBroker.prepareTunnel(for: account, to: target, mayUseReserve: mayUseReserve)
+      }
+    } catch LinkError.limitReached(let resource, let limit) {
+      self.connections.logRefusal(of: "\(caller.path)", atLimitOf: "\(limit) \(resource)")
+      throw LinkError.limitReached(resource, limit: limit)
     }
   }
 
@@ -182,9 +197,8 @@ package final class LinkServiceHandler: Blocktree_V1_LinkService.SimpleServicePr
     guard self.home.isAncestor(of: target) else { throw LinkError.notConnected(target) }
     var call = call
     // Continue without a free tunnel, because the target may be able to dial the caller.
-    let tokens = try? await self.withOperatorReserve(for: signer) { mayUseReserve in
-      try self.tunnelBroker.prepareTunnel(for: signer.path, to: target, mayUseReserve: mayUseReserve)
-    }
+    var (tokens, refusal): (TunnelBroker.Tokens?, (any Error)?) = (nil, nil)
+    do { tokens = try await self.prepareTunnel(for: signer.path, of: signer, to: target) } catch { refusal = error }
     if let tokens {
       call.relay = .init(process: self.own, addresses: self.linkContext.addresses(), token: tokens.target)
     }
@@ -194,12 +208,14 @@ package final class LinkServiceHandler: Blocktree_V1_LinkService.SimpleServicePr
         if let tokens { self.tunnelBroker.cancelIfUnused(tokens) }
         return response
       }
-      guard let tokens else { throw LinkError.limitReached("tunnels", limit: self.limits.tunnelCountOfPrincipalMax) }
+      guard let tokens else { throw refusal ?? LinkError.notConnected(target) }
       return .with {
         $0.relay = ConnectCall.TunnelRelay(process: self.own, addresses: [], token: tokens.caller).message
       }
     } catch {
       if let tokens { self.tunnelBroker.cancelIfUnused(tokens) }
+      // The target is there, and has only lacked a tunnel.
+      if case LinkError.notMade = error, let refusal { throw refusal }
       throw error
     }
   }

@@ -10,7 +10,7 @@ package struct TransportLimits: Hashable, Sendable {
 
   /// The maximum number of open connections of a server, including handshakes. Callers share them: see
   /// ``ConnectionShares``.
-  package var maxConnections = 1024
+  package var maxConnections = 4096
 
   /// The maximum number of open connections of anonymous callers, never more than half of all connections. So anonymous
   /// callers cannot lock out callers with a credential.
@@ -37,6 +37,12 @@ package struct TransportLimits: Hashable, Sendable {
   /// How long a client keeps a connection without open streams. Shorter than the server's time, so that the client
   /// closes it, and no call meets a connection that the server is just closing.
   package var clientIdleTimeout: Duration = .seconds(10 * 60)
+
+  /// Both of these times for a connection through a relay. It takes up room there, and the relay cannot see that it is
+  /// idle. Clients of earlier releases ask for the members once a minute, so the server's time is shorter than that.
+  var relayedIdleTimeouts: (client: Duration, server: Duration) {
+    (min(self.clientIdleTimeout, .seconds(20)), min(self.serverIdleTimeout, .seconds(45)))
+  }
 
   /// After this time without received data, each side sends a ping.
   package var keepaliveInterval: Duration = .seconds(15)
@@ -192,6 +198,14 @@ extension TransportLimits {
     var limits = self
     limits.keepaliveInterval = silenceOverride
     limits.pingAnswerTimeout = .zero
+    return limits
+  }
+
+  /// The limits for a connection that was made in this way.
+  func adjusted(for kind: LinkKind) -> TransportLimits {
+    guard case .relayed = kind else { return self }
+    var limits: TransportLimits = self
+    (limits.clientIdleTimeout, limits.serverIdleTimeout) = self.relayedIdleTimeouts
     return limits
   }
 

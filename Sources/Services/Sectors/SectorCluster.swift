@@ -290,7 +290,9 @@ private struct SectorFeatureState: SectorHooks {
     try await core.sharing.admit(commit)
   }
 
-  func facts(from old: InodeRecord?, to new: InodeRecord?) -> [Change.Fact] { ShareIndex.facts(from: old, to: new) }
+  func facts(from old: InodeRecord?, to new: InodeRecord?) -> [Change.Fact] {
+    ShareIndex.facts(from: old, to: new) + KeyUse.facts(from: old, to: new)
+  }
 
   func announce(in term: UInt64, _ changes: () -> [CachedDataChange]) async -> (ChangeAnnouncement?, isSettled: Bool) {
     await self.leases.announce(changes(), in: term)

@@ -44,7 +44,7 @@ package struct DomainMount: Sendable {
   /// How to copy the files to this machine, for times without a connection; nil for no copies. Must be nil with
   /// ``decryptsLocally``.
   package var offline: OfflineMountOptions?
-  /// Whether to cache names and attributes under leases. Only for a mount without ``cacheTime``, ``offline`` and
+  /// Whether to cache names and attributes under leases. Only for a mount without ``cacheTime`` and
   /// ``decryptsLocally``.
   package var usesLeases = true
   package var cacheTime = Duration.zero
@@ -104,19 +104,21 @@ package struct DomainMount: Sendable {
         note: note)
       return try await self.run(filesystem, backgroundWork, device, client, ready)
     }
+    let usesLeases = self.usesLeases && self.cacheTime == .zero && caller != .anonymous
+    let leases = usesLeases ? MountLeases(client, root: self.root, self.cacheSize, backgroundWork) : nil
     if let offline {
-      return try await self.withOfflineTree(client, offline, backgroundWork, note: note) { tree, status in
+      return try await self.withOfflineTree(client, offline, backgroundWork, leases: leases, note: note) {
+        tree, status in
         let device = try await FUSEMount.make(at: self.mountPoint, options)
         let filesystem = MountedTree(
-          tree, treeOptions, backgroundWork, tellKernel: { await device.notifyOnThreadPool($0) }, note: note)
+          tree, treeOptions, backgroundWork, kernelCache: device, tellKernel: { await device.notifyOnThreadPool($0) },
+          note: note)
         try await self.run(filesystem, backgroundWork, device, client, offlineStatus: status, ready)
       }
     }
     _ = try await client.listPage(self.root.description, count: 1)
     if self.storesLocalOwners, !self.isReadOnly { try await self.requireUnixAttributeSupport(client) }
     let device = try await FUSEMount.make(at: self.mountPoint, options)
-    let usesLeases = self.usesLeases && self.cacheTime == .zero && caller != .anonymous
-    let leases = usesLeases ? MountLeases(client, root: self.root, self.cacheSize, backgroundWork) : nil
     func serve(_ tree: some DomainTree) async throws {
       let filesystem = MountedTree(
         tree, treeOptions, backgroundWork, kernelCache: device, tellKernel: { await device.notifyOnThreadPool($0) },

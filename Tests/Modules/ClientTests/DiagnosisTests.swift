@@ -370,6 +370,14 @@ struct DiagnosisTests {
       Self.diagnosis([process(.unimplemented)]), [(.info, "/node1 is waiting to become a member of its cluster")])
   }
 
+  @Test("An incomplete examination is never well")
+  func gaps() {
+    let diagnosis = Self.diagnosis((1...3).map { Self.process(Self.status($0)) }) {
+      $0.gaps = ["tasks were not checked"]
+    }
+    self.expect(diagnosis, [(.warning, "the examination is incomplete: tasks were not checked")])
+  }
+
   @Test("A wrong clock is found if more than half of the clocks agree")
   func clocks() {
     func diagnosis(_ leads: Duration...) -> Diagnosis {

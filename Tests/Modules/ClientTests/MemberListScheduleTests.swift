@@ -19,6 +19,15 @@ struct MemberListScheduleTests {
     }
   }
 
+  @Test("A cluster that has had no calls since the last read is not read again")
+  func unused() {
+    var schedule = MemberListSchedule()
+    let now = ContinuousClock.now
+    schedule.record(.unchanged, at: now, callCount: 3)
+    #expect(!schedule.isDue(at: now + .seconds(600), callCount: 3))
+    #expect(schedule.isDue(at: now + .seconds(600), callCount: 4))
+  }
+
   @Test("The pause doubles up to a minute, and is short again after a change or a failure")
   func pauses() throws {
     let quiet = [MemberListSchedule.Outcome](repeating: .unchanged, count: 7)

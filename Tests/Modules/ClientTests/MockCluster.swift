@@ -1003,6 +1003,12 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
     throw RPCError(code: .unimplemented, message: "")
   }
 
+  func findEntries(
+    request: Blocktree_V1_FindEntriesRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_FindEntriesResponse {
+    throw RPCError(code: .unimplemented, message: "")
+  }
+
   func listTasks(
     request: Blocktree_V1_ListTasksRequest, context: ServerContext
   ) async throws -> Blocktree_V1_ListTasksResponse {

@@ -311,6 +311,11 @@ struct GatedVolume: Volume {
     return try await self.base.shares(of: person, for: self.caller)
   }
 
+  func use(of key: Digest32?, for process: VerifiedCredential) async throws(SectorError) -> KeyUse {
+    try self.gate.reach()
+    return try await self.base.use(of: key, for: self.caller)
+  }
+
   func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]? {
     try self.gate.reach()
     return try await self.base.quotaSettings(for: self.caller)

@@ -359,6 +359,20 @@ struct RevocationTests {
     }
   }
 
+  @Test("Resealing a small file takes one commit")
+  func commitsForSmallFiles() async throws {
+    try await withBob { _, filesystem, _ in
+      try await filesystem.makeDirectory("/d")
+      for number in 0..<50 { try await filesystem.put("/d/\(number)", [UInt8](repeating: 7, count: 5_000)) }
+      try await filesystem.grantKey("/d")
+      let before = filesystem.group.status().appliedIndex
+      #expect(try await filesystem.run(try await filesystem.revokeKey("/d")) == "")
+      #expect(filesystem.group.status().appliedIndex - before <= 60)
+      #expect(try await !filesystem.isAnythingFormer("/d/7"))
+      #expect(try await filesystem.get("/d/7") == [UInt8](repeating: 7, count: 5_000))
+    }
+  }
+
   @Test("The last key of an isolated directory cannot be revoked, and isolating needs a key holder")
   func lastReader() async throws {
     try await withBob { _, filesystem, _ in
@@ -442,6 +456,67 @@ struct FileKeyTests {
       #expect(try await filesystem.record("/docs/a").attributes.part.readcaps.isEmpty)
       let file = try await filesystem.id("/docs/a")
       #expect(try await holder.explore(file, in: filesystem.group)[file]?.isEmpty == true)
+    }
+  }
+
+  @Test("A removal replaces the key of a moved file, even if its readcap is long gone", arguments: [false, true])
+  func formerReadcap(removesDirectory: Bool) async throws {
+    try await withBob { _, filesystem, _ in
+      for name in ["/shared", "/private"] { try await filesystem.makeDirectory(name) }
+      try await filesystem.put("/shared/file", [UInt8](repeating: 7, count: 20_000))
+      try await filesystem.grantKey("/shared")
+      try await filesystem.move("/shared/file", to: "/private/file")
+      if removesDirectory {
+        try await filesystem.remove("/shared")
+      } else {
+        #expect(try await filesystem.run(filesystem.revokeKey("/shared")) == "")
+      }
+      #expect(try await filesystem.isAnythingFormer("/private"))
+      try await filesystem.remove("/people/bob")
+      #expect(try await filesystem.run(filesystem.unfinishedTasks().first { $0.record.revokedPrincipal != nil }) == "")
+      #expect(try await !filesystem.isAnythingFormer("/private"))
+    }
+  }
+
+  @Test(
+    "A removal reads no file of a site unless the user had a key, and waits for a silent site",
+    arguments: [false, true])
+  func removalAsksSites(hadKey: Bool) async throws {
+    try await DelegatedSite.with(services: [.sector]) { site in
+      let root = site.rootFilesystem
+      try await root.add(site.domain.principal(.user, "/ann"))
+      try await root.put("/site/file", [1])
+      if hadKey { try await root.grantKey("/site/file", to: path("/ann")) }
+      try await root.remove("/ann")
+      let task = try #require(root.unfinishedTasks().first)
+      site.siteGate.cutOff()
+      for _ in 0..<2 {
+        await #expect(throws: FilesystemError.sector(.unreachable(DelegatedSite.generation))) {
+          try await root.run(task)
+        }
+        #expect(task.figures.inodesTotal == 0)
+      }
+      site.siteGate.open()
+      #expect(try await root.run(task) == "")
+      #expect((task.figures.inodesTotal > 0) == hadKey)
+      #expect(try await root.record("/site/file").attributes.part.readcaps.isEmpty)
+    }
+  }
+
+  @Test("A grant that a removal overtakes is withdrawn")
+  func grantDuringRemoval() async throws {
+    try await DelegatedSite.with(services: [.sector]) { site in
+      let root = site.rootFilesystem
+      try await root.add(site.domain.principal(.user, "/ann"))
+      try await root.put("/site/file", [1])
+      // The grant has read the credential when it first asks the site.
+      site.siteGate.interrupt(after: 0) {
+        try? await root.remove("/ann")
+        for task in root.unfinishedTasks() where (try? await root.run(task)) != nil { try? await root.cancel(task) }
+      }
+      await #expect(throws: FilesystemError.notFound) { try await root.grantKey("/site/file", to: path("/ann")) }
+      #expect(try await root.run(root.unfinishedTasks().first) == "")
+      #expect(try await root.record("/site/file").attributes.part.readcaps.isEmpty)
     }
   }
 

@@ -495,6 +495,22 @@ struct TrashTests {
     }
   }
 
+  @Test("Expired files share commits")
+  func expiryInBatches() async throws {
+    try await InProcessDomain.withFilesystem { _, filesystem in
+      try await filesystem.keep("/", for: Self.month)
+      for number in 0..<100 {
+        try await filesystem.put("/\(number)", [1])
+        _ = try await filesystem.discard("/\(number)")
+      }
+      let before = filesystem.group.status().appliedIndex
+      var scan = TrashScan(filesystem, TrashClock(now: filesystem.now() / 1_000_000_000 + 31 * 86_400), visiting: nil)
+      try await scan.countAndPurge()
+      #expect(scan.removedCount == 100 && filesystem.group.status().appliedIndex - before <= 4)
+      #expect(try await filesystem.trashed("/").isEmpty)
+    }
+  }
+
   @Test("The trash works in a delegated directory, and survives a drain")
   func delegated() async throws {
     try await DelegatedSite.with { site in

@@ -46,6 +46,30 @@ struct WatchedNamesTests {
     #expect(added.isEmpty && removed.isEmpty)
   }
 
+  @Test("Watches share one reading of each version, and none gets changes beyond the version that it asks for")
+  func sharedChanges() async throws {
+    let (shared, versions) = (
+      SharedNameChanges(), [["x": 11], ["x": 11, "y": 12], ["y": 13, "z": 14]] as [[String: UInt64]]
+    )
+    var readCount = 0
+    func changes(_ from: UInt64, _ to: UInt64) async throws -> [String: UInt64?]? {
+      let entries = try Self.entries(versions[Int(to) - 2])
+      let content = ContentPart(
+        fileID: Self.file(10), version: Version(to), size: 1 << 20, sectorSize: 4_096, contentID: [], modified: 0)
+      let found = try await shared.changes(in: content, since: Version(from)) {
+        readCount += 1
+        return entries
+      }
+      return found.map { Dictionary(uniqueKeysWithValues: $0.map { ("\($0.key)", $0.value?.fileID.inode.rawValue) }) }
+    }
+    #expect(try await changes(1, 2) == nil)
+    for _ in 0..<30 { #expect(try await changes(2, 3) == ["y": 12]) }
+    #expect(try await changes(2, 4) == ["x": nil, "y": 13, "z": 14])
+    #expect(try await changes(2, 3) == ["y": 12])
+    #expect(try await changes(1, 4) == nil)
+    #expect(readCount == 3)
+  }
+
   @Test("A file can have several names")
   func links() throws {
     var names = WatchedNames(root: Self.file(10), at: path("/"), in: .root)

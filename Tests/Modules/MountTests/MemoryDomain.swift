@@ -85,6 +85,8 @@ final class MemoryDomain: PreparedFileTree {
   let refusedContents = Mutex<Set<[UInt8]>>([])
   /// Whether listings lack descriptions, as if the files' cluster were down.
   let omitsInfo = Mutex(false)
+  /// Whether `read` is refused, as after a change of a directory above.
+  let refusesReads = Mutex(false)
 
   fileprivate func requireRoom(for bytes: [UInt8], in file: Inode? = nil) throws {
     if !bytes.isEmpty, file?.info.size ?? 0 == 0, self.filledFileCount >= self.quota.withLock({ $0 }) ?? .max {
@@ -263,7 +265,9 @@ final class MemoryDomain: PreparedFileTree {
   func read(_ path: some MemoryPlace, count: Int) async throws -> FileBytes {
     try await self.enter("read")
     let inode = try self.find(path)
-    guard inode.info.mode.rawValue & 0o400 != 0 else { throw Self.error(.permissionDenied, .permissionDenied) }
+    guard inode.info.mode.rawValue & 0o400 != 0, !self.refusesReads.withLock({ $0 }) else {
+      throw Self.error(.permissionDenied, .permissionDenied)
+    }
     return inode.read(at: 0, count: count)
   }
 

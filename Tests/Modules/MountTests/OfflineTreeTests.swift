@@ -180,6 +180,20 @@ struct OfflineTreeTests {
     }
   }
 
+  @Test("A new session checks one of the unchanged files with equal permissions, and all if that is refused")
+  func unchangedFiles() async throws {
+    let kept = try KeptDomain()
+    for number in 0..<20 { try await kept.write("text", to: "/\(number)") }
+    try await kept.synchronized { _ in }
+    var before = kept.domain.count("read")
+    try await kept.synchronized { #expect($0.status.keptFileCount == 20) }
+    #expect(kept.domain.count("read") - before == 1)
+    before = kept.domain.count("read")
+    kept.domain.refusesReads.withLock { $0 = true }
+    try await kept.synchronized { #expect($0.status.keptFileCount == 0) }
+    #expect(kept.domain.count("read") - before == 20)
+  }
+
   @Test("Files beyond the limit are reported, and all others are kept")
   func limit() async throws {
     let kept = try KeptDomain(limit: 20_000)

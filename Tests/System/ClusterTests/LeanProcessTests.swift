@@ -21,8 +21,8 @@ struct LeanProcessTests {
     let each = try await Self.count { _ = try await $0.write(Self.content, to: Self.path) }
     // Usually about 970.
     #expect(each.allocations < 1_200)
-    // One each to the log, to the event loop, which the disk's thread wakes, and to the connection.
-    #expect(each.writes < 4)
+    // One each to the log, to its mark, to the event loop, which the disk's thread wakes, and to the connection.
+    #expect(each.writes < 5)
     #expect(each.syncs < 1.5)
   }
 

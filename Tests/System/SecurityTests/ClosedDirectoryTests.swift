@@ -160,6 +160,9 @@ extension TableTests {
     PathCall("FilesystemService/ChangeShare") { path in Blocktree_V1_ChangeShareRequest.with { $0.path = path } },
     PathCall("FilesystemService/Drain") { path in Blocktree_V1_DrainRequest.with { $0.path = path } },
     PathCall("FilesystemService/ListShares") { path in Blocktree_V1_ListSharesRequest.with { $0.path = path } },
+    PathCall("FilesystemService/FindEntries") { path in
+      Blocktree_V1_FindEntriesRequest.with { ($0.path, $0.subject) = (path, .credentials) }
+    },
     PathCall("FilesystemService/ListTasks") { path in Blocktree_V1_ListTasksRequest.with { $0.path = path } },
     PathCall("DiscoveryService/Find") { path in
       Blocktree_V1_FindRequest.with {

@@ -76,6 +76,7 @@ package struct RoutedAPI: ByteCallee {
     case "CancelUpload": try await request.route(by: \Blocktree_V1_CancelUploadRequest.path)
     case "ListTasks": try await request.route(by: \Blocktree_V1_ListTasksRequest.path)
     case "ListShares": try await request.route(by: \Blocktree_V1_ListSharesRequest.path)
+    case "FindEntries": try await request.route(by: \Blocktree_V1_FindEntriesRequest.path)
     case "LockFile": try await request.pass(toNodeOf: request.decoded(Blocktree_V1_LockFileRequest.self).openFile)
     case "FindFileLock":
       try await request.pass(toNodeOf: request.decoded(Blocktree_V1_FindFileLockRequest.self).openFile)

@@ -4,7 +4,7 @@ public import BlocktreeSchema
 internal import GRPCCore
 internal import SwiftProtobuf
 internal import Transport
-internal import Trust
+package import Trust
 
 /// The state of a cluster: the view of its leader, and the status of each member.
 public struct ClusterOverview: Sendable {
@@ -45,6 +45,8 @@ public struct ClusterClient: Sendable {
   public var timeout: Duration?
 
   var core: ClientRouter { self.client.core }
+  /// The directory that the cluster serves.
+  package var home: TreePath { self.cluster.home }
 
   /// Time limit to connect to a member on the loopback interface and get its answer. Other members get 15 seconds.
   /// Both limits grow with the round trip to the cluster.

@@ -75,7 +75,7 @@ extension Client {
     guard case .failure(let fault) = direct, fault.mayBeReachableByOthers, let path, self.profile.caller != nil else {
       return direct
     }
-    return await self.examineOverAssistedConnection(path, addresses, limit).map { .success($0) } ?? direct
+    return await self.examineOverAssistedConnection(path, addresses, limit) ?? direct
   }
 
   private func dialAndExamine(_ path: TreePath?, _ addresses: [NetworkAddress], _ limit: Duration) async
@@ -117,13 +117,16 @@ extension Client {
     }
   }
 
-  /// Connects with the help of other processes; nil if that fails.
+  /// Connects with the help of other processes; nil if that fails for another reason than a full relay.
   private func examineOverAssistedConnection(_ path: TreePath, _ addresses: [String], _ limit: Duration) async
-    -> ProcessExamination?
+    -> ExaminationResult?
   {
-    try? await withTimeout(limit) { () -> ProcessExamination? in
+    try? await withTimeout(limit) { () -> ExaminationResult? in
       let process = FoundProcess(path: path.description, services: [], addresses: addresses)
-      guard let connection = try? await self.connection(to: process) else { return nil }
+      let connection: NodeConnection
+      do { connection = try await self.connect(to: path, published: addresses) } catch {
+        return (error as? ConnectionError).map(ConnectionFault.init) == .relayFull ? .failure(.relayFull) : nil
+      }
       let link = await self.ownConnections().first { $0.peer == process.path }
       let way: ProcessExamination.ConnectionRoute =
         switch link?.kind {
@@ -131,7 +134,7 @@ extension Client {
         case .reversed, .kept: .calledBack
         default: .dialled
         }
-      return await Self.ask(connection, way, limit)
+      return .success(await Self.ask(connection, way, limit))
     }
   }
 

@@ -79,6 +79,8 @@ struct ClientCallPolicy: CallPolicy {
         self.cluster.learn(KnownProcess(path: path, addresses: [place.address]))
       }
     }
+    // Wait for room, as for a network that is down.
+    if error.dialFailure?.isRelayFull == true { self.suspectsNetwork = true }
     // A program that starts without a network learns of that at once.
     if error.isTimeout || error.isNetworkDown && self.cluster.hasConnected { self.suspectsNetwork = true }
   }

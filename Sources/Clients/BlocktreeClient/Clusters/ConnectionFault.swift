@@ -23,6 +23,8 @@ package enum ConnectionFault: Error, Hashable, Sendable {
   case otherProcess(String)
   /// The program that answers there is not a process of the domain.
   case notInDomain
+  /// The process needs a relay, which is at one of its limits.
+  case relayFull
   /// No address is known.
   case noAddress
   /// Any other problem, as a text for people.
@@ -31,6 +33,10 @@ package enum ConnectionFault: Error, Hashable, Sendable {
   package init(_ error: ConnectionError) {
     if error.isOwnCertificateRejected {
       self = .callerRefused
+      return
+    }
+    if error.dialFailure?.isRelayFull == true {
+      self = .relayFull
       return
     }
     switch error.directError {
@@ -61,7 +67,7 @@ package enum ConnectionFault: Error, Hashable, Sendable {
   /// because their help does not change that.
   var mayBeReachableByOthers: Bool {
     switch self {
-    case .refused, .timedOut, .noRoute, .unknownHost, .noAddress, .other, .notInDomain, .otherProcess: true
+    case .refused, .timedOut, .noRoute, .unknownHost, .noAddress, .other, .notInDomain, .otherProcess, .relayFull: true
     case .expired, .notYetValid, .callerRefused: false
     }
   }

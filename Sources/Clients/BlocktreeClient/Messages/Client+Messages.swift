@@ -285,15 +285,19 @@ extension Client {
   /// Connects to a process; nil if it answers at none of its addresses.
   func connection(to process: FoundProcess) async throws -> NodeConnection? {
     guard let path = try? TreePath(parsing: process.path) else { return nil }
+    do { return try await self.connect(to: path, published: process.addresses) } catch {
+      try Task.checkCancellation()
+      return nil
+    }
+  }
+
+  func connect(to path: TreePath, published addresses: [String]) async throws -> NodeConnection {
     // Reuse any open connection to the process, even if it was opened differently or the addresses have changed.
     let open = self.core.shared.pool.connections.first { $0.peer.path == path && $0.isUsable }
     if let open { return open }
     let endpoints: [Profile.StartingPoint] = Profile.StartingPoint.all(
-      of: path, published: process.addresses, known: self.core.clusters.flatMap(\.endpoints))
-    do { return try await DialRace.connect(toAnyOf: endpoints, in: self.core.shared.pool).connection } catch {
-      try Task.checkCancellation()
-      return nil
-    }
+      of: path, published: addresses, known: self.core.clusters.flatMap(\.endpoints))
+    return try await DialRace.connect(toAnyOf: endpoints, in: self.core.shared.pool).connection
   }
 
   // MARK: Hosting

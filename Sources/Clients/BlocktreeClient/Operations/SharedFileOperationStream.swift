@@ -23,7 +23,7 @@ final class SharedFileOperationStream: Sendable {
   /// A stream without operations ends after this time. Programs that keep files open renew their leases more often, so
   /// this matters for programs that open, write and close a file now and then. Streams must end at some time: a
   /// connection with a stream is never idle, and uses one of the process's connection slots.
-  private static let idleTime = Duration.seconds(60)
+  private static let idleTime = Duration.seconds(10)
   private static let idleCheckInterval = Duration.seconds(5)
 
   private let connection: NodeConnection

@@ -12,7 +12,8 @@ extension ClientRouter {
   private static var finalCheckTimeout: Duration { .seconds(1) }
 
   /// Regularly reads the members of known clusters. The profile may name only one process, and if that one is gone, the
-  /// client could not find the others any more.
+  /// client could not find the others any more. Other clusters can be found from there, so they are read only while
+  /// they are in use. Their connections can then become idle, and close.
   func runMemberListRefresh() async {
     var schedules: [ObjectIdentifier: MemberListSchedule] = [:]
     while (try? await Task.sleep(for: Self.memberListCheckInterval)) != nil {
@@ -20,14 +21,17 @@ extension ClientRouter {
       let clusters = self.isAnonymous ? [] : self.clusters
       let now = ContinuousClock.now
       schedules = schedules.filter { entry in clusters.contains { ObjectIdentifier($0) == entry.key } }
-      await withTaskGroup(of: (ObjectIdentifier, MemberListSchedule.Outcome).self) { group in
+      let own: Set<TreePath> = Set([self.defaultCluster.home] + self.profile.startingPoints.compactMap(\.path?.parent))
+      await withTaskGroup(of: (ObjectIdentifier, MemberListSchedule.Outcome, UInt64?).self) { group in
         for cluster in clusters {
-          guard schedules[ObjectIdentifier(cluster)]?.isDue(at: now) ?? true, let connection = cluster.openConnection
+          let callCount: UInt64? = own.contains(cluster.home) ? nil : cluster.pendingCalls.snapshot.endedCount
+          guard schedules[ObjectIdentifier(cluster)]?.isDue(at: now, callCount: callCount) ?? true,
+            let connection = cluster.openConnection
           else { continue }
-          group.addTask { (ObjectIdentifier(cluster), await cluster.learnMembers(over: connection)) }
+          group.addTask { (ObjectIdentifier(cluster), await cluster.learnMembers(over: connection), callCount) }
         }
-        for await (cluster, outcome) in group {
-          schedules[cluster, default: MemberListSchedule()].record(outcome, at: now)
+        for await (cluster, outcome, callCount) in group {
+          schedules[cluster, default: MemberListSchedule()].record(outcome, at: now, callCount: callCount)
         }
       }
       await self.shared.memory?.save()

@@ -21,10 +21,16 @@ struct MemberListSchedule {
 
   private var lastRead: ContinuousClock.Instant?
   private var pause = Duration.zero
+  private var callCountAtLastRead: UInt64?
 
-  func isDue(at now: ContinuousClock.Instant) -> Bool { self.lastRead.map { now - $0 >= self.pause } ?? true }
+  /// - Parameter callCount: the number of calls that the cluster has answered; nil to read even if it is not in use.
+  func isDue(at now: ContinuousClock.Instant, callCount: UInt64? = nil) -> Bool {
+    if let callCount, callCount == self.callCountAtLastRead { return false }
+    return self.lastRead.map { now - $0 >= self.pause } ?? true
+  }
 
-  mutating func record(_ outcome: Outcome, at now: ContinuousClock.Instant) {
+  mutating func record(_ outcome: Outcome, at now: ContinuousClock.Instant, callCount: UInt64? = nil) {
+    self.callCountAtLastRead = callCount
     let limit =
       switch outcome {
       case .changed: Self.pauseMin

@@ -47,6 +47,8 @@ final class SharedClientState: Sendable {
 
   /// The longest pause before connecting again to a process that could not be reached.
   private static let maxBackoff: Duration = .milliseconds(500)
+  /// A helper is needed only while connections are being made.
+  private static let helperIdleTimeout: Duration = .seconds(10)
 
   init(
     _ profile: Profile, _ configuration: ClientConfiguration, now: @escaping @Sendable () -> RouteTime
@@ -82,9 +84,11 @@ final class SharedClientState: Sendable {
     let (links, helpers) = (self.links, ConnectionHelperFinder())
     self.helperFinder = helpers
     func makeBroker(_ linkLimits: LinkLimits, helpers: @escaping LinkBroker.FindHelpers) -> LinkBroker? {
-      identity.map { identity in
+      var helperLimits: TransportLimits = limits
+      helperLimits.clientIdleTimeout = Self.helperIdleTimeout
+      return identity.map { identity in
         LinkBroker(
-          identity, dialer: Dialer(security, group: eventLoop, limits: limits, links: links), limits: linkLimits,
+          identity, dialer: Dialer(security, group: eventLoop, limits: helperLimits, links: links), limits: linkLimits,
           nowMilliseconds: { UInt64(clamping: Timestamp.now.nanoseconds / 1_000_000) }, helpers: helpers)
       }
     }

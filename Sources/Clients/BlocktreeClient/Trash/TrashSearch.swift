@@ -3,8 +3,8 @@
 private import Synchronization
 package import Trust
 
-/// Finds items in the trash. They remain in their directories, so the search visits these directories, including
-/// removed ones.
+/// Finds items in the trash. They remain in their directories, so the search lists these directories, including removed
+/// ones.
 package struct TrashSearch: Sendable {
   package struct Findings: Sendable {
     /// The most recently removed file comes last.
@@ -37,8 +37,6 @@ package struct TrashSearch: Sendable {
     var error: BlocktreeError?
     var isPartial: Bool = false
     var hasEntries: Bool = false
-    /// Whether the caller may not list the entries outside the trash.
-    var isClosed: Bool = false
     var subdirectories: [String] = []
     /// The original paths of items whose names belong to other entries now.
     var takenPaths: Set<TreePath> = []
@@ -65,24 +63,57 @@ package struct TrashSearch: Sendable {
   /// The items that were removed from a path, and if it is a directory, all items below it.
   ///
   /// - Parameter shares: finds the caller's shared folders, so that the search continues below closed directories.
-  package func all(atOrBelow text: String, shares: () async -> [String] = { [] }) async throws -> Findings {
+  package func all(atOrBelow text: String, asking client: Client, shares: () async -> [String] = { [] }) async throws
+    -> Findings
+  {
     let path = try self.operations.parsedPath(text)
     let isDirectory = try await self.operations.statIfPresent(path, followsLink: true)?.type == .directory
     let exact = try await self.all(at: text)
     guard isDirectory else { return exact }
-    var listings: [TreePath: Listing] = try await self.walk(path, originally: path)
-    if listings.values.contains(where: \.isClosed) {
-      for folder in try await shares().map(self.operations.parsedPath).sorted()
-      where path.isAncestor(of: folder) && listings[folder] == nil {
-        listings.merge(try await self.walk(folder, originally: folder)) { first, _ in first }
+    var listings: [TreePath: Listing] = try await self.listingsWithTrash(below: [path], asking: client)
+    let closed: [TreePath] = listings.filter { $0.value.error?.reason == .permissionDenied }.map(\.key)
+    var folders: [TreePath] = []
+    if !closed.isEmpty {
+      folders = try await shares().map(self.operations.parsedPath).filter { folder in
+        closed.contains { $0.isAncestor(of: folder) }
       }
+      listings.merge(try await self.listingsWithTrash(below: folders, asking: client)) { first, _ in first }
     }
     // Report a directory that cannot be listed at all as an error.
-    if listings.count == 1 { _ = try await self.operations.listPage(text, count: 1) }
+    if listings[path]?.error != nil, folders.isEmpty { _ = try await self.operations.listPage(text, count: 1) }
     var findings = Findings(files: exact.files.filter { $0.removedWith == nil }, unsearched: exact.unreadable)
     for listing in listings.values { findings.add(listing.trash, from: listing) }
     findings.files.sort(by: TrashedFile.isOlder)
     return findings
+  }
+
+  /// The listings with items or errors at and below some directories, also in removed ones. The keys are the current
+  /// paths.
+  private func listingsWithTrash(below tops: [TreePath], asking client: Client) async throws -> [TreePath: Listing] {
+    let listings: Mutex<[TreePath: Listing]> = Mutex([:])
+    var level: [Directory] = tops.map { Directory(originalPath: $0, currentPath: $0) }
+    while !level.isEmpty {
+      let originals: [TreePath: TreePath] = Dictionary(level.map { ($0.currentPath, $0.originalPath) }) { $1 }
+      func directory(at path: TreePath) -> Directory {
+        guard let top = (path.ancestors + [path]).filter({ originals[$0] != nil }).max(), let original = originals[top]
+        else { return Directory(originalPath: path, currentPath: path) }
+        return Directory(
+          originalPath: TreePath(found: original.components + path.components.dropFirst(top.depth)), currentPath: path)
+      }
+      let found: TreeSearch.Findings = try await TreeSearch(client, for: .trash).run(from: Array(originals.keys))
+      let removed: Mutex<[Directory]> = Mutex([])
+      try await Parallel.forEach(found.trashDirectories.map(directory), limit: Self.parallelCount) { directory in
+        let listing: Listing = try await self.listing(of: directory)
+        listings.withLock { $0[directory.currentPath] = listing }
+        removed.withLock { $0 += Self.directories(among: listing.trash) }
+      }
+      for (path, error) in found.failures where error.reason != .notFound {
+        let empty: Listing = Listing(originalPath: directory(at: path).originalPath)
+        listings.withLock { $0[path, default: empty].error = error }
+      }
+      level = removed.withLock { $0 }
+    }
+    return listings.withLock { $0 }
   }
 
   /// The removed files and versions that had a path, and the files there that went to the trash with a directory.
@@ -235,7 +266,6 @@ package struct TrashSearch: Sendable {
       }
     } catch let error as BlocktreeError where error.affectsOneFile {
       if error.reason != .notFound { listing.error = error }
-      listing.isClosed = error.reason == .permissionDenied
     }
     return listing
   }

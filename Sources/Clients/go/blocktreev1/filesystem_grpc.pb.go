@@ -302,6 +302,11 @@ type FilesystemServiceClient interface {
 	//
 	// For applications; only reads. Local endpoint: routed.
 	ListShares(ctx context.Context, in *ListSharesRequest, opts ...grpc.CallOption) (*ListSharesResponse, error)
+	// Finds the credential files, or the directories with a trash, at or below a directory. The results are those of a
+	// walk with List, and need the same permissions. The search does not enter other clusters, but names them.
+	//
+	// For applications; only reads. Local endpoint: routed.
+	FindEntries(ctx context.Context, in *FindEntriesRequest, opts ...grpc.CallOption) (*FindEntriesResponse, error)
 	// Adds a credential file to the tree, or replaces an older one. An authority above its path must have signed it, and
 	// the caller needs permission to write its directory.
 	//
@@ -772,6 +777,15 @@ func (c *filesystemServiceClient) ListShares(ctx context.Context, in *ListShares
 	return out, nil
 }
 
+func (c *filesystemServiceClient) FindEntries(ctx context.Context, in *FindEntriesRequest, opts ...grpc.CallOption) (*FindEntriesResponse, error) {
+	out := new(FindEntriesResponse)
+	err := c.cc.Invoke(ctx, "/blocktree.v1.FilesystemService/FindEntries", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *filesystemServiceClient) AddCredential(ctx context.Context, in *AddCredentialRequest, opts ...grpc.CallOption) (*AddCredentialResponse, error) {
 	out := new(AddCredentialResponse)
 	err := c.cc.Invoke(ctx, "/blocktree.v1.FilesystemService/AddCredential", in, out, opts...)
@@ -1070,6 +1084,11 @@ type FilesystemServiceServer interface {
 	//
 	// For applications; only reads. Local endpoint: routed.
 	ListShares(context.Context, *ListSharesRequest) (*ListSharesResponse, error)
+	// Finds the credential files, or the directories with a trash, at or below a directory. The results are those of a
+	// walk with List, and need the same permissions. The search does not enter other clusters, but names them.
+	//
+	// For applications; only reads. Local endpoint: routed.
+	FindEntries(context.Context, *FindEntriesRequest) (*FindEntriesResponse, error)
 	// Adds a credential file to the tree, or replaces an older one. An authority above its path must have signed it, and
 	// the caller needs permission to write its directory.
 	//
@@ -1189,6 +1208,9 @@ func (UnimplementedFilesystemServiceServer) ListTasks(context.Context, *ListTask
 }
 func (UnimplementedFilesystemServiceServer) ListShares(context.Context, *ListSharesRequest) (*ListSharesResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method ListShares not implemented")
+}
+func (UnimplementedFilesystemServiceServer) FindEntries(context.Context, *FindEntriesRequest) (*FindEntriesResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method FindEntries not implemented")
 }
 func (UnimplementedFilesystemServiceServer) AddCredential(context.Context, *AddCredentialRequest) (*AddCredentialResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method AddCredential not implemented")
@@ -1874,6 +1896,24 @@ func _FilesystemService_ListShares_Handler(srv interface{}, ctx context.Context,
 	return interceptor(ctx, in, info, handler)
 }
 
+func _FilesystemService_FindEntries_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FindEntriesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(FilesystemServiceServer).FindEntries(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/blocktree.v1.FilesystemService/FindEntries",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(FilesystemServiceServer).FindEntries(ctx, req.(*FindEntriesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _FilesystemService_AddCredential_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(AddCredentialRequest)
 	if err := dec(in); err != nil {
@@ -2011,6 +2051,10 @@ var _FilesystemService_serviceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListShares",
 			Handler:    _FilesystemService_ListShares_Handler,
+		},
+		{
+			MethodName: "FindEntries",
+			Handler:    _FilesystemService_FindEntries_Handler,
 		},
 		{
 			MethodName: "AddCredential",

@@ -131,6 +131,10 @@ type SectorServiceClient interface {
 	//
 	// For nodes only; only reads.
 	FindShares(ctx context.Context, in *FindSharesRequest, opts ...grpc.CallOption) (*FindSharesResponse, error)
+	// Tells whether the cluster has, or once had, a readcap for a key. Only for filesystem services.
+	//
+	// For nodes only; only reads.
+	FindKeyUse(ctx context.Context, in *FindKeyUseRequest, opts ...grpc.CallOption) (*FindKeyUseResponse, error)
 	// Returns the state of the service.
 	//
 	// For applications; only reads. Local endpoint: one node.
@@ -343,6 +347,15 @@ func (c *sectorServiceClient) FindShares(ctx context.Context, in *FindSharesRequ
 	return out, nil
 }
 
+func (c *sectorServiceClient) FindKeyUse(ctx context.Context, in *FindKeyUseRequest, opts ...grpc.CallOption) (*FindKeyUseResponse, error) {
+	out := new(FindKeyUseResponse)
+	err := c.cc.Invoke(ctx, "/blocktree.v1.SectorService/FindKeyUse", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *sectorServiceClient) Status(ctx context.Context, in *SectorServiceStatusRequest, opts ...grpc.CallOption) (*SectorServiceStatusResponse, error) {
 	out := new(SectorServiceStatusResponse)
 	err := c.cc.Invoke(ctx, "/blocktree.v1.SectorService/Status", in, out, opts...)
@@ -470,6 +483,10 @@ type SectorServiceServer interface {
 	//
 	// For nodes only; only reads.
 	FindShares(context.Context, *FindSharesRequest) (*FindSharesResponse, error)
+	// Tells whether the cluster has, or once had, a readcap for a key. Only for filesystem services.
+	//
+	// For nodes only; only reads.
+	FindKeyUse(context.Context, *FindKeyUseRequest) (*FindKeyUseResponse, error)
 	// Returns the state of the service.
 	//
 	// For applications; only reads. Local endpoint: one node.
@@ -531,6 +548,9 @@ func (UnimplementedSectorServiceServer) PrepareSharing(context.Context, *Prepare
 }
 func (UnimplementedSectorServiceServer) FindShares(context.Context, *FindSharesRequest) (*FindSharesResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method FindShares not implemented")
+}
+func (UnimplementedSectorServiceServer) FindKeyUse(context.Context, *FindKeyUseRequest) (*FindKeyUseResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method FindKeyUse not implemented")
 }
 func (UnimplementedSectorServiceServer) Status(context.Context, *SectorServiceStatusRequest) (*SectorServiceStatusResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Status not implemented")
@@ -865,6 +885,24 @@ func _SectorService_FindShares_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _SectorService_FindKeyUse_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FindKeyUseRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SectorServiceServer).FindKeyUse(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/blocktree.v1.SectorService/FindKeyUse",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SectorServiceServer).FindKeyUse(ctx, req.(*FindKeyUseRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _SectorService_Status_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SectorServiceStatusRequest)
 	if err := dec(in); err != nil {
@@ -946,6 +984,10 @@ var _SectorService_serviceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "FindShares",
 			Handler:    _SectorService_FindShares_Handler,
+		},
+		{
+			MethodName: "FindKeyUse",
+			Handler:    _SectorService_FindKeyUse_Handler,
 		},
 		{
 			MethodName: "Status",

@@ -177,7 +177,8 @@ package struct Dialer: Sendable {
       let channel = context.channel
       let state = ConnectionState(acceptance: opened.futureResult.map { _ in })
       let handler = try HTTP2Connection(
-        isServer: false, limits: self.limits, capabilities: self.capabilities, at: channel.eventLoop.now,
+        isServer: false, limits: self.limits.adjusted(for: kind), capabilities: self.capabilities,
+        at: channel.eventLoop.now,
         ending: { state.beginDraining() })
       try channel.pipeline.syncOperations.addHandler(handler)
       self.drainAtCertificateExpiry(channel, at: credential, state: state)

@@ -25,6 +25,7 @@ package final class ServedConnections: Sendable {
     var budgets: [TreePath: ReceiveBudget] = [:]
     var lastNumber: UInt64 = 0
     var isClosed = false
+    var lastWarningTime: ContinuousClock.Instant?
 
     /// Stops serving calls on a connection that is about to close, or has closed.
     mutating func stopServing(_ connection: ServerConnection) {
@@ -81,6 +82,26 @@ package final class ServedConnections: Sendable {
   /// The number of connections. A connection that is being closed counts as a handshake.
   package var counts: (handshakes: Int, open: Int) {
     self.state.withLock { ($0.channels.unestablishedCount, $0.open.count) }
+  }
+
+  package var countMax: Int { self.limits.maxConnections }
+
+  /// Whether both ends of another tunnel would be admitted now.
+  package var hasRoomForTunnel: Bool {
+    self.state.withLock { $0.shares.hasRoom(forTunnel: true, used: $0.channels.establishedCount + 1) }
+  }
+
+  /// Logs that a caller was refused at a limit. Logs at most once a minute, because refused callers retry.
+  package func logRefusal(of caller: String, atLimitOf resource: String) {
+    let isDue: Bool = self.state.withLock { state in
+      if let last = state.lastWarningTime, .now < last + .seconds(60) { return false }
+      state.lastWarningTime = .now
+      return true
+    }
+    guard isDue else { return }
+    self.logger.warning(
+      "refused a connection at a limit; raise limits.connections if this goes on",
+      metadata: ["caller": "\(caller)", "limit": "\(resource)"])
   }
 
   /// The identities of all open connections, in no order.
@@ -169,6 +190,9 @@ package final class ServedConnections: Sendable {
 
   private func refuse(_ channel: any Channel, _ error: any Error) {
     channel.close(promise: nil)
+    if case ConnectionError.tooManyConnections = error {
+      self.logRefusal(of: "\(channel.remoteAddress, default: "unknown")", atLimitOf: "connections")
+    }
     self.logger.debug(
       "connection refused",
       metadata: ["peer": "\(channel.remoteAddress, default: "unknown")", "error": "\(ReadableErrorText.of(error))"])
@@ -182,7 +206,7 @@ package final class ServedConnections: Sendable {
       let verification = PeerVerification(self.security)
       let handler = NIOSSLServerHandler(
         context: try self.security.serverContext(), customVerificationCallback: verification.callback)
-      let limits = self.limits.withSilenceTimeout(after: silence)
+      let limits = self.limits.adjusted(for: kind).withSilenceTimeout(after: silence)
       let guardian = HandshakeHandler(
         limits: limits, verification: verification, awaitsFirstBytes: false, opened: opened
       ) { credential, isReverse, context in

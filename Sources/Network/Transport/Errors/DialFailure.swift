@@ -35,6 +35,9 @@ package struct DialFailure: Sendable {
     self.laterError = error as? ConnectionError
   }
 
+  /// Whether a relay has refused to help, because it is at one of its limits.
+  package var isRelayFull: Bool { self.brokerError?.isRefusalByFullRelay ?? false }
+
   package static var timeout: DialFailure { DialFailure(ChannelError.connectTimeout(.zero)) }
 
   private static func causes(of error: any Error) -> [Cause] {
@@ -58,4 +61,9 @@ package struct DialFailure: Sendable {
     default: .other
     }
   }
+}
+
+extension StatusDetails {
+  /// For the error of a request for help with a connection.
+  package var isRefusalByFullRelay: Bool { self.reason == "LIMIT_REACHED" || self.reason == "TOO_MANY_CONNECTIONS" }
 }

@@ -41,6 +41,8 @@ extension Filesystem {
   /// The principals for whom a part of shared limits is reserved: the owners of the home and of the root directory.
   /// Empty if this process does not know them.
   package func ownersWithReservedCapacity() async -> Set<TreePath> {
+    // Background jobs ask all the time. Old copies are good enough, so an idle site need not keep them fresh.
+    if let copied = self.ancestors.owners { return [copied.homeOwner, copied.rootOwner] }
     guard let known = try? await self.knownOwners() else { return [] }
     return [known.homeOwner, known.rootOwner]
   }

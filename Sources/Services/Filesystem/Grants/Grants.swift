@@ -56,8 +56,25 @@ package struct Grants: Sendable {
       try await edit.complete(request.identifiedOperation, about: state.fileID)
       try await Self.replaceAccessEntry(of: state.fileID, for: subject, permission, &edit)
       if let readcap { try await ReadcapChanges.add(readcap, to: state.fileID, &edit) }
-      return try await self.core.commit(&edit)?[state.fileID].map { FileInfo($0) }
+      guard let committed = try await self.core.commit(&edit)?[state.fileID] else { return nil }
+      if let readcap,
+        !known.record.attributes.part.readcaps.contains(where: { $0.recipientKeyID == readcap.recipientKeyID })
+      {
+        try await self.withdrawIfRemoved(readcap, from: state.fileID, at: place.path)
+      }
+      return FileInfo(committed)
     }
+  }
+
+  /// Takes a new readcap back if its principal was removed during the grant. The removal may have missed it.
+  private func withdrawIfRemoved(_ readcap: Readcap, from file: FileID, at path: TreePath) async throws(FilesystemError)
+  {
+    let present: AgreementPublicKey? = await self.core.credential(of: readcap.principal)?.claims.agreementKey
+    if present.map({ Digest32(sha256: $0.x963Representation) }) == readcap.recipientKeyID { return }
+    let holder: TaskRecord.RevokedPrincipal = TaskRecord.RevokedPrincipal(
+      principal: readcap.principal, keyID: readcap.recipientKeyID)
+    _ = try await self.tasks.beginTask(.rekey, path, file, withdrawing: holder)
+    throw .notFound
   }
 
   /// Removes a principal or group from a file's access list. If the principal or its devices have the file's key, also

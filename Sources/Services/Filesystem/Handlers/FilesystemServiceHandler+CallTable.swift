@@ -44,6 +44,7 @@ extension FilesystemServiceHandler: CallTable {
       UnaryCall(Method.Drain.descriptor) { try await self.drain(request: $0, context: $1) },
       UnaryCall(Method.ListTasks.descriptor) { try await self.listTasks(request: $0, context: $1) },
       UnaryCall(Method.ListShares.descriptor) { try await self.listShares(request: $0, context: $1) },
+      UnaryCall(Method.FindEntries.descriptor) { try await self.findEntries(request: $0, context: $1) },
       UnaryCall(Method.AddCredential.descriptor) { try await self.addCredential(request: $0, context: $1) },
     ]
   }

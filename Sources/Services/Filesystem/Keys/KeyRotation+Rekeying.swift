@@ -22,6 +22,16 @@ extension KeyRotation {
         guard self.core.now() - task.started > Self.credentialRemovalTimeout else { throw .contended }
         return ""
       }
+    }
+    let runCount: Int = progress.requestedRunCount
+    let plan: RekeyPlan = try await RekeyPlan(progress, self.core)
+    if plan.step != .walk {
+      if plan.step == .skipWalk { try await self.removeOrphans(after: task) }
+      if let silence = plan.silence { throw silence }
+      return ""
+    }
+    progress.updateRekeyMemory { $0 = RekeyMemory() }
+    if let holder = task.revokedPrincipal {
       for _ in 0..<Self.rekeyRoundsMax {
         run.beginRound()
         progress.set(step: "withdrawing the keys of \(holder.principal)")
@@ -40,14 +50,18 @@ extension KeyRotation {
       if !run.keysOnly { progress.set(step: "sealing anew") }
       try await run.resealTree(at: task.file)
       if run.skippedNoChangingFile {
-        if let holder = task.revokedPrincipal {
-          try await DeviceCredentials(keys: self).removeOrphans(of: holder.principal)
-        }
+        try await self.removeOrphans(after: task)
+        if progress.requestedRunCount == runCount { progress.updateRekeyMemory { $0.missed = run.missedClusters } }
         try run.throwIfUnreachable()
         return [withdrawn, run.problem].filter { !$0.isEmpty }.joined(separator: "; ")
       }
     }
     throw .contended
+  }
+
+  private func removeOrphans(after task: TaskRecord) async throws(FilesystemError) {
+    guard let holder = task.revokedPrincipal else { return }
+    try await DeviceCredentials(keys: self).removeOrphans(of: holder.principal)
   }
 
   private static let rekeyRoundsMax = 4
@@ -69,6 +83,8 @@ private struct RekeyRun {
   private(set) var skippedNoChangingFile = true
   /// The first error about a cluster that could not be reached. Stays set in later rounds.
   private var unreachableError: FilesystemError?
+  /// The cluster of each such error; nil for one that has answered, but could not serve.
+  private var outages: Set<Generation?> = []
 
   init(keys: KeyRotation, progress: TaskProgress) {
     self.keys = keys
@@ -97,6 +113,9 @@ private struct RekeyRun {
     self.problemCount = 0
   }
 
+  /// The clusters that could not be reached. Empty if the run must be repeated even without them.
+  var missedClusters: Set<Generation> { self.outages.contains(nil) ? [] : Set(self.outages.compactMap(\.self)) }
+
   /// Throws if a cluster could not be reached.
   func throwIfUnreachable() throws(FilesystemError) { if let unreachableError { throw unreachableError } }
 
@@ -105,8 +124,13 @@ private struct RekeyRun {
     // The task was stopped. End this run.
     case .taskStopped: throw error
     // Skip unreachable files now, so that they do not delay the others.
-    case .parentUnreachable, .sector(.unreachable), .sector(.frozen), .sector(.busy), .sector(.notServing):
+    case _ where error.isOutage:
       self.unreachableError = self.unreachableError ?? error
+      if case .sector(.unreachable(let generation)) = error {
+        self.outages.insert(generation)
+      } else {
+        self.outages.insert(nil)
+      }
       return
     case .sector(.dataLoss): break
     case .sector: throw error
@@ -377,12 +401,17 @@ extension KeyRotation {
           at: indexes.upperBound - 1, of: content, tree: &change.tree, version: version)
         return .nothing(next: end ?? indexes.upperBound)
       }
+      // Drop the former keys in the same commit if these are the last sectors that need them.
+      let rest: Range<UInt64> = run.upperBound..<indexes.upperBound
+      let following: Range<UInt64>? = try Self.firstRangeWithFormerKey(in: rest, of: change, byteCountMax: byteCountMax)
+      let isLast: Bool = following == nil && indexes.upperBound == content.sectorCount
       let size = UInt64(content.sectorSize)
       let bytes = run.lowerBound * size..<min(run.upperBound * size, content.size)
       let plain = try await self.core.content.read(
         bytes, of: change.content, tree: &change.tree, key: key, version: version)
       try await self.core.content.write(plain[...], at: bytes.lowerBound, to: &change, key: key, version: version)
       change.finishTree()
+      if isLast { change.content.earlierKeys = [] }
       done = .piece(next: run.upperBound, byteCount: plain.count)
     }
     var edit = Edit(self.core, caller: .principal(self.core.identity.path))

@@ -36,6 +36,8 @@ package struct Listings: Sendable {
     var isStale: Bool
     /// Nil if the caller has not asked for a lease, or may not have one.
     var leasedRead: LeasedRead?
+    /// The directory's path without symbolic links, and its record.
+    var directory: (path: TreePath, record: InodeRecord)?
   }
 
   /// - Parameter onlyIfLast: whether to save the work for a page that others follow. It has no entries then.
@@ -120,7 +122,9 @@ package struct Listings: Sendable {
       self.leases.leasedRead(
         $0, of: known.record, at: place, named: path.fileReference, files: entries.map(\.fileID), for: caller)
     }
-    return Page(entries: entries, next: next?.bytes ?? [], isStale: isStale, leasedRead: read)
+    return Page(
+      entries: entries, next: next?.bytes ?? [], isStale: isStale, leasedRead: read,
+      directory: (place.path, known.record))
   }
 
   static let pageEntryCountMax: Int = 1_000

@@ -14,7 +14,6 @@ struct ShareListing: Sendable {
 
   private static let pageCountMax: Int = 256
   private static let pageByteCountMax: Int = 1 << 20
-  private static let clustersMax: Int = 256
 
   private struct Search {
     var index: ShareIndex.Found = ShareIndex.Found()
@@ -76,49 +75,15 @@ struct ShareListing: Sendable {
     }
   }
 
-  /// Asks the clusters at and below the home, and the parent cluster, which stores the folders from before the
-  /// delegation.
   private func search(of person: TreePath?) async throws(FilesystemError) -> Search {
-    let own: Generation = self.core.sectors.generation
-    var search = Search(index: try await self.find(of: person, in: own))
-    var asked: Set<Generation> = [own]
-    var next: [(generation: Generation, path: TreePath)] = []
-    func follow(_ children: [ChildCluster], below path: TreePath) {
-      for child in children where path.isAncestor(of: child.path) && !asked.contains(child.generation) {
-        guard asked.count < Self.clustersMax else {
-          search.unreachable.insert(path)
-          return
-        }
-        asked.insert(child.generation)
-        self.core.volumes.note(child.generation, serving: child.path, child.directory)
-        next.append((child.generation, child.path))
-      }
+    let survey: ClusterSurvey<ShareIndex.Found> = try await ClusterSurvey(self.core) { volume throws(SectorError) in
+      let found: ShareIndex.Found = try await volume.shares(of: person, for: self.core.identity)
+      return (found, found.children)
     }
-    if asked.insert(self.core.home.fileID.generation).inserted {
-      next.append((self.core.home.fileID.generation, self.core.home.path))
-    }
-    follow(search.index.children, below: self.core.home.path)
-    while !next.isEmpty {
-      let clusters = exchange(&next, with: [])
-      let answers: [(TreePath, ShareIndex.Found?)] = await withTaskGroup(of: (TreePath, ShareIndex.Found?).self) {
-        for (generation, path) in clusters { $0.addTask { (path, try? await self.find(of: person, in: generation)) } }
-        return await $0.reduce(into: []) { $0.append($1) }
-      }
-      for (path, found) in answers {
-        if found == nil { search.unreachable.insert(path) }
-        search.index.folders += found?.folders ?? []
-        search.index.children += found?.children ?? []
-        follow(found?.children ?? [], below: path)
-      }
-    }
-    return search
-  }
-
-  private func find(of person: TreePath?, in generation: Generation) async throws(FilesystemError) -> ShareIndex.Found {
-    let volume: any Volume = try await self.core.volumes.volume(of: generation)
-    do { return try await volume.shares(of: person, for: self.core.identity) } catch {
-      throw FilesystemError(error, sectorSize: volume.sectorSize)
-    }
+    return Search(
+      index: ShareIndex.Found(
+        folders: survey.answers.flatMap(\.folders), children: survey.answers.flatMap(\.children)),
+      unreachable: Set(survey.silent.values))
   }
 
   /// Nil if the folder has no name, like the copy that a drain is making.

@@ -29,6 +29,10 @@ package final class TaskProgress: Sendable {
     var retryTime: ContinuousClock.Instant?
     /// Number of failed runs during which clients had to wait.
     var interruptionCount = 0
+    /// Number of failed runs since the last request for a run.
+    var failureCount: Int = 0
+    var requestedRunCount: Int = 0
+    var rekeyMemory: RekeyMemory = RekeyMemory()
     var isRerunRequested = false
     /// Number of changes in progress that the task must outlast.
     var holdCount = 0
@@ -43,6 +47,10 @@ package final class TaskProgress: Sendable {
 
     mutating func requestRun() {
       self.isIdle = false
+      // The new work must not wait for the clusters that have kept the old work from finishing.
+      (self.rekeyMemory.missed, self.rekeyMemory.settled) = ([], [])
+      self.requestedRunCount += 1
+      if self.interruptionCount == 0 { (self.failureCount, self.retryTime) = (0, nil) }
       if self.figures.state == .running { self.isRerunRequested = true }
     }
   }
@@ -55,10 +63,18 @@ package final class TaskProgress: Sendable {
   private static let retryPauseMin = Duration.seconds(5)
   /// How often the pause can double. The longest one takes about five minutes.
   private static let retryPauseDoublingsMax = 6
+  /// The same for failures that clients have not noticed. A site that is back then waits at most 80 seconds.
+  private static let quietDoublingsMax: Int = 4
 
   init(_ record: TaskRecord) { self.record = record }
 
   package var figures: Figures { self.inner.withLock { $0.figures } }
+
+  var rekeyMemory: RekeyMemory { self.inner.withLock { $0.rekeyMemory } }
+
+  func updateRekeyMemory(_ change: (inout RekeyMemory) -> Void) { self.inner.withLock { change(&$0.rekeyMemory) } }
+
+  var requestedRunCount: Int { self.inner.withLock { $0.requestedRunCount } }
 
   func set(step: String) { self.inner.withLock { $0.figures.step = step } }
 
@@ -165,8 +181,9 @@ package final class TaskProgress: Sendable {
 
   /// The pause after a failed run.
   var retryPause: Duration {
-    let count = self.inner.withLock { $0.interruptionCount }
-    return Self.retryPauseMin * (1 << min(max(count - 1, 0), Self.retryPauseDoublingsMax))
+    let (count, failureCount): (Int, Int) = self.inner.withLock { ($0.interruptionCount, $0.failureCount) }
+    let doublings: Int = max(min(count - 1, Self.retryPauseDoublingsMax), min(failureCount, Self.quietDoublingsMax))
+    return Self.retryPauseMin * (1 << doublings)
   }
 
   /// Schedules a retry after an error.
@@ -177,6 +194,7 @@ package final class TaskProgress: Sendable {
       inner.figures.state = .waiting
       inner.isOver = false
       inner.figures.problem = problem
+      inner.failureCount += 1
       inner.retryTime = .now + pause
     }
   }

@@ -59,7 +59,9 @@ package struct TaskQueue: Sendable {
       self.table.releaseReservation(record)
       throw error
     }
-    return self.table.note(record)
+    let progress: TaskProgress = self.table.note(record)
+    if member.isLeading { progress.updateRekeyMemory { $0.maySkipWalk = true } }
+    return progress
   }
 
   private func taskQuota(for reason: TaskReason) async -> TaskTable.TaskQuota {

@@ -46,6 +46,31 @@ struct TrashDeleter: Sendable {
     }
   }
 
+  /// Deletes the files among some items, many in each commit. Leaves directories, and files that need more care.
+  ///
+  /// - Returns: the items that are left for ``delete(_:from:)``.
+  func deleteFilesTogether(among items: [DirectoryEntry], from directory: InodeState) async throws(FilesystemError)
+    -> [DirectoryEntry]
+  {
+    var (files, rest, seen): ([DirectoryEntry], [DirectoryEntry], Set<FileID>) = ([], [], [])
+    for item in items {
+      let isSimple: Bool = item.type != .directory && item.fileID.generation == directory.fileID.generation
+      if isSimple, item.name.isInTrash, seen.insert(item.fileID).inserted {
+        files.append(item)
+      } else {
+        rest.append(item)
+      }
+    }
+    for start in stride(from: 0, to: files.count, by: Self.removalsPerCommitMax) {
+      try self.requireRunning()
+      let batch: [DirectoryEntry] = Array(files[start...].prefix(Self.removalsPerCommitMax))
+      // One damaged or changing file must not keep the others.
+      if (try? await self.removeNames(batch, from: directory)) != true { rest += batch }
+      try? await Task.sleep(for: Self.pause)
+    }
+    return rest
+  }
+
   /// Deletes the contents of a directory.
   private func deleteContents(_ directory: InodeState, depth: Int) async throws(FilesystemError) {
     guard depth < Self.depthMax else { throw .limitReached("depth") }

@@ -131,7 +131,9 @@ struct TrashScan: Sendable {
             try self.noteFailure(error)
           }
         }
-        for entry in expired {
+        let rest: [DirectoryEntry] = try await self.deleter.deleteFilesTogether(among: expired, from: directory)
+        self.removedCount += expired.count - rest.count
+        for entry in rest {
           do throws(FilesystemError) {
             if try await self.deleter.delete(entry, from: directory) { self.removedCount += 1 }
           } catch {

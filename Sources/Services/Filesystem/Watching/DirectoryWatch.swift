@@ -65,17 +65,31 @@ struct DirectoryWatch: Sendable {
   // MARK: Reading directories
 
   private enum Listing {
-    case names(InodeRecord, [DirectoryEntry])
+    case names(InodeRecord, Names)
     /// The caller may not list the directory, or it was removed. A removal is reported as a change of its parent.
     case closed
     /// Other processes serve the directory, or this process cannot read it.
     case unwatched
   }
 
+  private enum Names {
+    case all([DirectoryEntry])
+    /// Since the version whose names are known.
+    case changed(WatchedNames.Changes)
+  }
+
+  private mutating func adopt(
+    _ names: Names, of record: InodeRecord
+  ) -> (added: [WatchedNames.NameChange], removed: [WatchedNames.NameChange]) {
+    switch names {
+    case .all(let entries): self.names.setNames(of: record.fileID, to: entries, at: record.content.part.version)
+    case .changed(let changes): self.names.apply(changes, to: record.fileID, at: record.content.part.version)
+    }
+  }
+
   /// Reads the names of a directory, if the caller may list it.
   ///
-  /// - Parameter version: the version whose names are known. If the directory has no newer version, the result contains
-  ///   no names. This saves reading a large directory again.
+  /// - Parameter version: the version whose names are known. This saves reading a large directory again.
   /// - Throws: for the root of the watch, also `permissionDenied`, `notFound` and redirects.
   private func list(_ directory: FileID, after version: Version? = nil) async throws(FilesystemError) -> Listing {
     guard let path = self.names.path(of: directory) else { return .closed }
@@ -85,15 +99,27 @@ struct DirectoryWatch: Sendable {
         let (state, known) = try await self.watches.listableDirectory(
           directory == self.names.root ? FileReference(path) : FileReference(path, .init(directory)), for: self.caller)
         guard known.record.fileID == directory else { throw .notFound }
-        if let version, known.record.content.part.version <= version { return .names(known.record, []) }
-        var count = 0
-        let entries = try await self.filesystem.entries(in: state, known) { entry in
-          // Stop after one name too many: ``WatchTable`` then refuses the watch.
-          guard count <= WatchLimits.namesPerWatchMax, !entry.name.isInTrash else { return false }
-          count += 1
-          return true
+        let content: ContentPart = known.record.content.part
+        if let version, content.version <= version { return .names(known.record, .changed([:])) }
+        var entries: [DirectoryEntry]?
+        func read() async throws(FilesystemError) -> [DirectoryEntry] {
+          if let entries { return entries }
+          var count = 0
+          let found: [DirectoryEntry] = try await self.filesystem.entries(in: state, known) { entry in
+            // Stop after one name too many: ``WatchTable`` then refuses the watch.
+            guard count <= WatchLimits.namesPerWatchMax, !entry.name.isInTrash else { return false }
+            count += 1
+            return true
+          }
+          entries = found
+          return found
         }
-        return .names(known.record, entries)
+        if let version,
+          let changes = try await self.watches.table.nameChanges.changes(in: content, since: version, read: read)
+        {
+          return .names(known.record, .changed(changes))
+        }
+        return .names(known.record, .all(try await read()))
       }
     } catch {
       if directory == self.names.root { throw error }
@@ -123,8 +149,8 @@ struct DirectoryWatch: Sendable {
       switch try await self.list(directory) {
       case .closed: break
       case .unwatched: self.reportUnwatched(directory, into: &events)
-      case .names(let record, let entries):
-        let (added, _) = self.names.setNames(of: directory, to: entries, at: record.content.part.version)
+      case .names(let record, let names):
+        let (added, _) = self.adopt(names, of: record)
         try self.watches.table.setNameCount(self.names.count, of: self.id)
         for change in added {
           if reportsNames { events.append(try await self.event(.created, change)) }
@@ -226,7 +252,7 @@ struct DirectoryWatch: Sendable {
     case .unwatched:
       results.listabilityByDirectory[directory] = false
       self.reportUnwatched(directory, into: &results.events)
-    case .names(let record, let entries):
+    case .names(let record, let names):
       results.listabilityByDirectory[directory] = true
       self.unwatched.remove(directory)
       if let change, record.attributes.part.version >= change.firstVersion { results.hasChangedPermissions = true }
@@ -241,7 +267,7 @@ struct DirectoryWatch: Sendable {
       if let change { self.reportPossibleRemovals(change, &results) }
       // If the parent cluster cannot be reached, this version of the home can be older than the known one.
       guard version > known else { return }
-      let (added, removed) = self.names.setNames(of: directory, to: entries, at: version)
+      let (added, removed) = self.adopt(names, of: record)
       results.added += added
       results.removed += removed
     }

@@ -18,6 +18,7 @@ final class WatchTable: Sendable {
   }
 
   private let state = Mutex(State())
+  let nameChanges: SharedNameChanges = SharedNameChanges()
 
   /// The number of running watches.
   var count: Int { self.state.withLock { $0.entries.count } }
@@ -46,6 +47,7 @@ final class WatchTable: Sendable {
       let count = state.countsByCaller[entry.caller, default: 1] - 1
       state.countsByCaller[entry.caller] = count == 0 ? nil : count
     }
+    if self.count == 0 { self.nameChanges.removeAll() }
   }
 
   /// Records how many names a watch covers.

@@ -25,6 +25,9 @@ struct WatchedNames: Sendable {
     let path: TreePath
   }
 
+  /// The inode to which each changed name leads now; nil if the name was removed.
+  typealias Changes = [PathComponent: NamedInode?]
+
   private struct Directory: Sendable {
     /// The name of this directory; nil for the watched directory itself.
     var location: Location?
@@ -97,9 +100,33 @@ struct WatchedNames: Sendable {
 
   // MARK: Changes
 
-  /// Replaces the known names of a directory, and returns the differences. Names in the trash count as removed.
+  /// Names in the trash count as removed.
+  static func changes(from names: [PathComponent: NamedInode], to entries: [DirectoryEntry]) -> Changes {
+    var (changes, keptCount): (Changes, Int) = ([:], 0)
+    for entry in entries where !entry.name.isInTrash {
+      let (inode, former): (NamedInode, NamedInode?) = (
+        .init(fileID: entry.fileID, type: entry.type), names[entry.name]
+      )
+      if former != nil { keptCount += 1 }
+      if former != inode { changes[entry.name] = inode }
+    }
+    if keptCount < names.count {
+      let present = Set(entries.map(\.name))
+      for name in names.keys where !present.contains(name) { changes.updateValue(nil, forKey: name) }
+    }
+    return changes
+  }
+
+  /// Replaces the known names of a directory, and returns the differences.
   mutating func setNames(
     of directory: FileID, to entries: [DirectoryEntry], at version: Version
+  ) -> (added: [NameChange], removed: [NameChange]) {
+    self.apply(Self.changes(from: self.directories[directory]?.names ?? [:], to: entries), to: directory, at: version)
+  }
+
+  /// Changes the known names of a directory, and returns the differences.
+  mutating func apply(
+    _ changes: Changes, to directory: FileID, at version: Version
   ) -> (added: [NameChange], removed: [NameChange]) {
     guard let path = self.path(of: directory) else { return ([], []) }
     let location = self.directories[directory]?.location
@@ -111,21 +138,9 @@ struct WatchedNames: Sendable {
         location: Location(directory: directory, name: name), inode: inode,
         path: TreePath(found: path.components + [name]))
     }
-    var unchangedCount = 0
-    for entry in entries where !entry.name.isInTrash {
-      let inode = NamedInode(fileID: entry.fileID, type: entry.type)
-      if let former = names[entry.name] {
-        if former == inode {
-          unchangedCount += 1
-          continue
-        }
-        removed.append(change(entry.name, former))
-      }
-      added.append(change(entry.name, inode))
-    }
-    if unchangedCount + removed.count < names.count {
-      let present = Set(entries.map(\.name))
-      for (name, inode) in names where !present.contains(name) { removed.append(change(name, inode)) }
+    for (name, inode) in changes where names[name] != inode {
+      if let former = names[name] { removed.append(change(name, former)) }
+      if let inode { added.append(change(name, inode)) }
     }
     for item in removed {
       names[item.location.name] = nil

@@ -41,7 +41,7 @@ struct NodeLinks: Sendable {
       dialer: Dialer(security, group: group, limits: ReverseConnections.transportLimits(limits), links: self.registry),
       admits: { known.mayExist($0, in: home) })
     self.awaitedConnections = AwaitedConnections()
-    self.tunnelBroker = TunnelBroker()
+    self.tunnelBroker = TunnelBroker(LinkLimits(connectionCountMax: limits.maxConnections))
     self.broker = LinkBroker(
       identity.transportIdentity, dialer: self.dialer, kept: self.reverseConnections, awaited: self.awaitedConnections,
       nowMilliseconds: { WallClock.milliseconds() },

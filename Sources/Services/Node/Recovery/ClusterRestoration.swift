@@ -212,7 +212,7 @@ package struct ClusterRestoration: Sendable {
         // Only the parent cluster can issue the credential of a site's node.
         let generation: UInt64? = try StoredNodeState(readingFrom: directory.stateFile).generation
         guard generation ?? 1 == Generation.root.rawValue else { throw error }
-        if rootKeys == nil { throw .restoreFailed("\(error); to replace it, add --root-key FILE") }
+        if rootKeys == nil { throw NodeError.restoreFailed("\(error); to replace it, add --root-key FILE") }
       default: throw error
       }
     }

@@ -115,12 +115,36 @@ final class RemoteVolume: Volume {
     return ShareIndex.Found(folders: folders, children: answer.children.compactMap { ChildCluster($0) })
   }
 
+  func use(of key: Digest32?, for process: VerifiedCredential) async throws(SectorError) -> KeyUse {
+    try await KeyUse.collect { first throws(SectorError) in
+      try await self.cluster.call(.read) { call in
+        var request: Blocktree_V1_FindKeyUseRequest = Blocktree_V1_FindKeyUseRequest()
+        (request.keyID, request.firstInode) = (Data(key?.bytes ?? []), first)
+        do {
+          let answer: Blocktree_V1_FindKeyUseResponse = try await call.sectors.findKeyUse(
+            request, options: call.options)
+          var use: KeyUse = KeyUse(mayBeUsed: answer.mayBeUsed, children: answer.children.compactMap(ChildCluster.init))
+          if answer.nextInode > 0 { use.nextInode = answer.nextInode }
+          return use
+        } catch let error as RPCError where error.code == .unimplemented {
+          // An earlier release cannot tell.
+          return KeyUse(mayBeUsed: true)
+        }
+      }
+    }
+  }
+
   // MARK: Records
 
   func record(_ file: FileID) async throws(SectorError) -> InodeRecord? {
     try self.requireOwnGeneration(file)
     var request = Blocktree_V1_ReadRecordsRequest()
     request.fileIds = [file.message]
+    // A site reads the directories above it every second while it is in use, and they rarely change.
+    let known: InodeRecord? = self.cachedRecords.withLock { $0[file] }.flatMap {
+      $0.attributes.part.type == .directory ? $0 : nil
+    }
+    if let known { request.knownDigests = [Data(known.acceptanceDigest.bytes)] }
     let messages = try await self.cluster.call(.read) { [request] call in
       // The cluster confirms this read with a majority, so its time includes the links between the members.
       let outcome = try await self.cluster.measuringRoundTrip {
@@ -134,6 +158,7 @@ final class RemoteVolume: Volume {
       self.removeCachedRecord(file)
       return nil
     }
+    if let known, !message.hasContent, message.version == known.version.rawValue { return known }
     let record: InodeRecord
     do throws(RecordError) { record = try InodeRecord(message) } catch { throw .dataLoss(file, place: .record) }
     guard record.fileID == file else { throw .malformedAnswer("file_id") }

@@ -90,6 +90,10 @@ struct SectorReader: Sendable {
     guard found <= SectorLimits.readRecordsMax else {
       throw .tooLarge("file_ids", limit: SectorLimits.readRecordsMax, found: found)
     }
+    guard request.knownDigests.count <= SectorLimits.readRecordsMax else {
+      throw .tooLarge("known_digests", limit: SectorLimits.readRecordsMax, found: request.knownDigests.count)
+    }
+    let known: Set<Digest32> = Set(request.knownDigests.compactMap { Digest32(bytes: $0) })
     var files: [FileID] = []
     for file in request.fileIds { files.append(try FileID(schema: file, field: "file_ids")) }
     let records = try await self.cluster.records(files)
@@ -99,6 +103,10 @@ struct SectorReader: Sendable {
     var byteCount = 0
     for (file, record) in zip(files, records) {
       guard try await self.mayReadRecord(file, record, &accessCache) else { throw .permissionDenied }
+      if let record, !known.isEmpty, known.contains(record.acceptanceDigest) {
+        response.records.append(.with { ($0.fileID, $0.version) = (file.message, record.version.rawValue) })
+        continue
+      }
       byteCount += record?.byteCountEstimate ?? 0
       guard byteCount <= SectorLimits.readRecordsByteCountMax || files.count == 1 else {
         throw .tooLarge("record bytes", limit: SectorLimits.readRecordsByteCountMax, found: byteCount)

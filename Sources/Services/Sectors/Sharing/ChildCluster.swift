@@ -15,6 +15,13 @@ package struct ChildCluster: Hashable, Sendable {
     try await self.all(cluster.log, cluster.credentials)
   }
 
+  /// The child clusters that a filesystem service may know of.
+  static func all(in cluster: SectorCluster, below service: VerifiedCredential) async throws(SectorError)
+    -> [ChildCluster]
+  {
+    try await self.all(below: cluster).filter { service.directory.isAncestor(of: $0.path) }
+  }
+
   /// The clusters of the directories that a cluster stores, sorted by path.
   static func all(_ log: ClusterLog, _ credentials: CredentialIndex) async throws(SectorError) -> [ChildCluster] {
     var children: [ChildCluster] = []

@@ -28,4 +28,16 @@ extension SectorServiceHandler {
     let found: ShareIndex.Found = try await ShareIndex(self.cluster).find(of: person, for: caller)
     return .with { ($0.folders, $0.children) = (found.folders.map(\.message), found.children.map(\.message)) }
   }
+
+  package func findKeyUse(
+    request: Blocktree_V1_FindKeyUseRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_FindKeyUseResponse {
+    let caller: VerifiedCredential = try self.cluster.roles.caller(context)
+    let key: Digest32? = Digest32(bytes: request.keyID)
+    guard key != nil || request.keyID.isEmpty else { throw SectorError.invalid(field: "key_id") }
+    let use: KeyUse = try await KeyUse.page(of: key, from: request.firstInode, in: self.cluster, for: caller)
+    return .with {
+      ($0.mayBeUsed, $0.nextInode, $0.children) = (use.mayBeUsed, use.nextInode ?? 0, use.children.map(\.message))
+    }
+  }
 }

@@ -74,9 +74,7 @@ package struct ShareIndex: Sendable {
       if try await cluster.isAtOrAbove(served, [folder], view) { found.folders.append(folder) }
     }
     found.folders.sort()
-    found.children = try await ChildCluster.all(cluster.log, cluster.credentials).filter {
-      service.directory.isAncestor(of: $0.path)
-    }
+    found.children = try await ChildCluster.all(in: cluster, below: service)
     return found
   }
 }

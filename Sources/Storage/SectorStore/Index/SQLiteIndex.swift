@@ -249,6 +249,14 @@ package final class SQLiteIndex: StoreIndex {
         try database.cachedStatement(sql: "SELECT inode FROM records WHERE length(parents) = 0")
           .rows([]) { $0.unsigned(0) }
       }
+    case .containing(let bytes, let numbers):
+      return try self.read { database in
+        try database.cachedStatement(sql: "SELECT inode FROM records WHERE inode BETWEEN ? AND ? AND instr(bytes, ?)")
+          .rows([Int64(clamping: numbers.lowerBound), Int64(clamping: numbers.upperBound), Data(bytes)]) {
+            $0.unsigned(0)
+          }
+      }
+    case .directories: return try self.parentInodes()
     }
   }
 

@@ -119,6 +119,10 @@ extension Diagnosis {
       return finding(
         "the program at \(address) is not a process of this domain",
         "check what listens there, and start \(it)")
+    case .relayFull:
+      return Finding(
+        .warning, names, "\(self.list(names)) cannot be reached, because the relay has too many connections",
+        "see the relay's log, and raise its setting limits.connections", "btrpc links")
     case .noAddress: return finding("no address is known", "start \(it) on its machine", "btnode run --dir DIR")
     case .other(let why) where facts.processes.count == 1:
       // Without a store, a process cannot check callers, and refuses them.

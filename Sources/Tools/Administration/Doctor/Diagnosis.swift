@@ -57,12 +57,18 @@ package struct Diagnosis: Sendable {
 
   package init(_ facts: DomainFacts) {
     let clusters = facts.clusters
-    let findings = Self.findingsByManualPage(facts, clusters).flatMap { page, findings in
+    var findings = Self.findingsByManualPage(facts, clusters).flatMap { page, findings in
       findings.map { finding in
         var finding = finding
         finding.manual = finding.manual ?? "docs/\(page)"
         return finding
       }
+    }
+    // Any other problem probably explains the gaps.
+    if let gap = facts.gaps.first, findings.allSatisfy({ $0.severity == .info }) {
+      var finding: Finding = Finding(.warning, [], "the examination is incomplete: \(gap)", "try again", "btrpc doctor")
+      finding.manual = "docs/operating.md#what-is-wrong"
+      findings.append(finding)
     }
     // Within a severity, list causes before their consequences.
     self.findings = findings.enumerated().sorted {

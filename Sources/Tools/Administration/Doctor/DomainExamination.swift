@@ -3,6 +3,7 @@
 package import Trees
 package import BlocktreeClient
 internal import BlocktreeSchema
+private import Synchronization
 internal import Trust
 
 /// Queries all processes of a domain that it can find. Each query has its own timeout, and queries run in parallel
@@ -13,10 +14,11 @@ package struct DomainExamination: Sendable {
   /// A second attempt to reach a process has this long, which is enough for round trips of 1.5 seconds.
   package static let slowLinkTimeoutMax: Duration = .seconds(8)
   private static let secondAttemptDelay: Duration = .seconds(1)
-  /// The time limit for finding processes by searching directories: a domain can have any number of directories.
-  private static let searchTimeout = Duration.seconds(5)
-  private static let directoryCountMax = 2_000
-  private static let processCountMax = 1_000
+  /// The time limit for finding processes. It matters where nodes run an earlier release, or many sites are silent.
+  private static let searchTimeout = Duration.seconds(30)
+  /// A relay handles a limited number of requests of one user at a time.
+  private static let concurrentQueriesMax: Int = 48
+  private static let processCountMax = 4_000
 
   private var client: Client
   /// The directory at which the search for processes begins.
@@ -99,6 +101,7 @@ package struct DomainExamination: Sendable {
     facts.spaceLimits = await spaceLimits.items ?? []
     facts.earlyDeletions = await deletions.items ?? []
     omissions += await spaceLimits.omissions + deletions.omissions + tasks.omissions
+    facts.gaps = omissions
     if facts.isAnonymous {
       omissions.append("only reachability was checked, as processes tell more only to callers with a credential")
     } else if tasks.items == nil, tasks.omissions.isEmpty, !facts.clusters.isEmpty {
@@ -149,7 +152,9 @@ package struct DomainExamination: Sendable {
 
   private func examine(_ targets: [QueryTarget]) async -> [DomainFacts.Process] {
     await withTaskGroup(of: DomainFacts.Process.self) { tasks in
-      for place in targets.prefix(Self.processCountMax) {
+      var processes: [DomainFacts.Process] = []
+      for (index, place) in targets.prefix(Self.processCountMax).enumerated() {
+        if index >= Self.concurrentQueriesMax, let process = await tasks.next() { processes.append(process) }
         tasks.addTask {
           let answer = await self.answer(of: place)
           return DomainFacts.Process(
@@ -157,7 +162,7 @@ package struct DomainExamination: Sendable {
             answer: answer)
         }
       }
-      return await tasks.reduce(into: []) { $0.append($1) }
+      return await tasks.reduce(into: processes) { $0.append($1) }
     }
   }
 
@@ -217,59 +222,35 @@ package struct DomainExamination: Sendable {
 
   // MARK: Directories
 
-  private struct DirectorySearchResult: Sendable {
-    var processes: [QueryTarget] = []
-    /// The DNS problem that prevents a connection, if any.
-    var dnsProblem: String?
-    /// Whether a part could not be read, although it is not closed to the caller.
-    var hasGap: Bool = false
-    var keyless: [KeylessDirectory] = []
-  }
-
-  /// Searches directories in breadth-first order, and finds the processes of each that may have some.
+  /// Finds the processes of each directory that may have some.
   private func lookForProcesses() async -> (
     processes: [QueryTarget], isComplete: Bool, dnsProblem: String?, keyless: [KeylessDirectory]
   ) {
-    let end = ContinuousClock.now + Self.searchTimeout
-    var all = DirectorySearchResult()
-    let walk = try? await TreeWalk.run(from: self.start, directoryCountMax: Self.directoryCountMax) {
-      await self.searchDirectory(into: $0, isFirst: $0 == self.start)
-    } continues: { looked in
-      all.processes += looked.processes
-      all.keyless += looked.keyless
-      all.hasGap = all.hasGap || looked.hasGap
-      all.dnsProblem = all.dnsProblem ?? looked.dnsProblem
-      return all.processes.count < Self.processCountMax && ContinuousClock.now < end
-    }
-    return (all.processes, walk?.isComplete == true && !all.hasGap, all.dnsProblem, all.keyless)
-  }
-
-  private func searchDirectory(into directory: RemotePath, isFirst: Bool) async -> (DirectorySearchResult, [RemotePath])
-  {
-    var below: [RemotePath] = []
-    var looked = DirectorySearchResult()
-    var mayHaveProcesses = isFirst
-    do {
-      for try await entry in self.client.list(directory.text) {
-        if entry.type == .credential { mayHaveProcesses = true }
-        if entry.type == .directory, below.count < Self.directoryCountMax {
-          below.append(directory.appending(entry.name))
-        }
-      }
-    } catch {
-      looked.hasGap = LookupFailure(error) == .unknown
-      let error = error as? BlocktreeError
-      if let keyless = await KeylessDirectory(directory.text, after: error, self.client) { looked.keyless = [keyless] }
-      if error?.metadata["dns"] != nil { looked.dnsProblem = error?.message }
+    let search: TreeSearch = TreeSearch(self.client, for: .credentialsAndLostKeys, within: Self.searchTimeout)
+    guard let start = try? self.start.treePathCheckingDomain(in: self.client.profile),
+      let found = try? await search.run(from: [start])
+    else { return ([], false, nil, []) }
+    var directories: Set<TreePath> = Set([start] + found.credentials.keys.compactMap(\.parent))
+    var keyless: [KeylessDirectory] = []
+    for (path, error) in found.failures.sorted(by: { $0.key < $1.key }) {
+      let text: String = self.start.inSameForm(path).text
+      if let directory = await KeylessDirectory(text, after: error, self.client) { keyless.append(directory) }
       // If the directory's own processes do not answer, those of its parent cluster know them.
-      if error?.code == .unavailable || error?.code == .deadlineExceeded { mayHaveProcesses = true }
+      let isSilent: Bool = error.code == .unavailable || error.code == .deadlineExceeded
+      if isSilent, directories.count < Self.processCountMax { directories.insert(path) }
     }
-    do {
-      if mayHaveProcesses { looked.processes = try await self.findProcesses(in: directory) }
-    } catch {
-      if LookupFailure(error) == .unknown { looked.hasGap = true }
+    let results: Mutex<(processes: [QueryTarget], isComplete: Bool)> = Mutex(
+      ([], !found.failures.values.contains { LookupFailure($0) == .unknown }))
+    try? await Parallel.forEach(directories.sorted(), limit: Self.concurrentQueriesMax) { directory in
+      do {
+        let processes: [QueryTarget] = try await self.findProcesses(in: self.start.inSameForm(directory))
+        results.withLock { $0.processes += processes }
+      } catch {
+        if LookupFailure(error) == .unknown { results.withLock { $0.isComplete = false } }
+      }
     }
-    return (looked, below)
+    let (processes, isComplete): ([QueryTarget], Bool) = results.withLock { $0 }
+    return (processes, isComplete, found.failures.values.first { $0.metadata["dns"] != nil }?.message, keyless)
   }
 
   private func findProcesses(in directory: RemotePath) async throws -> [QueryTarget] {

@@ -87,6 +87,8 @@ package struct DomainFacts: Sendable {
   package var isOpenToAnonymous: Bool = false
   package var staleAddresses: [StaleAddress] = []
   package var outdatedProcesses: [OutdatedProcess] = []
+  /// Sentences about the checks that have failed.
+  package var gaps: [String] = []
   var keylessDirectories: [KeylessDirectory] = []
 
   package init(now: Timestamp, release: String, processes: [Process]) {

@@ -39,40 +39,57 @@ package struct CredentialListing {
     }
   }
 
-  /// The credentials below a directory, sorted by path. Leaves out subdirectories that the caller may not list.
-  package func rows(below top: RemotePath) async throws -> [Row] {
-    let walk = try await withErrorPath(top.text) {
-      try await TreeWalk.run(from: top, directoryCountMax: .max) { [client] directory in
-        var found: [(path: RemotePath, id: BlocktreeClient.FileID)] = []
-        var below: [RemotePath] = []
-        do {
-          for try await entry in client.list(directory.text) {
-            if entry.type == .credential { found.append((directory.appending(entry.name), entry.id)) }
-            if entry.type == .directory { below.append(directory.appending(entry.name)) }
-          }
-        } catch let error as BlocktreeError where error.reason == .permissionDenied && directory != top {}
-        return (found, below)
-      }
+  package struct Result {
+    /// Sorted by path.
+    package var rows: [Row] = []
+    /// The errors of the paths at or below which credentials may be missing.
+    package var gaps: [(path: RemotePath, error: BlocktreeError)] = []
+  }
+
+  /// The credentials below a directory. Leaves out subdirectories that the caller may not list.
+  ///
+  /// - Parameter limit: the time for the search; nil for no limit.
+  package func list(below top: RemotePath, within limit: Duration? = nil) async throws -> Result {
+    let start: TreePath = try top.treePathCheckingDomain(in: self.client.profile)
+    let search: TreeSearch.Findings = try await TreeSearch(self.client, for: .credentials, within: limit)
+      .run(from: [start])
+    if let error = search.failures[start], search.credentials.isEmpty {
+      try await withErrorPath(top.text) { throw error }
     }
-    return try await self.rows(walk.findings.flatMap(\.self)).sorted { $0.path < $1.path }
+    let gaps: [(path: RemotePath, error: BlocktreeError)] = search.failures.filter {
+      LookupFailure($0.value) == .unknown || $0.value.reason == .noKey
+    }
+    .sorted { $0.key < $1.key }.map { (top.inSameForm($0.key), $0.value) }
+    let found: [(path: RemotePath, id: BlocktreeClient.FileID)] = search.credentials
+      .sorted { ($0.key.depth, $0.key) < ($1.key.depth, $1.key) }.map { (top.inSameForm($0.key), $0.value) }
+    let read: Result = try await self.read(found)
+    return Result(rows: read.rows.sorted { $0.path < $1.path }, gaps: gaps + read.gaps)
   }
 
   /// The contents of the credential files that were found.
   package func rows(_ found: [(path: RemotePath, id: BlocktreeClient.FileID)]) async throws -> [Row] {
-    var rows: [Row] = []
+    let result: Result = try await self.read(found)
+    if let (path, error) = result.gaps.first { try await withErrorPath(path.text) { throw error } }
+    return result.rows
+  }
+
+  private func read(_ found: [(path: RemotePath, id: BlocktreeClient.FileID)]) async throws -> Result {
+    var result: Result = Result()
     // Each generation is stored by its own cluster.
-    for generation in Set(found.map(\.id.generation)).sorted() {
-      let stored = found.filter { $0.id.generation == generation }
+    for (_, stored) in Dictionary(grouping: found, by: \.id.generation).sorted(by: { $0.key < $1.key }) {
       guard let first = stored.first else { continue }
-      let sectors = try await withErrorPath(first.path.text) {
-        try await self.client.sectors(storing: first.id, at: first.path.text)
-      }
-      // Read as many records as one call permits.
-      for start in stride(from: 0, to: stored.count, by: 256) {
-        rows += try await self.rows(Array(stored[start..<min(start + 256, stored.count)]), sectors)
+      do {
+        let sectors = try await self.client.sectors(storing: first.id, at: first.path.text)
+        // Read as many records as one call permits.
+        for start in stride(from: 0, to: stored.count, by: 256) {
+          result.rows += try await self.rows(Array(stored[start..<min(start + 256, stored.count)]), sectors)
+        }
+      } catch let error as BlocktreeError {
+        result.gaps += stored.map { ($0.path, error) }
       }
     }
-    return Self.markingOrphans(rows)
+    result.rows = Self.markingOrphans(result.rows)
+    return result
   }
 
   /// Marks devices whose person has expired, was removed or has new keys. A restore can leave their files behind.

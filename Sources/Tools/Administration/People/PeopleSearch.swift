@@ -7,7 +7,8 @@ internal import Trust
 /// Finds the credentials of people, and the directories where these people have more rights than everyone.
 package struct PeopleSearch: Sendable {
   private static let directoryCountMax = 2_000
-  private static let nearbyDirectoryCountMax: Int = 100
+  private static let searchTimeout: Duration = .seconds(10)
+  private static let quickSearchTimeout: Duration = .seconds(2)
   private static let personCountMax = 1_000
 
   private let client: Client
@@ -21,7 +22,6 @@ package struct PeopleSearch: Sendable {
     var parentAccess: AccessReport?
     /// Whether the directory could not be read, although it is not closed to the caller.
     var isUnreadable: Bool = false
-    var credentials: [(path: RemotePath, id: BlocktreeClient.FileID)] = []
   }
 
   package func run() async throws -> DomainPeopleList {
@@ -30,32 +30,28 @@ package struct PeopleSearch: Sendable {
     let (looked, isComplete) = try await TreeWalk.run(from: root, directoryCountMax: Self.directoryCountMax) {
       await self.look(into: $0)
     }
-    let found = looked.flatMap(\.credentials)
-    let rows = try await CredentialListing(self.client, .user).rows(Array(found.prefix(Self.personCountMax)))
-    var people: [DomainPeopleList.Person] = Self.people(in: rows)
+    let list: CredentialListing.Result = try await CredentialListing(self.client, .user)
+      .list(below: RemotePath(.root), within: Self.searchTimeout)
+    var people: [DomainPeopleList.Person] = Self.people(in: Array(list.rows.prefix(Self.personCountMax)))
     for index in people.indices {
       people[index].rights = looked.flatMap { Self.rights(of: people[index].path, in: $0) }
     }
     var omissions: [String] = []
-    if !isComplete || looked.contains(where: \.isUnreadable) || found.count > Self.personCountMax {
+    if !list.gaps.isEmpty || list.rows.count > Self.personCountMax {
       omissions.append("Not all directories were searched; to search one completely, use 'btrpc user list DIRECTORY'.")
+    } else if !isComplete || looked.contains(where: \.isUnreadable) {
+      omissions.append("Not all directories were searched for rights; to check one, use 'btrpc access DIRECTORY'.")
     }
     return DomainPeopleList(people: people, omissions: omissions)
   }
 
-  /// The paths of the people near the root, to choose from. Quicker than ``run()``, but it may miss some.
-  package func nearbyPeople() async throws -> [String] {
-    let walk = try await TreeWalk.run(from: RemotePath(.root), directoryCountMax: Self.nearbyDirectoryCountMax) {
-      path in
-      let entries: [DirectoryEntry] = (try? await self.client.listPage(path.text).entries) ?? []
-      return (
-        entries.filter { $0.type == .credential }.map { (path: path.appending($0.name), id: $0.id) },
-        entries.filter { $0.type == .directory }.map { path.appending($0.name) }
-      )
-    }
-    let found = Array(walk.findings.joined().prefix(Self.personCountMax))
-    let rows: [CredentialListing.Row] = try await CredentialListing(self.client, .user).rows(found)
-    return rows.filter { $0.person == nil && $0.end != nil }.map(\.path).sorted()
+  /// The paths of the people to choose from. Leaves out sites that do not answer quickly.
+  package func quickList() async throws -> [String] {
+    var client: Client = self.client
+    client.timeout = Self.quickSearchTimeout
+    let list: CredentialListing.Result = try await CredentialListing(client, .user)
+      .list(below: RemotePath(.root), within: Self.quickSearchTimeout)
+    return list.rows.filter { $0.person == nil && $0.end != nil }.prefix(Self.personCountMax).map(\.path)
   }
 
   /// Sorts credentials by path, and puts devices under their people. A device whose person is missing stays a row.
@@ -84,10 +80,9 @@ package struct PeopleSearch: Sendable {
           let access: AccessReport? = entry.info.flatMap { looked.access?.entry(entry.name, $0) }
           below.append(.init(path: place, access: access, parentAccess: looked.access))
         }
-        if entry.type == .credential { looked.credentials.append((place, entry.id)) }
       }
     } catch {
-      // Leave out the people in a directory that the caller may not list.
+      // Leave out the rights in a directory that the caller may not list.
       looked.isUnreadable = LookupFailure(error) == .unknown
     }
     return (looked, below)

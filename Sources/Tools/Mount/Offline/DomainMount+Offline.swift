@@ -25,7 +25,7 @@ extension DomainMount {
 
   /// Calls `body` with a tree that uses the copy when no process can be reached. Keeps the copy up to date meanwhile.
   package func withOfflineTree<Result>(
-    _ client: Client, _ offline: OfflineMountOptions, _ backgroundWork: BackgroundWork,
+    _ client: Client, _ offline: OfflineMountOptions, _ backgroundWork: BackgroundWork, leases: MountLeases? = nil,
     note: @escaping @Sendable (String) -> Void,
     _ body: (OfflineTree<ClientTree>, @escaping @Sendable () -> OfflineStatus) async throws -> Result
   ) async throws -> Result {
@@ -47,7 +47,8 @@ extension DomainMount {
         group.addTask { await synchronizer.run() }
         defer { group.cancelAll() }
         return try await body(
-          OfflineTree(ClientTree(client, backgroundWork), offline.copy, reachability), { synchronizer.status })
+          OfflineTree(ClientTree(client, backgroundWork, leases: leases), offline.copy, reachability),
+          { synchronizer.status })
       }
     }
   }

@@ -180,7 +180,7 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
           pause = Self.unwatchedScanInterval
         } else if let failure, failure.code != .unavailable, failure.code != .deadlineExceeded {
           // The watch is not possible: the directory has too many names, or the processes run an earlier release. A
-          // check of permissions reads from each file, so do not repeat it every minute.
+          // check of permissions needs further calls, so do not repeat it every minute.
           self.addScan(of: path, checksPermissions: isFirstScan)
           isFirstScan = false
           pause = Self.unwatchedScanInterval
@@ -314,6 +314,7 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
     try await LocalFile.onThread {
       var (directory, upToDate) = (listed, [FileID]())
       var (transfers, listings) = ([OfflineWork.Transfer](), [PathAndFileID]())
+      var checks: [PermissionRules: OfflineWork.Transfer] = [:]
       for (name, entry) in listed.entries {
         guard let entryPath = try? path.appending(name) else { continue }
         let place = PathAndFileID(entryPath, .init(entry.id))
@@ -341,11 +342,17 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
           directory.entries[name]?.sameContentVersion = same
           upToDate.append(entry.id)
         }
-        if same == nil || listing.checksPermissions || former?.entries[name]?.info != info {
-          let replacesCopy = (copied?.size ?? 0) > 0 || directory.entries[name]?.replacedID != nil
-          transfers.append(.init(place: place, id: entry.id, needsContent: same == nil, replacesCopy: replacesCopy))
+        let replacesCopy = (copied?.size ?? 0) > 0 || directory.entries[name]?.replacedID != nil
+        let transfer: OfflineWork.Transfer = .init(
+          place: place, id: entry.id, needsContent: same == nil, replacesCopy: replacesCopy)
+        // Another name can give a file other readers.
+        if same == nil || former?.entries[name]?.info != info || listing.checksPermissions && info.linkCount > 1 {
+          transfers.append(transfer)
+        } else if listing.checksPermissions, checks[PermissionRules(info)]?.peers.append(transfer) == nil {
+          checks[PermissionRules(info)] = transfer
         }
       }
+      transfers += checks.values
       try self.copy.setDirectory(directory)
       if path == self.copy.root { try self.copy.setRootID(directory.info.id) }
       self.state.withLock { state in
@@ -369,8 +376,11 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
     var copied: UInt64?
     var retry: OfflineWork.Transfer?
     var unfinished: FileInfo?
+    var unchecked: [OfflineWork.Transfer] = transfer.peers
     do {
       copied = try await self.copyOrCheck(transfer)
+      // The permissions of a changed file say nothing about its former peers.
+      if !transfer.needsContent { unchecked = [] }
     } catch let error as NotWhole {
       unfinished = error.info
     } catch is OfflineRecoveryCheck.Recovered {
@@ -399,7 +409,7 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
     if unfinished == nil { self.copy.completion.forget(transfer.id) }
     let wasPostponed = self.state.withLock { state in
       state.work.end(transfer, copied: copied)
-      if let retry { state.work.add(retry, isUrgent: false) }
+      for next in retry.map({ [$0] }) ?? unchecked { state.work.add(next, isUrgent: false) }
       if copied != nil {
         state.work.postponed[transfer.id] = nil
         state.unread.remove(transfer.place.path)

@@ -23,6 +23,7 @@ package struct OfflineTree<Live: DomainTree>: DomainTree {
     self.reachability = reachability
   }
 
+  package var leases: MountLeases? { self.live.leases }
   package var ownContent: SharedOwnContent? { self.live.ownContent }
 
   /// Asks the domain, or the copy if no process can be reached.

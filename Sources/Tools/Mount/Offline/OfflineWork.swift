@@ -23,6 +23,8 @@ struct OfflineWork: Sendable {
     var replacesCopy = false
     /// How often the file changed while it was being copied.
     var interruptionCount = 0
+    /// Unchanged files in the same directory, with the same permissions. They need checks only if this one fails.
+    var peers: [Transfer] = []
   }
 
   /// Number of files that are copied at the same time.
@@ -146,6 +148,7 @@ struct OfflineWork: Sendable {
   mutating func add(_ transfer: Transfer, isUrgent: Bool) {
     var transfer = transfer
     if self.transfers[transfer.id]?.needsContent == true { transfer.needsContent = true }
+    if transfer.peers.isEmpty { transfer.peers = self.transfers[transfer.id]?.peers ?? [] }
     let isNew = self.transfers.updateValue(transfer, forKey: transfer.id) == nil
     if isUrgent { self.urgentOrder.append(transfer.id) } else if isNew { self.order.append(transfer.id) }
   }

@@ -3,19 +3,26 @@
 internal import BlocktreeClient
 internal import Trust
 
+/// The attributes that decide who may use a file, besides those of the directories above it.
+struct PermissionRules: Hashable, Sendable {
+  private let mode: FileMode
+  private let owner: String
+  private let group: String
+  private let access: [BlocktreeClient.AccessEntry]
+  private let share: FolderShare?
+
+  init(_ info: FileInfo) {
+    (self.mode, self.owner, self.group, self.access, self.share) = (
+      info.mode, info.owner, info.group, info.access, info.share
+    )
+  }
+}
+
 /// The permissions of the directories above a mounted one. They affect who may read its files, even if the mounted
 /// directory itself stays open.
 struct PermissionsAbove: Sendable {
-  private struct Rules: Hashable, Sendable {
-    let mode: FileMode
-    let owner: String
-    let group: String
-    let access: [BlocktreeClient.AccessEntry]
-    let share: FolderShare?
-  }
-
   /// By depth, for the directories that the user may see.
-  private var rules: [Int: Rules] = [:]
+  private var rules: [Int: PermissionRules] = [:]
 
   /// Reads the permissions again. A directory whose cluster cannot be reached counts as unchanged.
   ///
@@ -24,9 +31,7 @@ struct PermissionsAbove: Sendable {
     let former = self.rules
     for directory in (0..<path.depth).compactMap(path.prefix(depth:)) {
       do {
-        let info = try await tree.describe(PathAndFileID(directory))
-        self.rules[directory.depth] = Rules(
-          mode: info.mode, owner: info.owner, group: info.group, access: info.access, share: info.share)
+        self.rules[directory.depth] = PermissionRules(try await tree.describe(PathAndFileID(directory)))
       } catch {
         if (error as? BlocktreeError)?.reason == .permissionDenied { self.rules[directory.depth] = nil }
       }

@@ -149,6 +149,8 @@ package enum ErrorText {
       "its key does not fit, because only the site or its parent was restored; see 'btrpc doctor'"
     case .dataLoss: "the stored data is damaged (\(self.details(error))); restore it from a copy"
     case .peerUnreachable where error.metadata["dns"] != nil: error.message
+    case .peerUnreachable where error.metadata["cause"] == "relay_full":
+      "\(error.message); try again, or raise limits.connections at the relay"
     case .peerUnreachable where error.code == .notFound: "\(error.message); 'btrpc process list' shows all processes"
     case .peerUnreachable: "\(error.message); is the process running there, and is the address right?"
     case .peerNotTrusted: "\(error.message); does the address belong to a process of this domain?"

@@ -76,7 +76,7 @@ struct SharePage: Sendable {
       report.info.share.map { [$0.manager] + $0.members.map(\.person) } ?? [self.site.client.profile.person ?? "/"]
     let excluded: Set<WebPath> = Set(present.compactMap(WebPath.init(tree:)))
     // The user can type the people that the search does not find.
-    let people: [String] = (try? await PeopleSearch(self.site.client).nearbyPeople()) ?? []
+    let people: [String] = (try? await PeopleSearch(self.site.client).quickList()) ?? []
     let choices: [HTML] = people.compactMap(WebPath.init(tree:)).filter { !excluded.contains($0) }.map { person in
       HTML(
         "label", [:], HTML("input", ["type": "checkbox", "name": "person", "value": person.encoded]),

@@ -20,6 +20,10 @@ enum Files {
     { try await $0.ask(Blocktree_V1_ListRequest.with { $0.path = path }) }
   }
 
+  static func findEntries(_ path: String) -> Attempt {
+    { try await $0.ask(Blocktree_V1_FindEntriesRequest.with { ($0.path, $0.subject) = (path, .credentials) }) }
+  }
+
   /// Watches for a moment.
   static func watch(_ path: String) -> Attempt {
     {

@@ -180,6 +180,8 @@ enum Sectors {
     { try await $0.ask(Blocktree_V1_PrepareSharingRequest.with { ($0.step, $0.timeoutMs) = (step, 8_000) }) }
   }
 
+  static let findKeyUse: Attempt = { try await $0.ask(Blocktree_V1_FindKeyUseRequest()) }
+
   static let findShares: Attempt = { try await $0.ask(Blocktree_V1_FindSharesRequest()) }
 
   /// Freezes the cluster, so that nothing can be changed any more.

@@ -205,6 +205,10 @@ extension Table {
       Row("of one's own",                                yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
           try: Files.listShares, why: "The list has only folders that the caller belongs to."),
     ]),
+    CallRows("blocktree.v1.FilesystemService/FindEntries", [
+      Row("in a closed directory",                       yes, yes, no,  yes,  yes, no,  yes, no,   no,  no,
+          try: Files.findEntries("/safe"), why: "As for List."),
+    ]),
     CallRows("blocktree.v1.FilesystemService/ListTasks", [
       Row("for a directory of another person",           yes, yes, no,  no,   no,  no,  no,  no,   no,  no,
           try: Files.tasks("/shop"), why: "Tasks name paths below it."),

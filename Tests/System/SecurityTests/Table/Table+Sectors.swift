@@ -131,6 +131,10 @@ extension Table {
       Row("of all people",                               no,  no,  no,  no,   yes, no,  yes, yes,  no,  no,
           try: Sectors.findShares, why: "Filesystem services get the ids of those below their own directories."),
     ]),
+    CallRows("blocktree.v1.SectorService/FindKeyUse", [
+      Row("of a key",                                    no,  no,  no,  no,   yes, no,  yes, yes,  no,  no,
+          try: Sectors.findKeyUse, why: "Filesystem services replace the keys of removed users."),
+    ]),
     CallRows("blocktree.v1.SectorService/Status", [
       Row("how the service is",                          yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
           try: Sectors.status, why: "What StatFilesystem tells, and who leads, which clients need."),

@@ -101,6 +101,7 @@ struct BackupCreate: ClientCommand {
     if !made.damagedBackups.isEmpty {
       CommandOutput.printError(Terminal.escaped("btrpc: \(BackupText.unrepairedWarning(made.damagedBackups))"))
     }
+    if !self.quiet { await UncoveredClusters.printNote(below: cluster, client) }
     if self.options.json {
       return try JSONOutput.print(
         Report(

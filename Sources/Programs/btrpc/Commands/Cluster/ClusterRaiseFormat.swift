@@ -57,6 +57,7 @@ struct ClusterRaiseFormat: ClientCommand {
     }
     cluster.timeout = Self.confirmationTimeout
     let unconfirmed = try await Self.waitForMembers(toApply: level, within: Self.confirmationTimeout, cluster.overview)
+    await UncoveredClusters.printNote(below: cluster, client)
     if self.options.json { return try JSONOutput.print(Raised(formatLevel: level, unconfirmedProcesses: unconfirmed)) }
     try CommandOutput.printLine("the cluster has format level \(level)")
     guard unconfirmed != [] else { return }

@@ -33,8 +33,8 @@ struct DoctorCommand: AsyncParsableCommand {
       or another node. Gateways and earlier releases report no jobs. Only owners see quotas, tasks and the errors of \
       jobs.
 
-      To find nodes, the command searches the directories that you can read, for up to five seconds. If it cannot list \
-      some quotas or tasks, it says so on standard error, or in the JSON field omissions.
+      The command finds the nodes in all directories that you can read. If a check fails, it says so on standard \
+      error, or in the JSON field omissions, and the exit status is 1.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -4,6 +4,7 @@ internal import Administration
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
+internal import Trust
 
 /// `btrpc df`
 struct Df: ClientCommand {
@@ -69,6 +70,13 @@ struct Df: ClientCommand {
           limits: status.limits.isEmpty ? nil : status.limits.map(SpaceLimitJSON.init)))
       for limit in status.limits where !limits.contains(limit) { limits.append(limit) }
     }
+    try self.print(rooms, limits)
+    await UncoveredClusters.printNote(
+      below: rooms.compactMap { try? RemotePath(text: $0.path).treePathCheckingDomain(in: client.profile) }, client,
+      advice: "each site has disks of its own: add its path to see them")
+  }
+
+  private func print(_ rooms: [DiskUsage], _ limits: [SpaceLimit]) throws {
     if self.options.json { return try JSONOutput.print(rooms) }
     if rooms.isEmpty { return }
     // Show the column only if there is a trash with contents.

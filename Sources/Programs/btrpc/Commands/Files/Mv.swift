@@ -15,11 +15,12 @@ struct Mv: ClientCommand {
         btrpc mv /inbox/1 /inbox/2 /archive
 
       Within a cluster, a move is an atomic rename. If the destination is in another cluster, the command copies the \
-      files and then removes the originals, as mv does between filesystems.
+      files and then removes the originals, as mv does between filesystems. It also copies a tree of more than 4,096 \
+      files that moves into or out of a quota.
 
       DETAILS:
-      Files that move to another cluster keep their mode, group, ACL and extended attributes. You become their owner, \
-      unless you own /. Hard links become separate files.
+      Copied files keep their mode, group, ACL and extended attributes. You become their owner, unless you own /. Hard \
+      links become separate files. Public links end, and the trash and previous versions stay behind.
 
       If you move another user's file out of a shared folder, it becomes your private file. A directory with such \
       files becomes an automatic share, with you as the only member, until you move it into a shared folder again.

@@ -45,7 +45,7 @@ struct TrashEmpty: ClientCommand {
     var isAllRemoved = true
     let search = TrashSearch(client, caller: client.profile.person)
     try await self.forEach(self.paths) { path in
-      let found = try await withErrorPath(path.text) { try await search.all(atOrBelow: path.text) }
+      let found = try await withErrorPath(path.text) { try await search.all(atOrBelow: path.text, asking: client) }
       let directories = Set(found.files.filter { $0.entry.type == .directory }.map(\.currentPath))
       // Skip files in a removed directory that is deleted, too.
       for file in found.files where !file.currentPath.ancestors.contains(where: directories.contains) {

@@ -66,7 +66,7 @@ struct TrashList: ClientCommand {
     try await self.forEach(paths) { path in
       let findings = try await withErrorPath(path.text) {
         // If the shares cannot be listed, the closed directories above them still count as hidden.
-        try await TrashSearch(client).all(atOrBelow: path.text) {
+        try await TrashSearch(client).all(atOrBelow: path.text, asking: client) {
           (try? await client.shares().folders.map(\.path)) ?? []
         }
       }

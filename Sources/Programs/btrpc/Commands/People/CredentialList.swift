@@ -17,7 +17,8 @@ struct ProcessList: ClientCommand {
         btrpc --json process list /site-b | jq -r '.[].addresses[]'
 
       The list shows the services and addresses in each credential, whether the node is running or not. To see which \
-      nodes are up, use 'btrpc cluster status'.
+      nodes are up, use 'btrpc cluster status'. If a site does not answer, the command lists the other nodes, names \
+      the site, and exits with status 1.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -40,7 +41,8 @@ struct UserList: ClientCommand {
         btrpc user list
         btrpc user list /people
 
-      Without a path, the command searches the whole domain. It leaves out directories that you may not list.
+      Without a path, the command searches the whole domain. It leaves out directories that you may not list. If a \
+      site does not answer, the command lists the other users, names the site, and exits with status 1.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -55,7 +57,15 @@ struct UserList: ClientCommand {
 
 extension CredentialListing {
   func print(below directory: RemotePath?, json: Bool) async throws {
-    let rows = try await self.rows(below: directory ?? RemotePath(.root))
+    let list: Result = try await self.list(below: directory ?? RemotePath(.root))
+    try self.print(list.rows, json: json)
+    for (path, error) in list.gaps {
+      CommandOutput.printNote("the list lacks this part: \(ErrorText.text(for: error))", about: path.text)
+    }
+    if !list.gaps.isEmpty { throw ExitCode.failure }
+  }
+
+  private func print(_ rows: [Row], json: Bool) throws {
     if json { return try JSONOutput.print(rows) }
     let header = self.kind == .process ? ["Path", "Services", "Addresses", "Expires"] : ["Path", "Expires"]
     let cells = rows.map { row -> [String] in

@@ -87,6 +87,10 @@ package protocol Volume: Sendable {
   func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]?
   /// The shared folders of a person, or all; see `ShareIndex.find(of:for:)`.
   func shares(of person: TreePath?, for process: VerifiedCredential) async throws(SectorError) -> ShareIndex.Found
+  /// Whether a key may open files of this generation, or may have; see `KeyUse`.
+  ///
+  /// - Parameter key: nil to get only the child clusters.
+  func use(of key: Digest32?, for process: VerifiedCredential) async throws(SectorError) -> KeyUse
   /// Whether the generation accepts commits, as far as the answering member has applied its log.
   func freezeState() async throws(SectorError) -> FreezeState
   /// Sets whether the generation accepts commits. Only filesystem services of the parent cluster may do that. The new
@@ -168,6 +172,12 @@ extension SectorCluster: Volume {
     -> ShareIndex.Found
   {
     try await ShareIndex(self).find(of: person, for: process)
+  }
+
+  package func use(of key: Digest32?, for process: VerifiedCredential) async throws(SectorError) -> KeyUse {
+    try await KeyUse.collect { first throws(SectorError) in
+      try await KeyUse.page(of: key, from: first, in: self, for: process)
+    }
   }
 
   package func setTask(_ id: String, _ value: [UInt8]) async throws(SectorError) {

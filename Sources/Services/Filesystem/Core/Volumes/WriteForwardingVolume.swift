@@ -232,6 +232,9 @@ struct WriteForwardingVolume: Volume {
   func shares(of person: TreePath?, for process: VerifiedCredential) async throws(SectorError) -> ShareIndex.Found {
     try await self.own.shares(of: person, for: process)
   }
+  func use(of key: Digest32?, for process: VerifiedCredential) async throws(SectorError) -> KeyUse {
+    try await self.own.use(of: key, for: process)
+  }
   func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]? {
     try await self.own.quotaSettings(for: process)
   }

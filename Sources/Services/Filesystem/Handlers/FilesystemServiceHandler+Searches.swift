@@ -16,4 +16,13 @@ extension FilesystemServiceHandler {
       try await ShareListing(core: self.filesystem, caller: caller).page(below: scope, after: last)
     }
   }
+
+  package func findEntries(
+    request: Blocktree_V1_FindEntriesRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_FindEntriesResponse {
+    try await self.performCall(request, context) { request, caller async throws(FilesystemError) in
+      var search: EntrySearch = try await EntrySearch(request, self.parts.listings, for: caller)
+      return try await search.page()
+    }
+  }
 }

@@ -1,0 +1,14 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Inodes
+
+/// The state that a rekey task keeps between its runs on one leader.
+struct RekeyMemory: Sendable {
+  /// Whether this leader has stored the task, and has not walked yet. Otherwise an earlier release may have removed
+  /// readcaps for the task, which leaves no trace.
+  var maySkipWalk: Bool = false
+  /// The clusters that need not be asked again.
+  var settled: Set<Generation> = []
+  /// The clusters that the last walk could not reach, if that was its only failure.
+  var missed: Set<Generation> = []
+}
