@@ -257,6 +257,19 @@ public enum Blocktree_V1_SectorService: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "ReportRemoval" metadata.
+        public enum ReportRemoval: Sendable {
+            /// Request type for "ReportRemoval".
+            public typealias Input = Blocktree_V1_ReportRemovalRequest
+            /// Response type for "ReportRemoval".
+            public typealias Output = Blocktree_V1_ReportRemovalResponse
+            /// Descriptor for "ReportRemoval".
+            public static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.SectorService"),
+                method: "ReportRemoval",
+                type: .unary
+            )
+        }
         /// Namespace for "Status" metadata.
         public enum Status: Sendable {
             /// Request type for "Status".
@@ -290,6 +303,7 @@ public enum Blocktree_V1_SectorService: Sendable {
             PrepareSharing.descriptor,
             FindShares.descriptor,
             FindKeyUse.descriptor,
+            ReportRemoval.descriptor,
             Status.descriptor
         ]
     }
@@ -734,6 +748,30 @@ extension Blocktree_V1_SectorService {
             request: GRPCCore.StreamingServerRequest<Blocktree_V1_FindKeyUseRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_FindKeyUseResponse>
+
+        /// Handle the "ReportRemoval" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Reports that a cluster below has removed a credential. The leader's filesystem service then replaces the keys that
+        /// > the credential opened. Only for members of a cluster between this one and the credential. Durable when it is
+        /// > answered. Retries are safe.
+        /// > 
+        /// > Errors: LIMIT_REACHED.
+        /// > 
+        /// > For nodes only; changes state.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Blocktree_V1_ReportRemovalRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Blocktree_V1_ReportRemovalResponse` messages.
+        func reportRemoval(
+            request: GRPCCore.StreamingServerRequest<Blocktree_V1_ReportRemovalRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_ReportRemovalResponse>
 
         /// Handle the "Status" method.
         ///
@@ -1182,6 +1220,30 @@ extension Blocktree_V1_SectorService {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_FindKeyUseResponse>
 
+        /// Handle the "ReportRemoval" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Reports that a cluster below has removed a credential. The leader's filesystem service then replaces the keys that
+        /// > the credential opened. Only for members of a cluster between this one and the credential. Durable when it is
+        /// > answered. Retries are safe.
+        /// > 
+        /// > Errors: LIMIT_REACHED.
+        /// > 
+        /// > For nodes only; changes state.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_ReportRemovalRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Blocktree_V1_ReportRemovalResponse` message.
+        func reportRemoval(
+            request: GRPCCore.ServerRequest<Blocktree_V1_ReportRemovalRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_ReportRemovalResponse>
+
         /// Handle the "Status" method.
         ///
         /// > Source IDL Documentation:
@@ -1629,6 +1691,30 @@ extension Blocktree_V1_SectorService {
             context: GRPCCore.ServerContext
         ) async throws -> Blocktree_V1_FindKeyUseResponse
 
+        /// Handle the "ReportRemoval" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Reports that a cluster below has removed a credential. The leader's filesystem service then replaces the keys that
+        /// > the credential opened. Only for members of a cluster between this one and the credential. Durable when it is
+        /// > answered. Retries are safe.
+        /// > 
+        /// > Errors: LIMIT_REACHED.
+        /// > 
+        /// > For nodes only; changes state.
+        ///
+        /// - Parameters:
+        ///   - request: A `Blocktree_V1_ReportRemovalRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Blocktree_V1_ReportRemovalResponse` to respond with.
+        func reportRemoval(
+            request: Blocktree_V1_ReportRemovalRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Blocktree_V1_ReportRemovalResponse
+
         /// Handle the "Status" method.
         ///
         /// > Source IDL Documentation:
@@ -1854,6 +1940,17 @@ extension Blocktree_V1_SectorService.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
+            forMethod: Blocktree_V1_SectorService.Method.ReportRemoval.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_ReportRemovalRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_ReportRemovalResponse>(),
+            handler: { request, context in
+                try await self.reportRemoval(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
             forMethod: Blocktree_V1_SectorService.Method.Status.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_SectorServiceStatusRequest>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_SectorServiceStatusResponse>(),
@@ -2051,6 +2148,17 @@ extension Blocktree_V1_SectorService.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_FindKeyUseResponse> {
         let response = try await self.findKeyUse(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    public func reportRemoval(
+        request: GRPCCore.StreamingServerRequest<Blocktree_V1_ReportRemovalRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_ReportRemovalResponse> {
+        let response = try await self.reportRemoval(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -2307,6 +2415,19 @@ extension Blocktree_V1_SectorService.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_FindKeyUseResponse> {
         return GRPCCore.ServerResponse<Blocktree_V1_FindKeyUseResponse>(
             message: try await self.findKeyUse(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    public func reportRemoval(
+        request: GRPCCore.ServerRequest<Blocktree_V1_ReportRemovalRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_ReportRemovalResponse> {
+        return GRPCCore.ServerResponse<Blocktree_V1_ReportRemovalResponse>(
+            message: try await self.reportRemoval(
                 request: request.message,
                 context: context
             ),
@@ -2843,6 +2964,35 @@ extension Blocktree_V1_SectorService {
             deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_FindKeyUseResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_FindKeyUseResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "ReportRemoval" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Reports that a cluster below has removed a credential. The leader's filesystem service then replaces the keys that
+        /// > the credential opened. Only for members of a cluster between this one and the credential. Durable when it is
+        /// > answered. Retries are safe.
+        /// > 
+        /// > Errors: LIMIT_REACHED.
+        /// > 
+        /// > For nodes only; changes state.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_ReportRemovalRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_ReportRemovalRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_ReportRemovalResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func reportRemoval<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_ReportRemovalRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_ReportRemovalRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_ReportRemovalResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_ReportRemovalResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
         /// Call the "Status" method.
@@ -3589,6 +3739,46 @@ extension Blocktree_V1_SectorService {
             )
         }
 
+        /// Call the "ReportRemoval" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Reports that a cluster below has removed a credential. The leader's filesystem service then replaces the keys that
+        /// > the credential opened. Only for members of a cluster between this one and the credential. Durable when it is
+        /// > answered. Retries are safe.
+        /// > 
+        /// > Errors: LIMIT_REACHED.
+        /// > 
+        /// > For nodes only; changes state.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_ReportRemovalRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_ReportRemovalRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_ReportRemovalResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        public func reportRemoval<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_ReportRemovalRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_ReportRemovalRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_ReportRemovalResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_ReportRemovalResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Blocktree_V1_SectorService.Method.ReportRemoval.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
         /// Call the "Status" method.
         ///
         /// > Source IDL Documentation:
@@ -4225,6 +4415,41 @@ extension Blocktree_V1_SectorService.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_FindKeyUseRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_FindKeyUseResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "ReportRemoval" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Reports that a cluster below has removed a credential. The leader's filesystem service then replaces the keys that
+    /// > the credential opened. Only for members of a cluster between this one and the credential. Durable when it is
+    /// > answered. Retries are safe.
+    /// > 
+    /// > Errors: LIMIT_REACHED.
+    /// > 
+    /// > For nodes only; changes state.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Blocktree_V1_ReportRemovalRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func reportRemoval<Result>(
+        request: GRPCCore.ClientRequest<Blocktree_V1_ReportRemovalRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_ReportRemovalResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.reportRemoval(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_ReportRemovalRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_ReportRemovalResponse>(),
             options: options,
             onResponse: handleResponse
         )
@@ -4932,6 +5157,45 @@ extension Blocktree_V1_SectorService.ClientProtocol {
             metadata: metadata
         )
         return try await self.findKeyUse(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "ReportRemoval" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Reports that a cluster below has removed a credential. The leader's filesystem service then replaces the keys that
+    /// > the credential opened. Only for members of a cluster between this one and the credential. Durable when it is
+    /// > answered. Retries are safe.
+    /// > 
+    /// > Errors: LIMIT_REACHED.
+    /// > 
+    /// > For nodes only; changes state.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func reportRemoval<Result>(
+        _ message: Blocktree_V1_ReportRemovalRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_ReportRemovalResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Blocktree_V1_ReportRemovalRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.reportRemoval(
             request: request,
             options: options,
             onResponse: handleResponse

@@ -31,7 +31,8 @@ extension BlocktreeError {
       metadata: details.metadata, retryDelay: details.retryDelay)
   }
 
-  static let fullRelayMessage: String = "the node can only be reached through a relay, which has too many connections"
+  private static let fullRelayMessage: String =
+    "the node can only be reached through a relay, which has too many connections"
 
   init(_ error: ConnectionError) {
     if error.isOwnCertificateRejected {
@@ -43,7 +44,7 @@ extension BlocktreeError {
     let details = StatusDetails(RPCError(error))
     if error.dialFailure?.isRelayFull == true {
       self.init(
-        code: .unavailable, reason: .peerUnreachable, message: Self.fullRelayMessage,
+        code: .unavailable, reason: details.reason, message: Self.fullRelayMessage,
         metadata: details.metadata.merging(["cause": "relay_full"]) { $1 }, retryDelay: details.retryDelay)
       return
     }

@@ -17,7 +17,7 @@ enum ChannelRace {
   /// drop packets.
   ///
   /// - Returns: nil if there are no attempts.
-  /// - Throws: the last failure, preferably one that has come from the target.
+  /// - Throws: the last failure, preferably one that has come from the target, or from a full relay.
   static func run(_ attempts: [Attempt]) async throws -> BrokeredChannel? {
     try await withThrowingTaskGroup(of: Outcome.self) { group in
       defer { group.cancelAll() }
@@ -45,6 +45,7 @@ enum ChannelRace {
           if StatusDetails(describing: error).reason == "CONNECTION_NOT_MADE", !(error is LinkError) {
             targetFailure = error
           }
+          if StatusDetails(describing: error).isRefusalByFullRelay { targetFailure = targetFailure ?? error }
           if runningCount == 0 { throw targetFailure ?? error }
         case .made(let channel):
           group.cancelAll()

@@ -152,7 +152,7 @@ package final class LinkBroker: ConnectionBroker {
           try await self.pool.connection(to: address, expecting: helper.path)
         }
       } catch {
-        failure = error
+        failure = (error as? ConnectionError)?.directError ?? error
         continue
       }
       guard connection.peer.path != process else { break }

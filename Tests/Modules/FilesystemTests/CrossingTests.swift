@@ -40,6 +40,17 @@ struct CrossingTests {
     },
   ]
 
+  @Test("The space in a site that only stores is that of its own cluster")
+  func space() async throws {
+    try await DelegatedSite.with(services: [.sector]) { site in
+      let root = site.rootFilesystem
+      try await root.makeDirectory("/site/work")
+      for (name, generation) in [("/", 1), ("/site", 2), ("/site/work", 2)] as [(String, UInt64)] {
+        #expect(try await root.statFilesystem(path(name), for: InProcessDomain.owner).generation.rawValue == generation)
+      }
+    }
+  }
+
   /// The root's service does the work for a site that only stores data. The site's own service would bypass the gate
   /// for commits of the site's generation.
   @Test("An interrupted operation is complete or undone, and leaves no inodes behind", arguments: Self.steps)

@@ -316,6 +316,11 @@ struct GatedVolume: Volume {
     return try await self.base.use(of: key, for: self.caller)
   }
 
+  func report(_ removal: ReportedRemoval, by process: VerifiedCredential) async throws(SectorError) -> Bool {
+    try self.gate.reach()
+    return try await self.base.report(removal, by: self.caller)
+  }
+
   func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]? {
     try self.gate.reach()
     return try await self.base.quotaSettings(for: self.caller)

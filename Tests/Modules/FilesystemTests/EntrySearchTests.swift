@@ -74,6 +74,7 @@ struct EntrySearchTests {
   @Test("The guide leaves out directories without credentials, unless they lead to a cut-off one that must be checked")
   func guide() async throws {
     try await self.withTree { _, filesystem in
+      try await filesystem.put("/plain/sub/file", [1])
       _ = try await filesystem.grantPermission(
         path("/plain/sub"), to: .principal(path("/open/bob")), .read, withKey: true, filesystem.asOwner)
       _ = try await filesystem.cutOff(path("/plain/sub"), true, filesystem.asOwner)

@@ -38,7 +38,7 @@ extension Filesystem {
   }
 
   fileprivate func record(_ text: String) async throws -> InodeRecord {
-    try await #require(self.sectors.record(self.id(text)))
+    try await #require(self.newestRecord(self.id(text)))
   }
 
   fileprivate func grantKey(_ text: String, to principal: TreePath = bob) async throws {
@@ -500,6 +500,36 @@ struct FileKeyTests {
       #expect(try await root.run(task) == "")
       #expect((task.figures.inodesTotal > 0) == hadKey)
       #expect(try await root.record("/site/file").attributes.part.readcaps.isEmpty)
+    }
+  }
+
+  @Test("A user who is removed at a site loses the keys outside it, once the parent can be told")
+  func removalAtSite() async throws {
+    try await DelegatedSite.with { site in
+      let (root, below) = (site.rootFilesystem, site.siteFilesystem)
+      let sam = try site.domain.principal(.user, "/site/staff/sam")
+      try await below.makeDirectory("/site/staff")
+      try await below.add(sam)
+      try await root.makeDirectory("/plans")
+      // The root's service cannot look up the site's credentials here, as a grant would.
+      let state = try #require(try await root.locateInode(root.id("/plans"))?.state)
+      var edit = Edit(root, caller: InProcessDomain.owner)
+      let readcap = try root.makeReadcap(
+        #require(state.key), of: state.fileID, to: sam.file.claims.agreementKey, at: path("/site/staff/sam"))
+      try await ReadcapChanges.add(readcap, to: state.fileID, &edit)
+      _ = try await root.commit(&edit)
+
+      try await below.remove("/site/staff/sam")
+      let task = try #require(below.unfinishedTasks().first)
+      site.rootGate.cutOff()
+      await #expect(throws: FilesystemError.self) { try await below.run(task) }
+      site.rootGate.open()
+      #expect(try await below.run(task) == "")
+      try await RemovalReports(core: root).beginTasks(in: root.parts.tasks)
+      #expect(try ReportedRemoval.all(in: site.root).isEmpty)
+      #expect(try await root.run(root.unfinishedTasks().first) == "")
+      let record = try await root.record("/plans")
+      #expect(record.attributes.part.readcaps.isEmpty && record.content.part.keyEpoch == 2)
     }
   }
 

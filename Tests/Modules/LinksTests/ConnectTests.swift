@@ -91,6 +91,28 @@ struct ConnectTests {
     }
   }
 
+  @Test("A full relay is named as the cause of each failed dial, and serves the next one when it has room")
+  func fullRelay() async throws {
+    var limits = LinkLimits.patient
+    limits.tunnelCountOfPrincipalMax = 1
+    let (relay, target) = try await self.site(limits)
+    try await running([relay, target]) {
+      try await self.keeps(relay, target)
+      let (dialer, broker, registry) = try await self.person(relay)
+      async let _ = broker.run()
+      let first = try await dialer.dial(self.nowhere, expecting: target.path)
+      for _ in 0..<2 {
+        let error = await #expect(throws: ConnectionError.self) {
+          try await dialer.dial(self.nowhere, expecting: target.path)
+        }
+        #expect(error?.dialFailure?.isRelayFull == true)
+      }
+      first.close()
+      try await eventually("the tunnel is gone") { relay.tunnelBroker.status.isEmpty }
+      #expect(try await self.call(target, with: dialer, registry) == .relayed(via: relay.path))
+    }
+  }
+
   @Test("A relay that stops turns new calls away, and waits for the running ones")
   func stoppingRelay() async throws {
     let (relay, target) = try await self.site()

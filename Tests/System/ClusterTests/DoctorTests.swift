@@ -73,10 +73,17 @@ struct DoctorTests {
         "- anonymous callers can read /, and all files with default modes outside closed and shared folders",
         "  shut them out, unless the domain is meant to be public: btrpc chmod o= /",
       ]
-      try await Self.eventuallySays(cluster, status: 0, ["All is well: 3 processes in 1 cluster"] + unkept + open)
+      let level: [String] = [
+        "- the cluster of / has format level 1, but supports 4",
+        "  raise it once you will not go back to an earlier release: btrpc cluster raise-format",
+      ]
+      try await Self.eventuallySays(
+        cluster, status: 0, ["All is well: 3 processes in 1 cluster"] + level + unkept + open)
+      try await cluster.btrpc("cluster", "raise-format")
       try await cluster.btrpc("chmod", "o=", "/")
       try await cluster.btrpc("mkdir", "/site")
       let site = try await cluster.add(1, to: "/site")
+      try await cluster.btrpc("cluster", "raise-format", "--path", "/site")
       try await Self.eventuallySays(
         cluster, status: 0,
         [

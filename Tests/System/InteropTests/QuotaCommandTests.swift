@@ -66,6 +66,23 @@ struct QuotaCommandTests {
       """)
   }
 
+  @Test("a tree that is too large for one commit is moved out of a limit by a copy")
+  func largeMove() async throws {
+    try await self.bash.succeed(
+      """
+      btrpc cluster raise-format
+      btrpc mkdir /limited-move
+      btrpc quota set /limited-move 1G
+      mkdir -p album/{1..6}
+      touch album/{1..6}/{1..700}
+      btrpc put -r album /limited-move
+      btrpc mv /limited-move/album /moved 2> notes
+      grep --quiet 'so it is copied' notes
+      test "$(btrpc ls /moved/6 | wc -l) $(btrpc ls /limited-move | wc -l)" = '700 0'
+      btrpc quota set /limited-move off
+      """)
+  }
+
   @Test("the limit of a removed directory is removed by the path that the list shows")
   func removedDirectory() async throws {
     try await self.limit("/limited-removed")

@@ -18,6 +18,8 @@ struct ClientCallPolicy: CallPolicy {
   private var suspectsNetwork: Bool = false
   /// Whether the last round has reached no process. Then there is no reason to leave a slow address early.
   private var isInOutage: Bool = false
+  /// The last refusal by a full relay since the call had a connection.
+  private var relayRefusal: BlocktreeError?
   /// The last error that did not refuse the caller's credential.
   private var lastNonRefusalError: BlocktreeError?
   /// Processes that do not know the call: how often each said so, and its last error.
@@ -41,7 +43,7 @@ struct ClientCallPolicy: CallPolicy {
 
   mutating func willSend(over connection: NodeConnection, _ schedule: inout RetrySchedule) {
     self.state.lastAskedProcess = connection.peer.path
-    (self.unconnectedSince, self.isInOutage) = (nil, false)
+    (self.unconnectedSince, self.isInOutage, self.relayRefusal) = (nil, false, nil)
     self.allowReconnection(&schedule)
   }
 
@@ -79,8 +81,9 @@ struct ClientCallPolicy: CallPolicy {
         self.cluster.learn(KnownProcess(path: path, addresses: [place.address]))
       }
     }
-    // Wait for room, as for a network that is down.
-    if error.dialFailure?.isRelayFull == true { self.suspectsNetwork = true }
+    // Wait for room, as for a network that is down. Callers that race for the last tunnel get other errors, too.
+    if error.dialFailure?.isRelayFull == true { self.relayRefusal = BlocktreeError(error) }
+    if self.relayRefusal != nil { self.suspectsNetwork = true }
     // A program that starts without a network learns of that at once.
     if error.isTimeout || error.isNetworkDown && self.cluster.hasConnected { self.suspectsNetwork = true }
   }
@@ -117,6 +120,7 @@ struct ClientCallPolicy: CallPolicy {
   }
 
   mutating func review(_ failure: inout BlocktreeError, _ call: inout CallProgress) {
+    if failure.reason == .peerUnreachable, let relayRefusal { failure = relayRefusal }
     // If only some processes refuse the caller's credential, report the error of the others, which may know the
     // credential but cannot be reached.
     if failure.reason == .credentialRefused, !call.search.isCredentialRefused {

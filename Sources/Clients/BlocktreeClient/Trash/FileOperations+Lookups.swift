@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Trust
+package import Trust
 
 extension FileOperations {
-  func parsedPath(_ text: String) throws -> TreePath { try TreePath(parsing: self.treePath(text)) }
+  package func parsedPath(_ text: String) throws -> TreePath { try TreePath(parsing: self.treePath(text)) }
 
   /// Describes a file; nil if it does not exist.
   func statIfPresent(_ path: TreePath, followsLink: Bool = false) async throws -> FileInfo? {

@@ -135,6 +135,14 @@ type SectorServiceClient interface {
 	//
 	// For nodes only; only reads.
 	FindKeyUse(ctx context.Context, in *FindKeyUseRequest, opts ...grpc.CallOption) (*FindKeyUseResponse, error)
+	// Reports that a cluster below has removed a credential. The leader's filesystem service then replaces the keys that
+	// the credential opened. Only for members of a cluster between this one and the credential. Durable when it is
+	// answered. Retries are safe.
+	//
+	// Errors: LIMIT_REACHED.
+	//
+	// For nodes only; changes state.
+	ReportRemoval(ctx context.Context, in *ReportRemovalRequest, opts ...grpc.CallOption) (*ReportRemovalResponse, error)
 	// Returns the state of the service.
 	//
 	// For applications; only reads. Local endpoint: one node.
@@ -356,6 +364,15 @@ func (c *sectorServiceClient) FindKeyUse(ctx context.Context, in *FindKeyUseRequ
 	return out, nil
 }
 
+func (c *sectorServiceClient) ReportRemoval(ctx context.Context, in *ReportRemovalRequest, opts ...grpc.CallOption) (*ReportRemovalResponse, error) {
+	out := new(ReportRemovalResponse)
+	err := c.cc.Invoke(ctx, "/blocktree.v1.SectorService/ReportRemoval", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *sectorServiceClient) Status(ctx context.Context, in *SectorServiceStatusRequest, opts ...grpc.CallOption) (*SectorServiceStatusResponse, error) {
 	out := new(SectorServiceStatusResponse)
 	err := c.cc.Invoke(ctx, "/blocktree.v1.SectorService/Status", in, out, opts...)
@@ -487,6 +504,14 @@ type SectorServiceServer interface {
 	//
 	// For nodes only; only reads.
 	FindKeyUse(context.Context, *FindKeyUseRequest) (*FindKeyUseResponse, error)
+	// Reports that a cluster below has removed a credential. The leader's filesystem service then replaces the keys that
+	// the credential opened. Only for members of a cluster between this one and the credential. Durable when it is
+	// answered. Retries are safe.
+	//
+	// Errors: LIMIT_REACHED.
+	//
+	// For nodes only; changes state.
+	ReportRemoval(context.Context, *ReportRemovalRequest) (*ReportRemovalResponse, error)
 	// Returns the state of the service.
 	//
 	// For applications; only reads. Local endpoint: one node.
@@ -551,6 +576,9 @@ func (UnimplementedSectorServiceServer) FindShares(context.Context, *FindSharesR
 }
 func (UnimplementedSectorServiceServer) FindKeyUse(context.Context, *FindKeyUseRequest) (*FindKeyUseResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method FindKeyUse not implemented")
+}
+func (UnimplementedSectorServiceServer) ReportRemoval(context.Context, *ReportRemovalRequest) (*ReportRemovalResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method ReportRemoval not implemented")
 }
 func (UnimplementedSectorServiceServer) Status(context.Context, *SectorServiceStatusRequest) (*SectorServiceStatusResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Status not implemented")
@@ -903,6 +931,24 @@ func _SectorService_FindKeyUse_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _SectorService_ReportRemoval_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReportRemovalRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SectorServiceServer).ReportRemoval(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/blocktree.v1.SectorService/ReportRemoval",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SectorServiceServer).ReportRemoval(ctx, req.(*ReportRemovalRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _SectorService_Status_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SectorServiceStatusRequest)
 	if err := dec(in); err != nil {
@@ -988,6 +1034,10 @@ var _SectorService_serviceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "FindKeyUse",
 			Handler:    _SectorService_FindKeyUse_Handler,
+		},
+		{
+			MethodName: "ReportRemoval",
+			Handler:    _SectorService_ReportRemoval_Handler,
 		},
 		{
 			MethodName: "Status",

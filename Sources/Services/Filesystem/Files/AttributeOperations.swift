@@ -83,10 +83,9 @@ package struct AttributeOperations: Sendable {
   ) async throws(FilesystemError) -> FilesystemInfo {
     let (place, _, known, _) = try await self.core.resolveExistingFile(path, for: caller, follow: true)
     try self.core.requirePermission([], of: known.record, at: place, for: caller)
+    let volume: any Volume = try await self.volumeOfSiteWithoutKeys(known.record, at: place.path) ?? self.core.sectors
     let usage: VolumeUsage
-    do { usage = try await self.core.sectors.usage() } catch {
-      throw FilesystemError(error, sectorSize: self.core.sectors.sectorSize)
-    }
+    do { usage = try await volume.usage() } catch { throw FilesystemError(error, sectorSize: volume.sectorSize) }
     // A write to an existing file counts for its owner.
     let file: AttributesPart = known.record.attributes.part
     let isWritable: Bool = file.type == .file && self.core.permits(.write, of: known.record, at: place, for: caller)
@@ -97,12 +96,29 @@ package struct AttributeOperations: Sendable {
     } catch {
       throw FilesystemError(error, sectorSize: self.core.sectors.sectorSize)
     }
-    let trash = self.trashLedger.usage
+    let (trash, isOwn) = (self.trashLedger.usage, volume.generation == self.core.sectors.generation)
     return FilesystemInfo(
       totalBytes: usage.usedBytes + usage.freeBytes, usedBytes: usage.usedBytes, freeBytes: usage.freeBytes,
-      usedInodes: usage.inodes, freeInodes: usage.freeBytes / UInt64(self.core.sectors.sectorSize),
-      sectorSize: self.core.sectors.sectorSize, generation: self.core.sectors.generation, trashBytes: trash.byteCount,
-      trashItems: trash.itemCount, limits: limits)
+      usedInodes: usage.inodes, freeInodes: usage.freeBytes / UInt64(volume.sectorSize), sectorSize: volume.sectorSize,
+      generation: volume.generation, trashBytes: isOwn ? trash.byteCount : 0, trashItems: isOwn ? trash.itemCount : 0,
+      limits: limits)
+  }
+
+  /// The volume of a cluster below whose nodes only store, so that this process serves its files; nil for other files.
+  private func volumeOfSiteWithoutKeys(_ record: InodeRecord, at path: TreePath) async throws(FilesystemError)
+    -> (any Volume)?
+  {
+    let site: Generation? = record.attributes.part.servedByGeneration
+    let generation: Generation = site ?? record.fileID.generation
+    guard generation != self.core.sectors.generation,
+      !self.core.home.ancestors.contains(where: { $0.generation == generation })
+    else { return nil }
+    if site != nil {
+      let processes: [KnownProcess] = await self.core.processes(in: path, record.fileID)
+      if processes.isEmpty || processes.contains(where: { $0.services.contains(.filesystem) }) { return nil }
+      self.core.volumes.note(generation, serving: path, record.fileID)
+    }
+    return try await self.core.volumes.volume(of: generation)
   }
 }
 

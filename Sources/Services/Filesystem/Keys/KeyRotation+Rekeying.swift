@@ -11,7 +11,6 @@ internal import Trust
 extension KeyRotation {
   /// - Returns: a message for people about files that keep their keys; empty if none do.
   func rekey(_ task: TaskRecord, _ progress: TaskProgress) async throws(FilesystemError) -> String {
-    var run = RekeyRun(keys: self, progress: progress)
     // Resolve the path only to register the clusters on the way.
     _ = try? await self.core.resolvedPath(
       of: task.path, for: .principal(self.core.identity.path), follow: false, entersLastEvenIfDelegated: true)
@@ -23,6 +22,21 @@ extension KeyRotation {
         return ""
       }
     }
+    // A site that is cut off from the clusters above must still replace its own keys.
+    let (reports, runCount): (RemovalReports, Int) = (RemovalReports(core: self.core), progress.requestedRunCount)
+    var reportFailure: FilesystemError?
+    do throws(FilesystemError) { try await reports.send(for: progress) } catch { reportFailure = error }
+    var result: String? = progress.rekeyMemory.result
+    if result == nil { result = try await self.replaceKeys(task, progress) }
+    if let reportFailure {
+      if progress.requestedRunCount == runCount { progress.updateRekeyMemory { $0.result = result } }
+      throw reportFailure
+    }
+    return [result ?? "", reports.problem(of: progress)].filter { !$0.isEmpty }.joined(separator: "; ")
+  }
+
+  private func replaceKeys(_ task: TaskRecord, _ progress: TaskProgress) async throws(FilesystemError) -> String {
+    var run = RekeyRun(keys: self, progress: progress)
     let runCount: Int = progress.requestedRunCount
     let plan: RekeyPlan = try await RekeyPlan(progress, self.core)
     if plan.step != .walk {
@@ -30,7 +44,10 @@ extension KeyRotation {
       if let silence = plan.silence { throw silence }
       return ""
     }
-    progress.updateRekeyMemory { $0 = RekeyMemory() }
+    progress.updateRekeyMemory { memory in
+      memory.forgetProgress()
+      memory.maySkipWalk = false
+    }
     if let holder = task.revokedPrincipal {
       for _ in 0..<Self.rekeyRoundsMax {
         run.beginRound()
@@ -314,7 +331,12 @@ private struct RekeyRun {
       guard let record = try await run.filesystem.newestRecord(state.fileID),
         record.attributes.part.readcaps.contains(where: holder.has)
       else { return }
-      try await run.keys.revokeReadcaps(holder, from: state.fileID)
+      do throws(FilesystemError) { try await run.keys.revokeReadcaps(holder, from: state.fileID) } catch {
+        // The parent cluster replaces the home's key, when it is told of the removal.
+        guard case .redirected = error, state.fileID == run.filesystem.home.fileID,
+          run.filesystem.home.path.isAncestor(of: holder.principal)
+        else { throw error }
+      }
     }
   }
 

@@ -37,6 +37,7 @@ struct RekeyPlan: Sendable {
       }
     }
     self.silence = survey.silent.keys.min().map { .sector(.unreachable($0)) }
+    if let site = survey.silent.values.min() { progress.set(step: "waiting for the cluster that stores \(site)") }
     if key != nil {
       self.step = survey.answers.contains(true) ? .walk : .skipWalk
     } else {

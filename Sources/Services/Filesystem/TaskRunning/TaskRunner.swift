@@ -22,6 +22,9 @@ package struct TaskRunner: Sendable {
         let soonest = ContinuousClock.now + .milliseconds(400)
         if self.core.member?.isLeading ?? false {
           self.tasks.loadTasks()
+          await jobs.attempt("beginning tasks for removals at sites") {
+            try await RemovalReports(core: self.core).beginTasks(in: self.tasks)
+          }
           self.tasks.table.setPreferredOwners(
             Set(await self.core.ownersWithReservedCapacity().map { TaskQuotaOwner($0) }))
           while let progress = self.tasks.table.startNext() { group.addTask { await self.runDueTasks(from: progress) } }

@@ -11,4 +11,13 @@ struct RekeyMemory: Sendable {
   var settled: Set<Generation> = []
   /// The clusters that the last walk could not reach, if that was its only failure.
   var missed: Set<Generation> = []
+  /// The problems that the work in the home has left; nil until that work is complete.
+  var result: String?
+  /// The clusters above that were told of the removal, and whether each has understood.
+  var reports: [Generation: Bool] = [:]
+  /// Whether a cluster below has made the removal, and tells the clusters above itself.
+  var wasReportedFromBelow: Bool = false
+
+  /// Makes the next run examine everything again.
+  mutating func forgetProgress() { (self.settled, self.missed, self.result) = ([], [], nil) }
 }

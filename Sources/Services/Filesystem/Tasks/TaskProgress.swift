@@ -48,7 +48,7 @@ package final class TaskProgress: Sendable {
     mutating func requestRun() {
       self.isIdle = false
       // The new work must not wait for the clusters that have kept the old work from finishing.
-      (self.rekeyMemory.missed, self.rekeyMemory.settled) = ([], [])
+      self.rekeyMemory.forgetProgress()
       self.requestedRunCount += 1
       if self.interruptionCount == 0 { (self.failureCount, self.retryTime) = (0, nil) }
       if self.figures.state == .running { self.isRerunRequested = true }

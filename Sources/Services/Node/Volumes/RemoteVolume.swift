@@ -134,6 +134,18 @@ final class RemoteVolume: Volume {
     }
   }
 
+  func report(_ removal: ReportedRemoval, by process: VerifiedCredential) async throws(SectorError) -> Bool {
+    // This call is idempotent, so it can be retried like a read.
+    try await self.cluster.call(.read) { call in
+      do {
+        _ = try await call.sectors.reportRemoval(removal.message, options: call.options)
+        return true
+      } catch let error as RPCError where error.code == .unimplemented {
+        return false
+      }
+    }
+  }
+
   // MARK: Records
 
   func record(_ file: FileID) async throws(SectorError) -> InodeRecord? {

@@ -24,6 +24,7 @@ extension SectorServiceHandler: CallTable {
       UnaryCall(Method.PrepareSharing.descriptor) { try await self.prepareSharing(request: $0, context: $1) },
       UnaryCall(Method.FindShares.descriptor) { try await self.findShares(request: $0, context: $1) },
       UnaryCall(Method.FindKeyUse.descriptor) { try await self.findKeyUse(request: $0, context: $1) },
+      UnaryCall(Method.ReportRemoval.descriptor) { try await self.reportRemoval(request: $0, context: $1) },
       UnaryCall(Method.Status.descriptor) { try await self.status(request: $0, context: $1) },
     ]
   }

@@ -29,6 +29,14 @@ extension SectorServiceHandler {
     return .with { ($0.folders, $0.children) = (found.folders.map(\.message), found.children.map(\.message)) }
   }
 
+  package func reportRemoval(
+    request: Blocktree_V1_ReportRemovalRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_ReportRemovalResponse {
+    let caller: VerifiedCredential = try self.cluster.roles.caller(context)
+    try await ReportedRemoval(request).store(in: self.cluster, by: caller)
+    return Blocktree_V1_ReportRemovalResponse()
+  }
+
   package func findKeyUse(
     request: Blocktree_V1_FindKeyUseRequest, context: ServerContext
   ) async throws -> Blocktree_V1_FindKeyUseResponse {

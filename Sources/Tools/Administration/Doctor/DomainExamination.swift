@@ -62,7 +62,7 @@ package struct DomainExamination: Sendable {
     async let looked = self.lookForProcesses()
     // Query the profile's processes even if no other process can be found.
     let known = await self.examine(Self.startingPoints(self.client.profile))
-    let (found, isComplete, dnsProblem, keyless) = await looked
+    let (found, gap, dnsProblem, keyless) = await looked
     facts.keylessDirectories = keyless
     var processes = Self.updatedFromCredentials(known, found)
     processes += await self.examine(found.filter { !Self.contains(processes, $0) })
@@ -75,8 +75,8 @@ package struct DomainExamination: Sendable {
     if processes.count >= Self.processCountMax {
       omissions.append(
         "only \(Self.processCountMax) processes were checked; name a directory to check the processes below it")
-    } else if !isComplete {
-      omissions.append("not all directories were searched for processes; name a directory to search there")
+    } else if let gap {
+      omissions.append("not all directories were searched for processes: \(gap)")
     }
     facts.processes = processes.sorted { $0.name < $1.name }
     // Wait for an election, which takes less than a second.
@@ -224,33 +224,41 @@ package struct DomainExamination: Sendable {
 
   /// Finds the processes of each directory that may have some.
   private func lookForProcesses() async -> (
-    processes: [QueryTarget], isComplete: Bool, dnsProblem: String?, keyless: [KeylessDirectory]
+    processes: [QueryTarget], gap: String?, dnsProblem: String?, keyless: [KeylessDirectory]
   ) {
     let search: TreeSearch = TreeSearch(self.client, for: .credentialsAndLostKeys, within: Self.searchTimeout)
-    guard let start = try? self.start.treePathCheckingDomain(in: self.client.profile),
-      let found = try? await search.run(from: [start])
-    else { return ([], false, nil, []) }
+    let (start, found): (TreePath, TreeSearch.Findings)
+    do {
+      start = try self.client.parsedPath(self.start.text)
+      found = try await search.run(from: [start])
+    } catch {
+      return ([], ErrorText.sentence(for: error, about: self.start.text), nil, [])
+    }
+    var gap: String?
     var directories: Set<TreePath> = Set([start] + found.credentials.keys.compactMap(\.parent))
     var keyless: [KeylessDirectory] = []
     for (path, error) in found.failures.sorted(by: { $0.key < $1.key }) {
       let text: String = self.start.inSameForm(path).text
       if let directory = await KeylessDirectory(text, after: error, self.client) { keyless.append(directory) }
+      if gap == nil, LookupFailure(error) == .unknown || path == start && LookupFailure(error) == .absent {
+        gap = ErrorText.sentence(for: error, about: text)
+      }
       // If the directory's own processes do not answer, those of its parent cluster know them.
       let isSilent: Bool = error.code == .unavailable || error.code == .deadlineExceeded
       if isSilent, directories.count < Self.processCountMax { directories.insert(path) }
     }
-    let results: Mutex<(processes: [QueryTarget], isComplete: Bool)> = Mutex(
-      ([], !found.failures.values.contains { LookupFailure($0) == .unknown }))
+    let results: Mutex<(processes: [QueryTarget], gap: String?)> = Mutex(([], gap))
     try? await Parallel.forEach(directories.sorted(), limit: Self.concurrentQueriesMax) { directory in
       do {
         let processes: [QueryTarget] = try await self.findProcesses(in: self.start.inSameForm(directory))
         results.withLock { $0.processes += processes }
       } catch {
-        if LookupFailure(error) == .unknown { results.withLock { $0.isComplete = false } }
+        guard LookupFailure(error) == .unknown else { return }
+        results.withLock { $0.gap = $0.gap ?? ErrorText.sentence(for: error, about: "\(directory)") }
       }
     }
-    let (processes, isComplete): ([QueryTarget], Bool) = results.withLock { $0 }
-    return (processes, isComplete, found.failures.values.first { $0.metadata["dns"] != nil }?.message, keyless)
+    let (processes, firstGap): ([QueryTarget], String?) = results.withLock { $0 }
+    return (processes, firstGap, found.failures.values.first { $0.metadata["dns"] != nil }?.message, keyless)
   }
 
   private func findProcesses(in directory: RemotePath) async throws -> [QueryTarget] {

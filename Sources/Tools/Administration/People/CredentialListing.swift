@@ -50,7 +50,7 @@ package struct CredentialListing {
   ///
   /// - Parameter limit: the time for the search; nil for no limit.
   package func list(below top: RemotePath, within limit: Duration? = nil) async throws -> Result {
-    let start: TreePath = try top.treePathCheckingDomain(in: self.client.profile)
+    let start: TreePath = try await withErrorPath(top.text) { try self.client.parsedPath(top.text) }
     let search: TreeSearch.Findings = try await TreeSearch(self.client, for: .credentials, within: limit)
       .run(from: [start])
     if let error = search.failures[start], search.credentials.isEmpty {
@@ -62,7 +62,8 @@ package struct CredentialListing {
     .sorted { $0.key < $1.key }.map { (top.inSameForm($0.key), $0.value) }
     let found: [(path: RemotePath, id: BlocktreeClient.FileID)] = search.credentials
       .sorted { ($0.key.depth, $0.key) < ($1.key.depth, $1.key) }.map { (top.inSameForm($0.key), $0.value) }
-    let read: Result = try await self.read(found)
+    let read: Result = try await self.read(
+      found, avoiding: search.delegated.filter { search.failures[$0] != nil }.sorted().map(top.inSameForm))
     return Result(rows: read.rows.sorted { $0.path < $1.path }, gaps: gaps + read.gaps)
   }
 
@@ -73,13 +74,17 @@ package struct CredentialListing {
     return result.rows
   }
 
-  private func read(_ found: [(path: RemotePath, id: BlocktreeClient.FileID)]) async throws -> Result {
+  /// - Parameter silent: sites that have not answered. The credentials that were found in them are stored above.
+  private func read(_ found: [(path: RemotePath, id: BlocktreeClient.FileID)], avoiding silent: [RemotePath] = [])
+    async throws -> Result
+  {
     var result: Result = Result()
     // Each generation is stored by its own cluster.
     for (_, stored) in Dictionary(grouping: found, by: \.id.generation).sorted(by: { $0.key < $1.key }) {
       guard let first = stored.first else { continue }
       do {
-        let sectors = try await self.client.sectors(storing: first.id, at: first.path.text)
+        let place: RemotePath = silent.first { $0.isSameOrAncestor(of: first.path) } ?? first.path
+        let sectors = try await self.client.sectors(storing: first.id, at: place.text)
         // Read as many records as one call permits.
         for start in stride(from: 0, to: stored.count, by: 256) {
           result.rows += try await self.rows(Array(stored[start..<min(start + 256, stored.count)]), sectors)

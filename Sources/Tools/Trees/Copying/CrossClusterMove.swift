@@ -54,6 +54,7 @@ package struct CrossClusterMove: Sendable {
       // can read a file may also copy it.
     } catch let error as BlocktreeError where error.metadata["field"] == Self.quotaMoveField {
       self.note("\(source) is too large to be renamed across a quota, so it is copied; public links to its files end")
+      self.note("if the copy is interrupted, remove \(destination), and run the command again")
     }
     if !acceptsReaders { try await self.client.requireNoMoreReaders(from: source, to: destination) }
     let (info, copied) = try await self.copy(source, to: destination, acceptsReaders: acceptsReaders)
@@ -72,7 +73,13 @@ package struct CrossClusterMove: Sendable {
       let holders: String = original.info.readcaps.joined(separator: ", ")
       self.note("\(original.path): its key for \(holders) does not open the copy; see 'btrpc help grant'")
     }
-    try await self.removeOriginals(copied)
+    do { try await self.removeOriginals(copied) } catch {
+      if info.type == .directory {
+        self.note(
+          "\(destination) has all files as they were copied; changes since then are only in the rest of \(source)")
+      }
+      throw error
+    }
     await settings.removeFormerLimits()
     return (info, true)
   }

@@ -152,6 +152,8 @@ package enum ErrorText {
     case .peerUnreachable where error.metadata["cause"] == "relay_full":
       "\(error.message); try again, or raise limits.connections at the relay"
     case .peerUnreachable where error.code == .notFound: "\(error.message); 'btrpc process list' shows all processes"
+    case .peerUnreachable where error.metadata["generation"] != nil:
+      "the nodes that store this cannot be reached; see 'btrpc doctor'"
     case .peerUnreachable: "\(error.message); is the process running there, and is the address right?"
     case .peerNotTrusted: "\(error.message); does the address belong to a process of this domain?"
     case .notLeader: "the cluster has no leader at the moment; check that most of its processes run, and try again"

@@ -182,6 +182,10 @@ enum Sectors {
 
   static let findKeyUse: Attempt = { try await $0.ask(Blocktree_V1_FindKeyUseRequest()) }
 
+  static func reportRemoval(_ path: String) -> Attempt {
+    { try await $0.ask(Blocktree_V1_ReportRemovalRequest.with { $0.principal = path }) }
+  }
+
   static let findShares: Attempt = { try await $0.ask(Blocktree_V1_FindSharesRequest()) }
 
   /// Freezes the cluster, so that nothing can be changed any more.

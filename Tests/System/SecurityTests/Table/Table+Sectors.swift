@@ -135,6 +135,12 @@ extension Table {
       Row("of a key",                                    no,  no,  no,  no,   yes, no,  yes, yes,  no,  no,
           try: Sectors.findKeyUse, why: "Filesystem services replace the keys of removed users."),
     ]),
+    CallRows("blocktree.v1.SectorService/ReportRemoval", [
+      Row("of a user of a cluster below",                no,  no,  no,  no,   no,  no,  no,  yes,  no,  no,
+          try: Sectors.reportRemoval("/site/people/gone"), why: "That cluster decides about its credentials."),
+      Row("of any other user",                           no,  no,  no,  no,   no,  no,  no,  no,   no,  no,
+          try: Sectors.reportRemoval("/gone"), why: "The user would lose all granted keys."),
+    ]),
     CallRows("blocktree.v1.SectorService/Status", [
       Row("how the service is",                          yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
           try: Sectors.status, why: "What StatFilesystem tells, and who leads, which clients need."),

@@ -91,6 +91,8 @@ package protocol Volume: Sendable {
   ///
   /// - Parameter key: nil to get only the child clusters.
   func use(of key: Digest32?, for process: VerifiedCredential) async throws(SectorError) -> KeyUse
+  /// Tells a cluster above about a removed credential. Returns false if it runs a release that cannot be told.
+  func report(_ removal: ReportedRemoval, by process: VerifiedCredential) async throws(SectorError) -> Bool
   /// Whether the generation accepts commits, as far as the answering member has applied its log.
   func freezeState() async throws(SectorError) -> FreezeState
   /// Sets whether the generation accepts commits. Only filesystem services of the parent cluster may do that. The new
@@ -178,6 +180,11 @@ extension SectorCluster: Volume {
     try await KeyUse.collect { first throws(SectorError) in
       try await KeyUse.page(of: key, from: first, in: self, for: process)
     }
+  }
+
+  package func report(_ removal: ReportedRemoval, by process: VerifiedCredential) async throws(SectorError) -> Bool {
+    try await removal.store(in: self, by: process)
+    return true
   }
 
   package func setTask(_ id: String, _ value: [UInt8]) async throws(SectorError) {

@@ -235,6 +235,9 @@ struct WriteForwardingVolume: Volume {
   func use(of key: Digest32?, for process: VerifiedCredential) async throws(SectorError) -> KeyUse {
     try await self.own.use(of: key, for: process)
   }
+  func report(_ removal: ReportedRemoval, by process: VerifiedCredential) async throws(SectorError) -> Bool {
+    try await self.own.report(removal, by: process)
+  }
   func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]? {
     try await self.own.quotaSettings(for: process)
   }
