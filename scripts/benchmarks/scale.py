@@ -145,7 +145,7 @@ def batches(domain: Domain, count: int, column: Column) -> None:
     domain.btrpc("rm", *(f"/tree/0/{number}" for number in range(count)))
     before = domain.commit_index()
     domain.btrpc("trash", "keep", "/tree", "1s")
-    wait_until("the files have expired", lambda: not json.loads(domain.btrpc("trash", "list", "--json")), JOB_TIMEOUT, 2)
+    wait_until("the trash is empty", lambda: not json.loads(domain.btrpc("trash", "list", "--json")), JOB_TIMEOUT, 2)
     column.add("commits to expire small files", domain.commit_index() - before)
 
 

@@ -36,7 +36,7 @@ extension KeyRotation {
   }
 
   private func replaceKeys(_ task: TaskRecord, _ progress: TaskProgress) async throws(FilesystemError) -> String {
-    var run = RekeyRun(keys: self, progress: progress)
+    var run: RekeyRun = RekeyRun(keys: self, progress: progress)
     let runCount: Int = progress.requestedRunCount
     let plan: RekeyPlan = try await RekeyPlan(progress, self.core)
     if plan.step != .walk {

@@ -111,7 +111,7 @@ struct WatchedNames: Sendable {
       if former != inode { changes[entry.name] = inode }
     }
     if keptCount < names.count {
-      let present = Set(entries.map(\.name))
+      let present: Set<PathComponent> = Set(entries.map(\.name))
       for name in names.keys where !present.contains(name) { changes.updateValue(nil, forKey: name) }
     }
     return changes

@@ -176,10 +176,10 @@ struct CredentialReissue {
     let (milliseconds, marks) = (WallClock.milliseconds(), former.credential.claims)
     // No credential can follow one with the highest serial.
     guard marks.serial < .max else { throw .malformed }
-    let request = try CredentialRequest(
+    let request: CredentialRequest = try CredentialRequest(
       keys: keys, addresses: addresses, addressesSerial: milliseconds, issuedAtMilliseconds: milliseconds)
     // This is the only process, so it needs all services of the domain.
-    let services = kind == .process ? marks.services + [.sector, .filesystem] : []
+    let services: [Service] = kind == .process ? marks.services + [.sector, .filesystem] : []
     return try self.root.issueCredentialFile(
       kind, at: former.path, request: request, services: services, validity: self.root.validity(from: self.now),
       serial: max(milliseconds, marks.serial + 1), issuedAtMilliseconds: milliseconds)
@@ -188,7 +188,7 @@ struct CredentialReissue {
   /// The owner from a profile that was not lost, if the backup knows that user. A profile that was named explicitly
   /// must match, because its user does not want new keys.
   private func ownerFromProfile(_ entry: CredentialEntry) throws -> Owner? {
-    let named = try self.restoration.processSettings.ownerProfile.map { try Profile(contentsOf: $0) }
+    let named: Profile? = try self.restoration.processSettings.ownerProfile.map { try Profile(contentsOf: $0) }
     guard let profile = named ?? self.restoration.profileBesideRootKey.flatMap({ try? Profile(contentsOf: $0) }),
       profile.root.verifyingKey == self.root.root.verifyingKey, let caller = profile.caller,
       caller.credential.path == entry.path, caller.credential.keyID == entry.credential.claims.keyID

@@ -40,8 +40,8 @@ enum SoleMemberTransition {
   ///
   /// - Returns: whether the store knew the process with other keys.
   static func copyCredential(of directory: NodeDirectory, to place: String, term: UInt64) async throws -> Bool {
-    let credential = try CredentialFile(bytes: try OwnerOnlyFiles.read(directory.credential))
-    let store = try await LocalFile.onThread { try SectorStore.open(at: place) }
+    let credential: CredentialFile = try CredentialFile(bytes: try OwnerOnlyFiles.read(directory.credential))
+    let store: SectorStore = try await LocalFile.onThread { try SectorStore.open(at: place) }
     do {
       let known: CredentialEntry? = try await store.runOnReaderThread { () throws(StoreError) in
         try UnservedStore.credentials(of: store).entry(credential.claims.domainPath.path)
@@ -67,10 +67,10 @@ enum SoleMemberTransition {
   ) async throws -> (
     warrant: RecoveryWarrant?, principals: [ClusterRestoration.PrincipalInBackup], keyWarnings: [String]
   ) {
-    let credential = identity.credential
-    let store = try await LocalFile.onThread { try SectorStore.open(at: directory) }
+    let credential: VerifiedCredential = identity.credential
+    let store: SectorStore = try await LocalFile.onThread { try SectorStore.open(at: directory) }
     do {
-      let credentials = try await store.runOnReaderThread { () throws(StoreError) in
+      let credentials: CredentialIndex = try await store.runOnReaderThread { () throws(StoreError) in
         try UnservedStore.credentials(of: store)
       }
       guard credentials.isSectorHost(credential) else {
@@ -78,13 +78,14 @@ enum SoleMemberTransition {
           "the backup does not have the credential of this node (\(credential.path)); restore it into an empty "
             + "directory, with --root-key")
       }
-      let principals = try Self.principalsInBackup(credentials, identity, &former, choice)
+      let principals: [ClusterRestoration.PrincipalInBackup] = try Self.principalsInBackup(
+        credentials, identity, &former, choice)
       if let home = try ClusterHome(of: store) {
         // Neither the backup nor `former` has a principal that was both added and removed after the backup. So no
         // credential that was issued before now can be added any more.
         former.note(FormerCredentials.DirectoryMinimumNewSerial(directory: home.path, serial: WallClock.milliseconds()))
       }
-      let present = try ClusterIncarnation(of: store, root: identity.root)
+      let present: ClusterIncarnation = try ClusterIncarnation(of: store, root: identity.root)
       var warrant: RecoveryWarrant?
       if let key {
         let incarnation = max(present.number.rawValue, known?.incarnation ?? 1) + 1
@@ -127,7 +128,7 @@ enum SoleMemberTransition {
       }
       former.forget(path)
     }
-    let verifier = ChainVerifier(root: identity.root)
+    let verifier: ChainVerifier = ChainVerifier(root: identity.root)
     for path in choice.invalidated {
       guard let entry = credentials.entry(path) else {
         throw NodeError.restoreFailed("the backup has no credential at \(path)")
@@ -146,9 +147,10 @@ enum SoleMemberTransition {
         FormerCredential(entry.credential, removed: removal.removedAtNanoseconds, isReplaced: false, verifier: verifier)
       )
     }
-    let principals = credentials.all.map { entry in
+    let principals: [ClusterRestoration.PrincipalInBackup] = credentials.all.map { entry in
       let marks = entry.credential.claims
-      let kind = try? entry.credential.verifyAsOfIssue(with: verifier).credential.kind
+      let kind: VerifiedCredential.PrincipalKind? = try? entry.credential.verifyAsOfIssue(with: verifier).credential
+        .kind
       return ClusterRestoration.PrincipalInBackup(
         path: entry.path, kind: kind ?? (marks.services.isEmpty ? .user : .process), issued: marks.issuedAtMilliseconds,
         invalidation: former.contains(marks)
@@ -157,7 +159,7 @@ enum SoleMemberTransition {
           }
           : nil)
     }
-    let own = identity.credential.path
+    let own: TreePath = identity.credential.path
     guard principals.allSatisfy({ $0.path != own || $0.invalidation == nil }) else {
       throw NodeError.restoreFailed(
         "this node's credential in the backup (\(own)) was removed or replaced since then; restore at another process, "

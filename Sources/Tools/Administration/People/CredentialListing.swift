@@ -84,7 +84,7 @@ package struct CredentialListing {
       guard let first = stored.first else { continue }
       do {
         let place: RemotePath = silent.first { $0.isSameOrAncestor(of: first.path) } ?? first.path
-        let sectors = try await self.client.sectors(storing: first.id, at: place.text)
+        let sectors: SectorClient = try await self.client.sectors(storing: first.id, at: place.text)
         // Read as many records as one call permits.
         for start in stride(from: 0, to: stored.count, by: 256) {
           result.rows += try await self.rows(Array(stored[start..<min(start + 256, stored.count)]), sectors)
