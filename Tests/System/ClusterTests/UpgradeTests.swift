@@ -17,9 +17,13 @@ import Transport
   })
 struct UpgradeTests {
   private static let needsReleaseBeforeLevel3 = ConditionTrait.enabled("Only releases before 1.1 lack format level 3") {
+    try await Self.isFormerBefore([1, 1])
+  }
+
+  private static func isFormerBefore(_ release: [Int]) async throws -> Bool {
     guard let former = ReleasePrograms.former else { return false }
     let version = try await Program.run(former.program("btnode"), ["--version"]).output
-    return version.split { !$0.isNumber }.compactMap { Int($0) }.lexicographicallyPrecedes([1, 1])
+    return version.split { !$0.isNumber }.compactMap { Int($0) }.lexicographicallyPrecedes(release)
   }
 
   /// Restarts a member with the programs of a release.
@@ -160,7 +164,27 @@ struct UpgradeTests {
     }
   }
 
-  @Test("the format level waits for all processes, and the former release refuses a store with the new one")
+  @Test(
+    "a former release that knows the highest format level opens a store with it",
+    .enabled("Releases before 1.2 lack format level 4") { try await !Self.isFormerBefore([1, 2]) })
+  func sameFormatLevel() async throws {
+    let former = try #require(ReleasePrograms.former)
+    let scratch = try Scratch()
+    try await DaemonCluster.with(1) { cluster in
+      let shell = Shell(directory: scratch.path, profile: cluster.profileDirectory)
+      try await shell.succeed(
+        """
+        btrpc cluster raise-format; btrpc user add /ann --create-profile ann; btrpc mkdir /team
+        echo text | btrpc put - /team/file; btrpc grant /team /ann --key; btrpc user remove /ann; btrpc tasks --wait
+        """)
+      try await Self.exchange(0, of: cluster, by: former)
+      try await shell.succeed("test $(btrpc cat /team/file) = text; btrpc user list >users; grep -q /owner users")
+    }
+  }
+
+  @Test(
+    "the format level waits for all processes, and the former release refuses a store with the new one",
+    .enabled("Only releases before 1.2 lack format level 4") { try await Self.isFormerBefore([1, 2]) })
   func formatLevel() async throws {
     let former = try #require(ReleasePrograms.former)
     try await DaemonCluster.with(3, release: former) { cluster in
@@ -203,6 +227,9 @@ struct UpgradeTests {
     let scratch = try Scratch()
     try await DaemonCluster.with(1, release: former) { cluster in
       let shell = Shell(directory: scratch.path, profile: cluster.profileDirectory)
+      // Since 1.2, an item is open only to the users who had access when it was removed.
+      let followsShare = try await Self.isFormerBefore([1, 2])
+      let (remove, share) = ("btrpc rm /team/old /team/older", "btrpc share add /team /ann")
       let steps: [(ReleasePrograms, String)] = [
         (
           former,
@@ -210,7 +237,7 @@ struct UpgradeTests {
           btrpc cluster raise-format; btrpc trash keep / 1d; btrpc mkdir /team
           for person in ann bob; do btrpc user add /$person --create-profile $person; done
           for file in old older late new; do echo $file | btrpc put - /team/$file; done
-          btrpc rm /team/old /team/older; btrpc share add /team /ann
+          \(followsShare ? "\(remove); \(share)" : "\(share); \(remove)")
           """
         ),
         (.present, "btrpc --profile ann trash restore /team/old; btrpc rm /team/new"),
@@ -218,7 +245,8 @@ struct UpgradeTests {
         (
           .present,
           """
-          btrpc --profile bob trash list /team >seen; grep -q /team/late seen; test $(grep -c /team/new seen) = 0
+          btrpc --profile bob trash list /team >seen; test $(grep -c /team/new seen) = 0
+          test $(grep -c /team/late seen) = \(followsShare ? 1 : 0)
           btrpc cluster raise-format; btrpc rekey --wait /team
           for file in older late new; do
             btrpc --profile ann trash restore /team/$file; test $(btrpc cat /team/$file) = $file
