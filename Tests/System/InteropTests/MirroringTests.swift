@@ -41,6 +41,9 @@ struct MirroringTests {
       btrpc mkdir -p /docs/inner /links /fine /closed
       for file in docs/thesis docs/letter closed/secret; do echo x | btrpc put - /$file; done
       btrpc chmod 744 /closed
+      btrpc trash keep /docs/inner 1d
+      echo x | btrpc put - /docs/inner/draft
+      btrpc rm /docs/inner/draft
       btrpc ln -s /docs/thesis /links/damaged
       btrpc ln -s /nowhere /fine/dangling
       btrpc ln -s /closed/secret /fine/forbidden

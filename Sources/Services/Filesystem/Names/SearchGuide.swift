@@ -43,7 +43,7 @@ struct SearchGuide: Sendable {
     guard let member = core.member, try await core.ownsRootDirectory(caller) else { return }
     do { try await member.waitUntilCurrent() } catch { throw FilesystemError(error, sectorSize: member.sectorSize) }
     self.marked = try? await MarkedDirectories(member.store)
-    if self.marked != nil { self.generation = member.generation }
+    if self.marked?.isComplete == true { self.generation = member.generation }
   }
 
   /// - Parameter path: the directory's path without symbolic links.

@@ -10,6 +10,8 @@ package struct MarkedDirectories: Sendable {
   private let live: LiveState
   private let appliedIndex: LogIndex
   private var inodes: Set<UInt64>
+  /// False if the directories above a marked one are unknown, because its record is damaged.
+  package private(set) var isComplete: Bool = true
 
   /// The most records that one job of a reader thread reads.
   private static let batchCountMax: Int = 256
@@ -27,11 +29,14 @@ package struct MarkedDirectories: Sendable {
     while !unread.isEmpty, !Task.isCancelled {
       let batch: [UInt64] = unread.suffix(Self.batchCountMax)
       unread.removeLast(batch.count)
-      let parents: [UInt64] = try await store.runOnReaderThread { () throws(StoreError) in
+      let parents: [[UInt64]?] = try await store.runOnReaderThread { () throws(StoreError) in
         // A directory with a damaged record cannot be entered. It stays marked.
-        batch.flatMap { (try? live.record($0))?.parents ?? [] }
+        batch.map { inode -> [UInt64]? in
+          do { return try live.record(inode)?.parents ?? [] } catch { return nil }
+        }
       }
-      for parent in parents where self.inodes.insert(parent).inserted { unread.append(parent) }
+      if parents.contains(nil) { self.isComplete = false }
+      for parent in parents.flatMap({ $0 ?? [] }) where self.inodes.insert(parent).inserted { unread.append(parent) }
     }
   }
 
