@@ -301,6 +301,10 @@ public nonisolated struct Blocktree_V1_CredentialAnswer: Sendable {
   /// Clears the value of `fileID`. Subsequent reads from it will return its default value.
   public mutating func clearFileID() {self._fileID = nil}
 
+  /// Whether the path certainly has no credential. An expired or damaged one also leaves `credential` empty, but does
+  /// not set this field. Always false from earlier releases.
+  public var isAbsenceConfirmed: Bool = false
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -716,7 +720,7 @@ nonisolated extension Blocktree_V1_ReadCredentialResponse: SwiftProtobuf.Message
 
 nonisolated extension Blocktree_V1_CredentialAnswer: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".CredentialAnswer"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}credential\0\u{1}directory\0\u{3}lifetime_ms\0\u{3}file_id\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}credential\0\u{1}directory\0\u{3}lifetime_ms\0\u{3}file_id\0\u{3}is_absence_confirmed\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -728,6 +732,7 @@ nonisolated extension Blocktree_V1_CredentialAnswer: SwiftProtobuf.Message, Swif
       case 2: try { try decoder.decodeSingularMessageField(value: &self._directory) }()
       case 3: try { try decoder.decodeSingularUInt32Field(value: &self.lifetimeMs) }()
       case 4: try { try decoder.decodeSingularMessageField(value: &self._fileID) }()
+      case 5: try { try decoder.decodeSingularBoolField(value: &self.isAbsenceConfirmed) }()
       default: break
       }
     }
@@ -750,6 +755,9 @@ nonisolated extension Blocktree_V1_CredentialAnswer: SwiftProtobuf.Message, Swif
     try { if let v = self._fileID {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
     } }()
+    if self.isAbsenceConfirmed != false {
+      try visitor.visitSingularBoolField(value: self.isAbsenceConfirmed, fieldNumber: 5)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -758,6 +766,7 @@ nonisolated extension Blocktree_V1_CredentialAnswer: SwiftProtobuf.Message, Swif
     if lhs._directory != rhs._directory {return false}
     if lhs.lifetimeMs != rhs.lifetimeMs {return false}
     if lhs._fileID != rhs._fileID {return false}
+    if lhs.isAbsenceConfirmed != rhs.isAbsenceConfirmed {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

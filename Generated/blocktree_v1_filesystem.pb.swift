@@ -370,6 +370,9 @@ public nonisolated enum Blocktree_V1_TaskKind: SwiftProtobuf.Enum, Swift.CaseIte
 
   /// Takes a directory back from its own cluster.
   case drain // = 2
+
+  /// Makes the manager of an automatic share the owner of the files in it, so that they count for the manager's quota.
+  case handover // = 3
   case UNRECOGNIZED(Int)
 
   public init() {
@@ -381,6 +384,7 @@ public nonisolated enum Blocktree_V1_TaskKind: SwiftProtobuf.Enum, Swift.CaseIte
     case 0: self = .unspecified
     case 1: self = .rekey
     case 2: self = .drain
+    case 3: self = .handover
     default: self = .UNRECOGNIZED(rawValue)
     }
   }
@@ -390,6 +394,7 @@ public nonisolated enum Blocktree_V1_TaskKind: SwiftProtobuf.Enum, Swift.CaseIte
     case .unspecified: return 0
     case .rekey: return 1
     case .drain: return 2
+    case .handover: return 3
     case .UNRECOGNIZED(let i): return i
     }
   }
@@ -399,6 +404,7 @@ public nonisolated enum Blocktree_V1_TaskKind: SwiftProtobuf.Enum, Swift.CaseIte
     .unspecified,
     .rekey,
     .drain,
+    .handover,
   ]
 
 }
@@ -2022,10 +2028,10 @@ public nonisolated struct Blocktree_V1_WriteHeader: @unchecked Sendable {
     set {_uniqueStorage()._isFirstAttempt = newValue}
   }
 
-  /// For a whole file over a stream: the expected size in bytes, without whole sectors of `zeros`. At a limit on space
-  /// or on a full disk, the process deletes items in the trash only if this many bytes fit then. A write without this
-  /// field, or with more data than announced, displaces only the caller's own items. A wrong size is not an error.
-  /// Earlier releases ignore this field.
+  /// For a whole file over a stream: the expected size in bytes, without whole sectors of `zeros`. If this many bytes
+  /// cannot fit a quota or the disks, even by displacing the trash, the node refuses a long write after its first 2 MiB.
+  /// A write without this field, or with more data than announced, displaces only the caller's own items in the trash.
+  /// A wrong size that fits is not an error. Earlier releases refuse a write only when the space is used up.
   public var announcedByteCount: UInt64 {
     get {_storage._announcedByteCount ?? 0}
     set {_uniqueStorage()._announcedByteCount = newValue}
@@ -4425,7 +4431,7 @@ public nonisolated struct Blocktree_V1_ChangeShareRequest: Sendable {
   public var remove: [String] = []
 
   /// Whether to end the share. Owners and modes then decide again, or the share around the folder. Without a share
-  /// around it, a folder that may contain other people's files becomes an automatic share of the caller instead.
+  /// around it, a folder that may contain other people's files becomes an automatic share of its manager instead.
   public var end: Bool = false
 
   /// Makes retries safe.
@@ -4944,7 +4950,7 @@ nonisolated extension Blocktree_V1_WatchEventKind: SwiftProtobuf._ProtoNameProvi
 }
 
 nonisolated extension Blocktree_V1_TaskKind: SwiftProtobuf._ProtoNameProviding {
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0TASK_KIND_UNSPECIFIED\0\u{1}TASK_KIND_REKEY\0\u{1}TASK_KIND_DRAIN\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0TASK_KIND_UNSPECIFIED\0\u{1}TASK_KIND_REKEY\0\u{1}TASK_KIND_DRAIN\0\u{1}TASK_KIND_HANDOVER\0")
 }
 
 nonisolated extension Blocktree_V1_TaskState: SwiftProtobuf._ProtoNameProviding {

@@ -270,6 +270,10 @@ public nonisolated struct Blocktree_V1_Share: Sendable {
   /// has no members, and dissolves when its manager or the owner of the root directory brings it into another share.
   public var isAutomatic: Bool = false
 
+  /// For an automatic share: whether a task is still giving other users' files to the manager. Earlier releases do not
+  /// run that task, and drop this field when they change the folder's attributes.
+  public var isHandingOver: Bool = false
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -614,7 +618,7 @@ nonisolated extension Blocktree_V1_AccessEntry: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Blocktree_V1_Share: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".Share"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}manager\0\u{1}members\0\u{3}is_automatic\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}manager\0\u{1}members\0\u{3}is_automatic\0\u{3}is_handing_over\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -625,6 +629,7 @@ nonisolated extension Blocktree_V1_Share: SwiftProtobuf.Message, SwiftProtobuf._
       case 1: try { try decoder.decodeSingularStringField(value: &self.manager) }()
       case 2: try { try decoder.decodeRepeatedMessageField(value: &self.members) }()
       case 3: try { try decoder.decodeSingularBoolField(value: &self.isAutomatic) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.isHandingOver) }()
       default: break
       }
     }
@@ -640,6 +645,9 @@ nonisolated extension Blocktree_V1_Share: SwiftProtobuf.Message, SwiftProtobuf._
     if self.isAutomatic != false {
       try visitor.visitSingularBoolField(value: self.isAutomatic, fieldNumber: 3)
     }
+    if self.isHandingOver != false {
+      try visitor.visitSingularBoolField(value: self.isHandingOver, fieldNumber: 4)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -647,6 +655,7 @@ nonisolated extension Blocktree_V1_Share: SwiftProtobuf.Message, SwiftProtobuf._
     if lhs.manager != rhs.manager {return false}
     if lhs.members != rhs.members {return false}
     if lhs.isAutomatic != rhs.isAutomatic {return false}
+    if lhs.isHandingOver != rhs.isHandingOver {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

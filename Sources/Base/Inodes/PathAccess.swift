@@ -34,6 +34,8 @@ package struct PathAccess: Hashable, Sendable {
   package var isOpen: Bool
   /// The innermost share on the way.
   package let share: Share?
+  /// Removed managers, each with the user who takes their place. ``share`` names that user already.
+  package var standIns: [TreePath: TreePath] = [:]
 
   package static let open: PathAccess = PathAccess(isOpen: true, share: nil)
   package static let belowClosedDirectory: PathAccess = PathAccess(isOpen: false, share: nil)
@@ -52,14 +54,21 @@ package struct PathAccess: Hashable, Sendable {
 
   /// The access to the files in the next directory on the way down.
   package func entering(_ directory: some AccessAttributes, for caller: CallerIdentity) -> PathAccess {
-    if let share = directory.share { return .inside(share, for: caller) }
+    if directory.share != nil, let share = self.share(of: directory) {
+      var inside: PathAccess = .inside(share, for: caller)
+      inside.standIns = self.standIns
+      return inside
+    }
     // A holder of the directory's key need not pass the directories above.
     guard self.share == nil, self.isOpen || self.holdsKey(of: directory, caller) else { return self }
     return self.permits(Self.passage(for: caller), by: directory, for: caller) ? .open : .belowClosedDirectory
   }
 
   /// The share that decides about a file here. A shared folder belongs to its own share.
-  package func share(of file: some AccessAttributes) -> Share? { file.share ?? self.share }
+  package func share(of file: some AccessAttributes) -> Share? {
+    guard let own = file.share else { return self.share }
+    return self.standIns[own.manager].map(own.managed) ?? own
+  }
 
   /// Whether the caller has a permission for a file here, apart from keys.
   package func permits(_ wanted: Permission, by file: some AccessAttributes, for caller: CallerIdentity) -> Bool {

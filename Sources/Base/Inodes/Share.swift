@@ -30,6 +30,8 @@ package struct Share: Hashable, Sendable {
   package var members: [Member]
   /// Whether the share only keeps other people's files closed outside their former share. It dissolves in another one.
   package var isAutomatic: Bool
+  /// Whether a task must still give other users' files in this automatic share to the manager.
+  package var isHandingOver: Bool = false
 
   package init(manager: TreePath, members: [Member] = [], isAutomatic: Bool = false) {
     self.manager = manager
@@ -45,11 +47,20 @@ package struct Share: Hashable, Sendable {
     return self.members.first { $0.person == person }.map { $0.mayWrite ? .writer : .reader }
   }
 
+  /// This share with another manager. The former manager loses access.
+  package func managed(by user: TreePath) -> Share {
+    var share: Share = self
+    share.manager = user
+    share.members.removeAll { $0.person == user }
+    return share
+  }
+
   package func hasWriter(_ person: TreePath) -> Bool { self.role(of: .principal(person)) ?? .reader >= .writer }
 
   package init(_ message: Blocktree_V1_Share) throws(RecordError) {
     guard message.members.count <= Self.membersMax else { throw .tooLarge("share") }
     self.init(manager: try TreePath(field: "share.manager", message.manager), isAutomatic: message.isAutomatic)
+    self.isHandingOver = message.isHandingOver
     for member in message.members {
       self.members.append(Member(try TreePath(field: "share.members", member.person), mayWrite: member.mayWrite))
     }
@@ -59,6 +70,7 @@ package struct Share: Hashable, Sendable {
     .with {
       $0.manager = self.manager.description
       $0.isAutomatic = self.isAutomatic
+      $0.isHandingOver = self.isHandingOver
       $0.members = self.members.map { member in
         .with { ($0.person, $0.mayWrite) = (member.person.description, member.mayWrite) }
       }

@@ -65,6 +65,8 @@ package struct MemberCluster: OwnCluster, AnsweringCluster {
     return .redirect(redirect)
   }
 
+  package func confirmsAbsence(of path: TreePath) -> Bool { self.cluster.roles.confirmsAbsence(of: path) }
+
   package func isAuthoritativeForCredential(_ path: TreePath) -> Bool {
     self.cluster.roles.isAuthoritativeForCredential(path)
   }

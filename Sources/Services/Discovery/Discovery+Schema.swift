@@ -171,8 +171,8 @@ extension FindAnswer {
 /// The answer to a request for a credential file.
 package enum CredentialAnswer: Hashable, Sendable {
   case file(StoredCredential, lifetime: Duration)
-  /// No credential file exists at this path.
-  case absent(lifetime: Duration)
+  /// No valid credential file exists at this path. With `isConfirmed`, no expired or damaged one does either.
+  case absent(lifetime: Duration, isConfirmed: Bool = false)
   /// Other processes must be asked.
   case redirect(Redirect)
 
@@ -186,7 +186,8 @@ package enum CredentialAnswer: Hashable, Sendable {
           if let directory = stored.directory { $0.directory = directory.message }
           $0.lifetimeMs = lifetime.wireMilliseconds
         }
-      case .absent(let lifetime): $0.credential = .with { $0.lifetimeMs = lifetime.wireMilliseconds }
+      case .absent(let lifetime, let isConfirmed):
+        $0.credential = .with { ($0.lifetimeMs, $0.isAbsenceConfirmed) = (lifetime.wireMilliseconds, isConfirmed) }
       case .redirect(let redirect): $0.redirect = redirect.message { _ in nil }
       }
     }
@@ -198,7 +199,7 @@ package enum CredentialAnswer: Hashable, Sendable {
       guard answer.credential.count <= CredentialFile.byteCountMax else { throw MalformedAnswer(field: "credential") }
       let lifetime = Duration.milliseconds(Int64(answer.lifetimeMs))
       guard !answer.credential.isEmpty else {
-        self = .absent(lifetime: lifetime)
+        self = .absent(lifetime: lifetime, isConfirmed: answer.isAbsenceConfirmed)
         return
       }
       self = .file(

@@ -105,15 +105,14 @@ package struct DiscoveryResponder: Sendable {
     if home.isRoot || caller.credential?.directory.isSameOrAncestor(of: home) != false {
       guard path.parent == home, caller.credential?.directory == home, let parent = self.processFinder.parentCluster
       else {
-        return .absent(lifetime: AnswerLifetime.negative)
+        return self.processFinder.ownAbsence(of: path)
       }
       return .redirect(parent)
     }
     do {
-      guard let (bytes, lifetime) = try await self.processFinder.readCredential(path) else {
-        return .absent(lifetime: AnswerLifetime.negative)
-      }
-      return .file(StoredCredential(bytes: bytes, file: nil, directory: nil), lifetime: lifetime)
+      let answer: CredentialAnswer = try await self.processFinder.answer(forCredential: path)
+      guard case .file(let stored, let lifetime) = answer else { return answer }
+      return .file(StoredCredential(bytes: stored.bytes, file: nil, directory: nil), lifetime: lifetime)
     } catch {
       throw .parentUnreachable(self.processFinder.parentCluster?.directory)
     }

@@ -126,6 +126,23 @@ package final class ProcessFinder: RouteListProvider, CredentialSource {
   /// - Throws: `ProcessSearch.SearchFailure` or `DiscoveryError.permissionDenied` when no process that can answer has
   ///   done so.
   package func readCredential(_ path: TreePath) async throws -> (file: [UInt8], lifetime: Duration)? {
+    guard case .file(let stored, let lifetime) = try await self.answer(forCredential: path) else { return nil }
+    return (stored.bytes, lifetime)
+  }
+
+  /// Whether another cluster confirms that a path has no credential, not even an expired one.
+  package func confirmsAbsence(of path: TreePath) async throws -> Bool {
+    guard case .absent(_, let isConfirmed) = try await self.answer(forCredential: path) else { return false }
+    return isConfirmed
+  }
+
+  /// The answer for a credential that neither this cluster nor its parent has found.
+  func ownAbsence(of path: TreePath) -> CredentialAnswer {
+    .absent(lifetime: AnswerLifetime.negative, isConfirmed: self.cluster.confirmsAbsence(of: path))
+  }
+
+  /// The final answer, after all redirects.
+  func answer(forCredential path: TreePath) async throws -> CredentialAnswer {
     let finder = ProcessSearch(credential: path, choice: .random(in: 0 ... .max))
     var answer: CredentialAnswer?
     let cluster = self.cluster
@@ -135,17 +152,16 @@ package final class ProcessFinder: RouteListProvider, CredentialSource {
       if case .redirect(let redirect) = said {
         guard cluster.isProcessMember, redirect.directory == cluster.home else { return .answered(.redirect(redirect)) }
         // The redirect leads back to this cluster, where the caller has already looked.
-        answer = .absent(lifetime: AnswerLifetime.negative)
+        answer = self.ownAbsence(of: path)
         return .credentialAnswered
       }
       answer = said
       return .credentialAnswered
     }
     switch (search.outcome, answer) {
-    case (.responsibleProcessFound, .file(let stored, let lifetime)?): return (stored.bytes, lifetime)
     case (.responsibleProcessFound, nil), (.responsibleProcessFound, .redirect?):
       throw ProcessSearch.SearchFailure.nobodyKnown
-    case (.responsibleProcessFound, .absent?): return nil
+    case (.responsibleProcessFound, let answer?): return answer
     case (.failed(let failure), _): throw failure
     case (.denied, _): throw DiscoveryError.permissionDenied
     case (.found, _): throw ProcessSearch.SearchFailure.nobodyKnown
@@ -280,8 +296,11 @@ package protocol OwnCluster: Sendable {
   func answer(_ query: FindQuery) -> FindAnswer?
   /// The processes to ask about a credential file that this cluster does not store; nil when it does not know them.
   func redirectToChildCluster(forCredential path: TreePath) -> FindAnswer?
+  /// Whether this cluster serves a path, and certainly has no credential there.
+  func confirmsAbsence(of path: TreePath) -> Bool
 }
 
 extension OwnCluster {
   package var isProcessMember: Bool { true }
+  package func confirmsAbsence(of _: TreePath) -> Bool { false }
 }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Inodes
 package import NIOPosix
 package import Sectors
 internal import Synchronization
@@ -129,6 +130,21 @@ final class FeatureState: FilesystemHooks {
     guard let member = core.member else { return false }
     let maker = RoomMaker(keeper: FilesystemParts(core: core, state: self).trashKeeper, member: member)
     return await maker.makeRoom(for: commit, request, after: error)
+  }
+
+  func requireRoom(for request: RoomRequest, ownedBy owner: TreePath?, in core: Filesystem)
+    async throws(FilesystemError)
+  {
+    guard let member = core.member, let upload = request.upload, upload.file.generation == member.generation else {
+      return
+    }
+    let maker: RoomMaker = RoomMaker(keeper: FilesystemParts(core: core, state: self).trashKeeper, member: member)
+    // If the check itself fails, the upload's commits decide.
+    if let refusal = try? await AnnouncedSizeCheck(maker: maker, request: request, upload: upload, owner: owner)
+      .refusal()
+    {
+      throw refusal
+    }
   }
 
   func reclaimableByteCount(in core: Filesystem) -> UInt64 {

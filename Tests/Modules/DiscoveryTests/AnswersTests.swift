@@ -261,10 +261,14 @@ struct AnswersTests {
         return
       }
       #expect(try eve.bytes == bytes("/site/old/eve"))
-      #expect(try await read(tree.root, "/nobody", ann) == .absent(lifetime: AnswerLifetime.negative))
+      #expect(
+        try await read(tree.root, "/nobody", ann) == .absent(lifetime: AnswerLifetime.negative, isConfirmed: true))
       for name in ["/site/nobody", "/site/deep/nobody", "/site/old/nobody"] {
         for caller in [node, deepProcess] {
-          #expect(try await read(tree.site, name, caller) == .absent(lifetime: AnswerLifetime.negative), "\(name)")
+          // Only the parent cluster can confirm that the directory itself has no such file.
+          let isConfirmed = name == "/site/nobody" && caller.credential?.path == deepProcess.credential?.path
+          let expected = CredentialAnswer.absent(lifetime: AnswerLifetime.negative, isConfirmed: isConfirmed)
+          #expect(try await read(tree.site, name, caller) == expected, "\(name)")
         }
       }
     }

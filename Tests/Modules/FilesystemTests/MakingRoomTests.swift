@@ -106,6 +106,38 @@ struct MakingRoomTests {
     }
   }
 
+  @Test("A hopeless upload is refused before it stores anything", arguments: [false, true])
+  func hopeless(byOwner: Bool) async throws {
+    try await Home.with(limit: byOwner ? 10_000 : 2_000) { home in
+      if byOwner { try await home.limit(owner: "/bob", to: 2_000) }
+      try await home.put("present", 100, by: Self.bob)
+      try await home.addItem("item", 300, by: Self.bob)
+      // The data that is sent would fit.
+      #expect(try await !home.upload(600, announcing: 1_901))
+      #expect(try await home.upload(600, announcing: 1_900))
+      #expect(try await home.items() == ["item"])
+    }
+  }
+
+  @Test("An announced replacement needs no room for its last piece beside the former file")
+  func announcedReplacement() async throws {
+    try await Home.with(limit: 1_512) { home in
+      try await home.put("new", 1_000, by: Self.bob)
+      #expect(try await home.upload(1_024, announcing: 1_024))
+    }
+  }
+
+  @Test("An upload that is larger than the disk is refused at its first piece")
+  func largerThanDisk() async throws {
+    try await InProcessDomain.withFilesystem { _, filesystem in
+      var upload = try await filesystem.beginUpload(
+        path("/new"), mode: Mode(truncating: 0o644), mustBeNew: true, filesystem.asOwner)
+      upload.announcedByteCount = .max
+      let error = await #expect(throws: FilesystemError.self) { try await upload.append(Home.bytes(600)) }
+      if case .sector(.diskFull)? = error {} else { Issue.record("\(String(describing: error))") }
+    }
+  }
+
   @Test("Data that is announced but not sent displaces nothing")
   func shorterThanAnnounced() async throws {
     try await Home.with(limit: 800) { home in

@@ -18,12 +18,15 @@ public struct BackgroundTask: Hashable, Sendable {
     public static let rekey = Kind(rawValue: 1)
     /// Moves a directory from its own cluster back to the cluster above.
     public static let drain = Kind(rawValue: 2)
+    /// Makes the manager of an automatic share the owner of the files in it.
+    public static let handover: Kind = Kind(rawValue: 3)
 
-    /// `rekey`, `drain`, or `kind-` and a number.
+    /// `rekey`, `drain`, `handover`, or `kind-` and a number.
     public var description: String {
       switch self {
       case .rekey: "rekey"
       case .drain: "drain"
+      case .handover: "handover"
       default: "kind-\(self.rawValue)"
       }
     }

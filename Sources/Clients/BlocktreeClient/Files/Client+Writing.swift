@@ -64,9 +64,9 @@ extension Client {
 
   /// Writes a file with the bytes that `body` sends, and announces their number.
   ///
-  /// - Parameter expectedByteCount: the size of the file; nil if it is unknown. If space is short, the cluster deletes
-  ///   items in the trash only if this many bytes fit then. Without a size, or beyond it, the write displaces only the
-  ///   caller's own items. A wrong size is not an error.
+  /// - Parameter expectedByteCount: the size of the file; nil if it is unknown. If this many bytes cannot fit, even by
+  ///   displacing the trash, a long write fails early. Without a size, or beyond it, the write displaces only the
+  ///   caller's own items in the trash. A wrong size that fits is not an error.
   @discardableResult
   public func write(
     to path: String, _ writeMode: WriteMode = .replace, mode: FileMode = 0o644, modified: Timestamp? = nil,

@@ -98,9 +98,11 @@ extension Client {
     let eventLoop = self.core.executor.eventLoop
     let isSeekable = lseek(descriptor.value, 0, SEEK_CUR) >= 0
     var byteCount: UInt64? = description.kind == .file ? description.size : nil
-    if copying != nil, description.isSparse {
+    // A preallocated file does not look sparse, but its unwritten parts are sent as holes, too.
+    if copying != nil, description.isSparse || byteCount ?? 0 > Self.transferByteCountMax {
       let directory: String = "/" + path.split(separator: "/").dropLast().joined(separator: "/")
-      let sectorSize = UInt64(max((try? await self.statFilesystem(directory).sectorSize) ?? 4_096, 1))
+      let known: Int? = description.isSparse ? try? await self.statFilesystem(directory).sectorSize : nil
+      let sectorSize = UInt64(max(known ?? 4_096, 1))
       byteCount = try await LocalFile.onThread {
         LocalFile.storedByteCount(descriptor.value, size: description.size, sectorSize: sectorSize)
       }

@@ -24,6 +24,7 @@ package final class Filesystem: Sendable {
   package let home: FilesystemHome
   let volumes: VolumeTable
   let remoteLookups: RemoteLookups
+  let removedUsers: RemovedUsers
   /// Empty when the home is the root directory.
   package let ancestors: AncestorCache
   /// The number of directory sectors that were read from a volume, because they were not cached.
@@ -66,6 +67,7 @@ package final class Filesystem: Sendable {
     self.member = member
     self.volumes = VolumeTable(own: sectors, others: volumes, home: home?.fileID ?? .rootDirectory)
     self.remoteLookups = neighbours
+    self.removedUsers = RemovedUsers(member: member, lookups: neighbours)
     self.ancestors = AncestorCache(home: home?.fileID ?? .rootDirectory, volumes: self.volumes)
     self.content = FileContentIO(volumes: self.volumes, workers: CryptoThreadPool(pool: pool))
     self.signer = RecordSigner(key: keys.signing, chainDigest: identity.chainDigest, cache: signatures)
@@ -250,6 +252,11 @@ package final class Filesystem: Sendable {
   /// The size that a commit of a file's content should not exceed at present.
   func windowByteCount(for file: FileID) async throws(FilesystemError) -> Int {
     self.pacing.windowByteCount(of: try await self.volumes.volume(of: file))
+  }
+
+  /// Refuses an upload whose remaining bytes certainly do not fit.
+  func requireRoom(for request: RoomRequest, ownedBy owner: TreePath?) async throws(FilesystemError) {
+    try await self.hooks.requireRoom(for: request, ownedBy: owner, in: self)
   }
 
   /// Changes a directory, sharing a commit with other pending requests. Returns the record of the request's inode.
@@ -595,6 +602,9 @@ protocol FilesystemHooks: Sendable {
   /// Frees space for a refused commit. Returns whether to retry the commit.
   func makeRoom(for commit: Commit, _ request: RoomRequest, after error: FilesystemError, in core: Filesystem) async
     -> Bool
+  /// Refuses an upload whose remaining bytes certainly do not fit.
+  func requireRoom(for request: RoomRequest, ownedBy owner: TreePath?, in core: Filesystem)
+    async throws(FilesystemError)
   /// The space that an operator could free on a full disk.
   func reclaimableByteCount(in core: Filesystem) -> UInt64
   /// Called after each applied commit.

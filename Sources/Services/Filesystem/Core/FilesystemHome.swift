@@ -74,6 +74,10 @@ package struct RemoteLookups: Sendable {
   /// The credential file of a principal that another cluster stores; nil when the file does not exist or no
   /// process that stores it can be reached.
   package var credential: @Sendable (TreePath) async -> CredentialFile?
+  /// Whether the cluster that would store a credential confirms that it does not exist.
+  package var confirmsAbsence: @Sendable (TreePath) async throws -> Bool
+  /// For members: the bytes that another member can still store; nil if it does not answer.
+  package var freeByteCount: @Sendable (KnownProcess) async -> UInt64?
   /// For gateways: the processes with services whose credentials lie directly in a directory of this process's cluster,
   /// or in the home; empty when no process that stores them can be reached.
   package var processes: @Sendable (TreePath) async -> [KnownProcess]
@@ -83,11 +87,15 @@ package struct RemoteLookups: Sendable {
   package init(
     parent: @escaping @Sendable () -> Redirection? = { nil },
     credential: @escaping @Sendable (TreePath) async -> CredentialFile? = { _ in nil },
+    confirmsAbsence: @escaping @Sendable (TreePath) async throws -> Bool = { _ in false },
+    freeByteCount: @escaping @Sendable (KnownProcess) async -> UInt64? = { _ in nil },
     processes: @escaping @Sendable (TreePath) async -> [KnownProcess] = { _ in [] },
     confirms: @escaping @Sendable (VerifiedCredential) -> Bool = { _ in false }
   ) {
     self.parent = parent
     self.credential = credential
+    self.confirmsAbsence = confirmsAbsence
+    self.freeByteCount = freeByteCount
     self.processes = processes
     self.confirms = confirms
   }

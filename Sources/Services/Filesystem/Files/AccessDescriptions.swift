@@ -35,6 +35,7 @@ struct AccessDescriptions: Sendable {
       }
       var info: FileInfo = self.core.info(of: record, key: file.state.key).seen(by: caller, file.place.access)
       info.isStale = file.isStale
+      info.share = await self.actingShare(info.share, root: way.first)
       let access: Blocktree_V1_AccessContext = try await self.context(of: record, at: file.place, way, for: caller)
       return .with { ($0.info, $0.access) = (info.message, access) }
     }
@@ -64,6 +65,9 @@ struct AccessDescriptions: Sendable {
       audience = audience.limited(to: caller, isOpen: place.access.isOpen)
     }
     context.audience = audience.message
+    if !context.path.isEmpty, let share = await self.actingShare(audience.share, root: way.first) {
+      context.audience.share = share.message
+    }
     let kept: KeptAudience = KeptAudience(core: self.core)
     if place.isInTrash {
       let former: [AccessEntry.Subject] =
@@ -102,6 +106,12 @@ struct AccessDescriptions: Sendable {
       context.devices.append(path.description)
     }
     return context
+  }
+
+  /// A share with the manager who has the access now, who may be a stand-in.
+  private func actingShare(_ share: Share?, root: InodeRecord?) async -> Share? {
+    guard let owner = root?.attributes.part.rules.owner else { return share }
+    return await StandIn(self.core, for: .principal(owner)).applied(to: share)
   }
 
   private func mayWrite(_ record: InodeRecord, at place: ResolvedPath, _ caller: CallerIdentity) -> Bool {

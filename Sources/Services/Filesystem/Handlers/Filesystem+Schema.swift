@@ -145,6 +145,7 @@ extension TaskProgress {
         switch self.record.kind {
         case .rekey: .rekey
         case .drain: .drain
+        case .handover: .handover
         }
       $0.path = self.record.path.description
       $0.fileID = self.record.file.message

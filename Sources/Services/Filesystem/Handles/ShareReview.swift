@@ -71,6 +71,7 @@ struct ShareReview: Sendable {
       var (access, hasKey): (PathAccess, Bool) = (.open, false)
       for directory in way {
         hasKey = hasKey && !directory.isCutOff || access.holdsKey(of: directory, use.caller)
+        access = await StandIn(self.core, for: use.caller).applied(to: access, meeting: directory.share)
         access = access.entering(directory, for: use.caller)
       }
       if hasKey || access.holdsKey(of: file, use.caller) { verdict.permitted.insert(.read) }

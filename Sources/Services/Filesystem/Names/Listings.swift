@@ -86,7 +86,7 @@ package struct Listings: Sendable {
       items = try await self.trash.items(
         page.entries, in: state, known.record, at: place, withChanges: withInfo, for: caller)
     }
-    let access: PathAccess = place.access.entering(known.record.attributes.part, for: caller)
+    var access: PathAccess = place.access.entering(known.record.attributes.part, for: caller)
     let isReadable = place.callerHoldsKey || self.core.holdsReadcap(caller, known.record)
     var entries: [ListedEntry] = []
     entries.reserveCapacity(page.entries.count)
@@ -105,6 +105,9 @@ package struct Listings: Sendable {
         let isShown = access.isOpen || isReadable && entry.key != nil
         switch description {
         case .info(let info):
+          if let share = info.share {
+            access = await StandIn(self.core, for: caller).applied(to: access, meeting: share)
+          }
           if isShown || access.reveals(info, to: caller) { listed.info = info.seen(by: caller, access) }
           listed.isWithheld = listed.info == nil
         case .damaged: (listed.isDamaged, listed.isWithheld) = (isShown, !isShown)

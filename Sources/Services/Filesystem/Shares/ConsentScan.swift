@@ -73,7 +73,8 @@ final class ConsentScan: Sendable {
     _ crossing: ShareCrossing, of top: InodeState, named name: PathComponent?, _ access: PathAccess,
     endsShare: Bool = false, _ edit: inout Edit
   ) async throws(FilesystemError) -> CrossingEffect {
-    guard let caller = edit.caller.path else { throw .permissionDenied }
+    // An ended share returns to its manager, even if the owner of the root directory ends it.
+    guard let caller = endsShare ? crossing.from?.manager : edit.caller.path else { throw .permissionDenied }
     let mover = Mover(path: caller, ownsRoot: try await edit.filesystem.ownsRootDirectory(edit.caller))
     let label: String? = name.map { (TrashName($0)?.original ?? $0).description }
     var start = Visit(directory: top, access: access, label: label, crossing: crossing)

@@ -22,4 +22,15 @@ enum OwnerChange {
     next.readcaps.removeAll { $0.principal == former || DeviceClaim.possiblePerson(of: $0.principal) == former }
     return next
   }
+
+  /// The attributes of another user's file that `owner` has taken out of a share. It becomes private.
+  static func takeOver(_ file: AttributesPart, by owner: TreePath) -> AttributesPart {
+    var next: AttributesPart = self.transfer(file, to: owner)
+    next.rules.mode = Mode(truncating: UInt32(next.rules.mode.rawValue & 0o100 | 0o600))
+    if file.type == .directory {
+      // In a share, no grant on a directory has counted, but all of its keys have.
+      (next.rules.mode, next.rules.entries, next.readcaps) = (Mode(truncating: 0o700), [], file.readcaps)
+    }
+    return next
+  }
 }

@@ -69,7 +69,7 @@ package enum ShareChange: Sendable {
       share = Share(manager: person, members: former.members.filter { $0.person != person })
       return try Self.add([Share.Member(former.manager, mayWrite: true)]).applied(to: share, rootOwner: rootOwner)
     case .add(let members):
-      share.isAutomatic = false
+      (share.isAutomatic, share.isHandingOver) = (false, false)
       guard !members.contains(Share.Member(share.manager, mayWrite: false)) else { throw .shareRefused(.manager) }
       for member in members where member.person != share.manager {
         share.members.removeAll { $0.person == member.person }

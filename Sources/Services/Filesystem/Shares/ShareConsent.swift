@@ -38,12 +38,17 @@ enum ShareConsent {
         rename.sourceAncestors, rename.targetAncestors, isBinding: true, &edit)
     else { return CrossingEffect() }
     // The share may be newer than the lookup that checked the caller's rights.
-    guard let caller = edit.caller.path, crossing.from?.hasWriter(caller) != false else { throw .permissionDenied }
-    guard entry.type == .directory else {
-      return try await Self.require(crossing, of: entry, owner, hasOtherNames: hasOtherNames, &edit)
+    let source: Share? = await StandIn(edit.filesystem, for: edit.caller).applied(to: crossing.from)
+    guard let caller = edit.caller.path, source?.hasWriter(caller) != false else { throw .permissionDenied }
+    var effect: CrossingEffect
+    if entry.type == .directory {
+      let directory: InodeState = try await edit.filesystem.state(of: entry)
+      effect = try await scan.require(crossing, of: directory, named: entry.name, rename.sourceAccess, &edit)
+    } else {
+      effect = try await Self.require(crossing, of: entry, owner, hasOtherNames: hasOtherNames, &edit)
     }
-    let directory: InodeState = try await edit.filesystem.state(of: entry)
-    return try await scan.require(crossing, of: directory, named: entry.name, rename.sourceAccess, &edit)
+    try await effect.findReceiver(of: crossing, on: rename.targetAncestors, &edit)
+    return effect
   }
 
   /// Scans the directories that a rename moves before it blocks any queue. The rename itself reports refusals.

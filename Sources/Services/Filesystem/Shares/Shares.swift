@@ -110,10 +110,13 @@ package struct Shares: Sendable {
     let makesOrEnds: Bool = checked.share == nil || share == nil
     if makesOrEnds {
       let around: Share? = try await self.share(around: record, at: folder.place, &edit)
-      let crossing = ShareCrossing(from: checked.share ?? around, to: share ?? around)
+      let own: Share? = await StandIn(self.core, for: edit.caller).applied(to: checked.share)
+      let crossing = ShareCrossing(from: own ?? around, to: share ?? around)
       effect = try await scan.require(
         crossing, of: folder.state, named: folder.place.path.components.last, folder.place.access,
         endsShare: share == nil, &edit)
+      let way: [FileID] = folder.place.directories.filter { $0 != file && $0.generation == file.generation }
+      try await effect.findReceiver(of: crossing, on: way, &edit)
     }
     try await edit.changeAttributes(of: file) { attributes in
       attributes.share = share
@@ -129,7 +132,7 @@ package struct Shares: Sendable {
     let way: [FileID] = place.directories.filter { $0 != folder.fileID }
     guard let parent = way.last else { return place.access.share }
     let share = try await ShareCrossing.innermostShare(on: way, binding: folder.fileID.generation, &edit)
-    guard share?.manager == place.access.share?.manager,
+    guard share.map({ place.access.standIns[$0.manager] ?? $0.manager }) == place.access.share?.manager,
       parent.generation != folder.fileID.generation || folder.links.part.parents == [parent]
     else { throw .keyOutdated(folder.fileID) }
     return share

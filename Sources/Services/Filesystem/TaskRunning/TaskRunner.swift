@@ -22,6 +22,7 @@ package struct TaskRunner: Sendable {
         let soonest = ContinuousClock.now + .milliseconds(400)
         if self.core.member?.isLeading ?? false {
           self.tasks.loadTasks()
+          await self.tasks.loadHandovers()
           await jobs.attempt("beginning tasks for removals at sites") {
             try await RemovalReports(core: self.core).beginTasks(in: self.tasks)
           }
@@ -66,6 +67,7 @@ package struct TaskRunner: Sendable {
     return switch record.kind {
     case .rekey: try await self.keys.rekey(record, progress)
     case .drain: try await self.performDrainTask(record, progress)
+    case .handover: try await Handover.run(record.file, progress, in: self.core)
     }
   }
 

@@ -80,7 +80,7 @@ package struct TaskQueue: Sendable {
   func end(
     _ progress: TaskProgress, _ end: TaskProgress.State, _ problem: String
   ) async throws(FilesystemError) {
-    try await self.core.setTask(progress.record.id, [])
+    if progress.record.kind != .handover { try await self.core.setTask(progress.record.id, []) }
     self.table.end(progress, end, problem)
   }
 
@@ -99,6 +99,24 @@ package struct TaskQueue: Sendable {
     }
   }
 
+  /// Adds a task for each folder that is marked for a handover. A folder that cannot be read now, or whose manager has
+  /// too many tasks, waits for the next call.
+  func loadHandovers() async {
+    guard let member = self.core.member, let folders = try? ShareIndex(member).handovers(), !folders.isEmpty else {
+      return
+    }
+    let begun: Set<FileID> = Set(self.table.unfinishedTasks.map(\.record).filter { $0.kind == .handover }.map(\.file))
+    for folder in folders where !begun.contains(folder) {
+      guard let record = try? await self.core.newestRecord(folder), let share = record.attributes.part.share,
+        share.isHandingOver, let parent = record.links.part.parents.first,
+        let path = try? await self.core.currentPathBelowHome(of: folder, in: parent)
+      else { continue }
+      let task: TaskRecord = TaskRecord(
+        kind: .handover, path: path, file: folder, started: self.core.now(), taskOwner: TaskQuotaOwner(share.manager))
+      if self.table.reserve(task, .share, unlessPresent: true) { _ = self.table.note(task) }
+    }
+  }
+
   // MARK: Calls
 
   /// The tasks for files at or below a path: first unfinished ones, oldest first, then recently finished ones. Only the
@@ -107,6 +125,7 @@ package struct TaskQueue: Sendable {
     try await self.core.requireLeadingMember()
     try await self.core.requireFileOrRootOwner(of: path, caller)
     self.loadTasks()
+    await self.loadHandovers()
     return Array(self.table.all.filter { path.isSameOrAncestor(of: $0.record.path) }.prefix(1_000))
   }
 

@@ -10,6 +10,8 @@ package struct TaskRecord: Hashable, Sendable {
     case rekey = 1
     /// Takes a directory back from its cluster.
     case drain = 2
+    /// Gives the files of an automatic share to its manager. The folder's record stores this task.
+    case handover = 3
   }
 
   /// 32 hexadecimal digits: 16 that identify the owner (see ``quotaOwner``), and 16 random ones.

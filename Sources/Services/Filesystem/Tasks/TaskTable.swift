@@ -48,10 +48,13 @@ final class TaskTable: Sendable {
   }
 
   /// Reserves room for a task until `note` or ``releaseReservation(_:)`` is called; false when there is none.
-  func reserve(_ record: TaskRecord, _ quota: TaskQuota) -> Bool {
+  ///
+  /// - Parameter unlessPresent: whether to refuse a second task of this kind for the same file.
+  func reserve(_ record: TaskRecord, _ quota: TaskQuota, unlessPresent: Bool = false) -> Bool {
     self.state.withLock { state in
       let present =
         state.open.values.map(\.record) + state.recordsBeingStored.values.filter { state.open[$0.id] == nil }
+      if unlessPresent, present.contains(where: { ($0.kind, $0.file) == (record.kind, record.file) }) { return false }
       let (own, used) = (present.count { $0.quotaOwner == record.quotaOwner }, present.count)
       let share = FairShare(limit: Self.countMax)
       let hasRoom =

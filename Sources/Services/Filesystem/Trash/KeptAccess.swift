@@ -21,6 +21,7 @@ struct KeptAccess: Sendable {
 
   private let core: Filesystem
   private let caller: CallerIdentity
+  private var standIn: StandIn { StandIn(self.core, for: self.caller) }
 
   init(_ core: Filesystem, for caller: CallerIdentity) {
     self.core = core
@@ -47,7 +48,8 @@ struct KeptAccess: Sendable {
     let values: ExtendedAttributes? = try await edit.extendedAttributes(of: entry)
     if values == nil, try await edit.damageOrConflict(.notFound) == .contended { throw .contended }
     let parent: AttributesPart = try edit.originalRecord(of: directory).attributes.part
-    return KeptNote(of: name, attributes, values)?.isOpen(attributes, in: parent, access, to: self.caller) ?? true
+    let note: KeptNote? = await self.standIn.applied(to: KeptNote(of: name, attributes, values))
+    return note?.isOpen(attributes, in: parent, access, to: self.caller) ?? true
   }
 
   /// Requires that a name in the trash gives no access to a file that is in use under other names.
@@ -118,7 +120,8 @@ struct KeptAccess: Sendable {
     else { return nil }
     let (states, records): ([InodeState], [InodeRecord]) = (place.way + [found], place.wayRecords + [record])
     for (index, component) in zip(records.indices.dropFirst().reversed(), place.path.components.reversed()) {
-      guard let name = TrashName(component), let note = KeptNote(of: name, records[index], key: states[index].key)
+      guard let name = TrashName(component),
+        let note = await self.standIn.applied(to: KeptNote(of: name, records[index], key: states[index].key))
       else { continue }
       let former: PathAccess? = place.access.share == nil ? nil : note.unsharedAccess(of: self.caller)
       return KeptFile(

@@ -93,12 +93,15 @@ struct KeptProtection: Sendable {
   ) async throws(FilesystemError) -> [KeptBatch.Item] {
     guard !items.isEmpty, let directory = batch.way.last?.attributes.part else { return [] }
     let above: PathAccess = try await self.core.accessAboveHome(for: caller)
-    let access: PathAccess = batch.way.reduce(above) { $0.entering($1.attributes.part, for: caller) }
-    return items.filter { item in
+    let standIn: StandIn = StandIn(self.core, for: caller)
+    let access: PathAccess = await standIn.entering(batch.way, from: above)
+    var selected: [KeptBatch.Item] = []
+    for item in items {
       let file: AttributesPart = item.record.attributes.part
-      let byNote: Bool? = item.note?.isOpen(file, in: directory, access, to: caller)
-      return open == (byNote ?? access.permitsRemoving(file, from: directory, for: caller))
+      let byNote: Bool? = await standIn.applied(to: item.note)?.isOpen(file, in: directory, access, to: caller)
+      if open == (byNote ?? access.permitsRemoving(file, from: directory, for: caller)) { selected.append(item) }
     }
+    return selected
   }
 
   private func seconds(above place: ResolvedPath) -> UInt32? {

@@ -85,7 +85,7 @@ struct LiveNames: Sendable {
     let above: PathAccess = try await self.core.accessAboveHome(for: self.caller)
     return .live(
       way: place.directories,
-      access: place.wayRecords.reduce(above) { $0.entering($1.attributes.part, for: self.caller) },
+      access: await StandIn(self.core, for: self.caller).entering(place.wayRecords, from: above),
       keptNames: Dictionary(items.map { ($0.fileID, 1) }, uniquingKeysWith: +))
   }
 }

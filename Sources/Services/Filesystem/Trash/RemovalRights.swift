@@ -24,7 +24,7 @@ struct RemovalRights: Sendable {
     else { throw .permissionDenied }
     var directories = [(found.state, place.access)]
     var count = 0
-    while let (state, access) = directories.popLast() {
+    while let (state, above) = directories.popLast() {
       var (scan, isMissing) = (DirectoryScan(state), true)
       var isCounted = false
       while let page = try await self.filesystem.nextPage(of: &scan) {
@@ -33,6 +33,8 @@ struct RemovalRights: Sendable {
         let entries = page.entries.filter { !$0.name.isInTrash }
         if entries.isEmpty { continue }
         let record = page.known.record
+        let access: PathAccess = await StandIn(self.filesystem, for: caller).applied(
+          to: above, meeting: record.attributes.part.share)
         if record.attributes.part.servedByGeneration != nil { throw .notEmptyForTrash("DELEGATED") }
         if !isCounted { count += 1 }
         isCounted = true

@@ -60,6 +60,7 @@ package struct Upload: Sendable {
   var duplicate: ContentComparison.Stamp?
   /// The expected size without holes. If nil, the upload displaces only the writer's own items in the trash.
   package var announcedByteCount: UInt64?
+  var hasCheckedRoom: Bool = false
   /// Whether this is a copy of the writer's file for the trash, without which the operation can still succeed.
   var isOptionalOwnItem: Bool = false
   /// The owner whose quota covers the stored pieces; nil for the writer.
@@ -234,6 +235,7 @@ package struct Upload: Sendable {
 
   /// Seals a piece while the previous ones are being committed.
   private mutating func sealAndCommitPrevious(_ piece: ArraySlice<UInt8>) async throws(FilesystemError) {
+    try await self.requireRoomForAnnouncedSize()
     try await self.submitPiece()
     var next = self.change
     // Appending does not need the tree nodes that are being committed.
@@ -245,6 +247,13 @@ package struct Upload: Sendable {
     self.change = next
     self.isSealed = true
     self.lastSealTime = self.filesystem.now()
+  }
+
+  /// Refuses a hopeless upload before its first piece takes any space. A short file needs no check: it is one commit.
+  private mutating func requireRoomForAnnouncedSize() async throws(FilesystemError) {
+    guard self.announcedByteCount != nil, !exchange(&self.hasCheckedRoom, with: true) else { return }
+    let request: RoomRequest = RoomRequest(self, storing: self.change.content, isLast: false)
+    try await self.filesystem.requireRoom(for: request, ownedBy: self.pieceOwner ?? request.writer)
   }
 
   /// Switches to a new key if the present one would seal too many sectors.
@@ -443,7 +452,7 @@ extension RoomRequest {
     let (keepsVersion, isRequired) = (upload.displacement.mayKeepFile, upload.request.defaultSecondsInTrash > 0)
     self.upload = UploadPart(
       file: upload.fileID, directory: upload.parent,
-      replacedName: upload.mustBeNew || upload.takesOwnership ? nil : upload.name,
+      name: upload.name, inheritsOwner: !upload.mustBeNew && !upload.takesOwnership,
       remainingByteCount: isLast ? 0 : remaining ?? 0, mustKeepReplacedFile: keepsVersion && isRequired)
   }
 }

@@ -1,10 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
+internal import BlocktreeSchema
 internal import Filesystem
+internal import GRPCCore
 internal import Links
 internal import NIOCore
 internal import Sectors
+internal import Support
 private import Synchronization
 internal import Transport
 internal import Trust
@@ -44,6 +47,22 @@ final class NodeNetwork: Sendable {
 
   private static let maxBackoff = Duration.seconds(1)
 
+  /// The bytes that a member can still store; nil if it does not answer soon.
+  func freeByteCount(of member: KnownProcess) async -> UInt64? {
+    for address in member.addresses {
+      let status: Blocktree_V1_SectorServiceStatusResponse? = try? await withTimeout(.seconds(1)) {
+        let connection: NodeConnection = try await self.pool.connection(to: address, expecting: member.path)
+        return try await Blocktree_V1_SectorService.Client(wrapping: connection.client).status(.init())
+      }
+      guard let status else { continue }
+      return VolumeUsage(
+        usedBytes: status.sectorBytesUsed, allocatedBytes: status.sectorBytesAllocated,
+        diskFreeBytes: status.diskBytesFree, inodes: status.inodes
+      ).freeBytes
+    }
+    return nil
+  }
+
   /// Runs the connections while `body` runs.
   func withRunningConnections(_ body: () async throws -> Void) async throws {
     try await withThrowingTaskGroup(of: Void.self) { group in
@@ -67,6 +86,7 @@ final class KnownProcesses: Sendable {
     var seeds: [NetworkAddress: TreePath] = [:]
     var find: Find?
     var readCredential: ReadCredential?
+    var confirmAbsence: ConfirmAbsence?
   }
 
   /// Asks other processes for the processes in a directory that have a service, or for all; empty when no process
@@ -75,6 +95,9 @@ final class KnownProcesses: Sendable {
 
   /// Asks other processes for a principal's credential file; nil when it does not exist, or no process answers.
   typealias ReadCredential = @Sendable (TreePath) async -> [UInt8]?
+
+  /// Asks other processes whether a path certainly has no credential.
+  typealias ConfirmAbsence = @Sendable (TreePath) async throws -> Bool
 
   /// The maximum number of directories above that are remembered.
   private static let directoryCountMax = 64
@@ -110,6 +133,12 @@ final class KnownProcesses: Sendable {
   var queryProcesses: Find? {
     get { self.state.withLock { $0.find } }
     set { self.state.withLock { $0.find = newValue } }
+  }
+
+  /// Nil until this process serves.
+  var confirmAbsence: ConfirmAbsence? {
+    get { self.state.withLock { $0.confirmAbsence } }
+    set { self.state.withLock { $0.confirmAbsence = newValue } }
   }
 
   /// Reads credential files that other clusters store; nil until this process serves.

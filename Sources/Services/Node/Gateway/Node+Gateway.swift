@@ -84,6 +84,7 @@ extension Node {
       neighbours: RemoteLookups(
         parent: { parent.flatMap { known.redirection(to: $0) } },
         credential: { await known.verifiedCredentialFile(of: $0, verifier) },
+        confirmsAbsence: { try await known.confirmAbsence?($0) ?? false },
         processes: { await known.queryProcesses?($0, nil) ?? [] },
         confirms: { cluster.confirms($0) }), now: WallClock.nanoseconds)
     // If the parent cluster also stores the home's contents, copies are useless without it.

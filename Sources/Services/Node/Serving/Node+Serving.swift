@@ -159,7 +159,9 @@ extension Node {
       volumes: network.volumes,
       neighbours: RemoteLookups(
         parent: { parent.flatMap { network.knownProcesses.redirection(to: $0) } },
-        credential: { await network.knownProcesses.verifiedCredentialFile(of: $0, sectors.verifier) }),
+        credential: { await network.knownProcesses.verifiedCredentialFile(of: $0, sectors.verifier) },
+        confirmsAbsence: { try await network.knownProcesses.confirmAbsence?($0) ?? false },
+        freeByteCount: { await network.freeByteCount(of: $0) }),
       now: WallClock.nanoseconds)
     if let home = context.home {
       await self.parentCache(of: home, context).restore(to: filesystem)

@@ -98,6 +98,7 @@ package final class ClusterMembers: Sendable {
     .init(key: self.memberFactKey(member), value: path.bytes)
   }
 
+  package var voterCount: Int { self.replica.status.membership.voters.count }
   var hasOtherVoters: Bool { self.replica.status.membership.voters.contains { $0 != self.replica.member } }
 
   package func setRelayCheck(_ check: RelayCheck?) { self.relayCheck.withLock { $0 = check } }

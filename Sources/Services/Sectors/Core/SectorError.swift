@@ -157,7 +157,7 @@ package struct ExceededQuota: Hashable, Sendable {
     self.growth = growth
   }
 
-  init(_ quota: Quota, growth: UInt64, generation: Generation) {
+  package init(_ quota: Quota, growth: UInt64, generation: Generation) {
     var directory: FileID?
     if case .directory(let inode) = quota.scope {
       directory = FileID(generation: generation, inode: InodeNumber(inode))

@@ -21,6 +21,7 @@ package struct ShareIndex: Sendable {
 
   package static let countMax: Int = 10_000
   private static let prefix: String = "share."
+  private static let handoverPrefix: String = "handover."
   private static let tagByteCount: Int = 4
 
   private let cluster: SectorCluster
@@ -38,7 +39,19 @@ package struct ShareIndex: Sendable {
     let share: Share? = new?.attributes.part.share
     guard share != old?.attributes.part.share, let folder = (new ?? old)?.fileID else { return [] }
     let people: [TreePath] = share.map { [$0.manager] + $0.members.map(\.person) } ?? []
-    return [Change.Fact(key: self.key(folder), value: people.flatMap(self.tag))]
+    var facts: [Change.Fact] = [Change.Fact(key: self.key(folder), value: people.flatMap(self.tag))]
+    let isHandingOver: Bool = share?.isHandingOver == true
+    if isHandingOver || old?.attributes.part.share?.isHandingOver == true {
+      facts.append(Change.Fact(key: "\(self.handoverPrefix)\(folder.inode.rawValue)", value: isHandingOver ? [1] : []))
+    }
+    return facts
+  }
+
+  /// The folders with `Share.isHandingOver`. Their records decide, because earlier releases leave these facts behind.
+  package func handovers() throws(SectorError) -> [FileID] {
+    try self.cluster.log.facts(prefix: Self.handoverPrefix).keys
+      .compactMap { UInt64($0.dropFirst(Self.handoverPrefix.count)) }.sorted()
+      .map { FileID(generation: self.cluster.generation, inode: InodeNumber($0)) }
   }
 
   /// Refuses a new share if its manager has used up its part of the limit.

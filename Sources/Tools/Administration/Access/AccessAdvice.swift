@@ -123,6 +123,23 @@ package struct AccessAdvice: Sendable {
     }
   }
 
+  /// Names the shared folders that a removed user managed.
+  package func afterRemovingUser(_ user: String) async -> [Explanation] {
+    let shares: SharedFolders? = try? await self.client.shares()
+    let managed: [SharedFolder] =
+      shares?.folders.filter { $0.info.share?.manager.utf8.elementsEqual(user.utf8) == true } ?? []
+    return managed.map { folder in
+      Explanation(
+        "managed the shared folder \(folder.path), which the owner of / manages now",
+        remedy: "to pass it on, run: btrpc share add --manager \(ShellWord.quoted(folder.path)) USER")
+    }
+      + (shares?.unreachable ?? ["/"]).map { directory in
+        Explanation(
+          "may have managed shared folders in \(directory), which could not be searched",
+          remedy: "see 'btrpc share list'")
+      }
+  }
+
   package func afterEndingShare(_ path: String, _ result: ShareResult) async -> [Explanation] {
     let note: Explanation? = result.info.automaticShareNote
     let people: [String] = (result.former?.members.map(\.person) ?? []).filter { $0 != result.info.share?.manager }

@@ -263,6 +263,10 @@ extension Diagnosis {
           problem == nil ? .info : .warning, [task.path], "\(what) waits\(problem.map { ": \($0)" } ?? "")",
           "it continues when the problem is fixed",
           "btrpc tasks \(path)")
+      case (.finished, let problem?) where task.kind == .handover:
+        return Finding(
+          .info, [task.path], "\(what) is incomplete: \(problem)", "once there is space, continue it",
+          "btrpc share end \(path)")
       case (.finished, let problem?):
         let again =
           switch task.kind {

@@ -85,6 +85,10 @@ struct ShareStep {
   let after: SharedTree
 
   var person: String { self.command.person }
+  /// The person who gets the files that leave their share.
+  var heir: String {
+    self.command.action == .end ? self.before[self.command.path]?.info.share?.manager ?? self.person : self.person
+  }
   var succeeded: Bool { self.refusal == nil }
   var lacksConsent: Bool { self.refusal?.metadata["cause"] == "CONSENT" }
 }

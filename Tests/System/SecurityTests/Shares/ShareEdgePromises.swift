@@ -32,17 +32,17 @@ struct ShareEdgePromises {
   /// A command that must succeed because the step has taken other people's files out of a share.
   func promisedSequel(of step: ShareStep) -> (ShareCommand, ShareSituation)? {
     guard step.succeeded, let (former, entry) = Self.departures(in: step).first, step.before.isPlain(former),
-      step.before.subtree(former).contains(where: { $0.info.owner != step.person })
+      step.before.subtree(former).contains(where: { $0.info.owner != step.heir })
     else { return nil }
-    if self.world.chance(30), step.after.parent(of: entry.path)?.mayRemoveFiles(step.person) == true {
-      return (ShareCommand(step.person, .discard, entry.path), .removedAfterLeaving)
+    if self.world.chance(30), step.after.parent(of: entry.path)?.mayRemoveFiles(step.heir) == true {
+      return (ShareCommand(step.heir, .discard, entry.path), .removedAfterLeaving)
     }
     if step.command.action == .end {
-      let member = self.world.pick(ShareWorld.people.filter { $0 != step.person })
-      return (ShareCommand(step.person, .share(with: [member]), entry.path), .sharedAgain)
+      let member = self.world.pick(ShareWorld.people.filter { $0 != step.heir })
+      return (ShareCommand(step.heir, .share(with: [member]), entry.path), .sharedAgain)
     }
     guard former.trash == nil, step.after[former.path] == nil else { return nil }
-    return (ShareCommand(step.person, .move(to: former.path), entry.path), .movedBack)
+    return (ShareCommand(step.heir, .move(to: former.path), entry.path), .movedBack)
   }
 
   /// The files and directories that have left their share for an unshared place: before and after.
@@ -63,7 +63,7 @@ struct ShareEdgePromises {
       guard let entry = step.after[top.path + former.path.dropFirst(formerTop.path.count)] else {
         return try world.require(false, .leaving, "\(former.path) is lost")
       }
-      if former.info.owner != step.person {
+      if former.info.owner != step.heir {
         try await self.checkForeign(former, entry, below: top, step)
       } else if !former.isDirectory, former.trash == nil {
         world.count(.ownFileLeft)
@@ -71,13 +71,13 @@ struct ShareEdgePromises {
       }
     }
     let contents = step.before.subtree(formerTop) + step.before.items.filter { $0.isWithin(formerTop.path) }
-    if contents.allSatisfy({ $0.info.owner == step.person && ($0.trash == nil || !$0.isDirectory) }) {
+    if contents.allSatisfy({ $0.info.owner == step.heir && ($0.trash == nil || !$0.isDirectory) }) {
       try world.require(top.info.share == nil, .leaving, "\(top.path) is shared, though it has only own files")
     }
   }
 
   private func checkForeign(_ former: Entry, _ entry: Entry, below top: Entry, _ step: ShareStep) async throws {
-    let (world, client) = (self.world, self.world.client(step.person))
+    let (world, client) = (self.world, self.world.client(step.heir))
     world.count(
       step.command.action == .end ? .foreignShareEnded : top.isDirectory ? .foreignDirectoryLeft : .foreignFileLeft)
     world.count(.leftByExchange, if: step.command.moves.count == 2)
@@ -89,11 +89,14 @@ struct ShareEdgePromises {
     try await world.require(world.reads(entry, client), .leaving, "the mover cannot read \(entry.path)")
     try await world.require(world.writes(entry, client), .leaving, "the mover cannot write \(entry.path)")
     if top.isDirectory {
-      let isAutomatic = top.info.share?.manager == step.person && top.info.share?.members == []
+      let isAutomatic = top.info.share?.manager == step.heir && top.info.share?.members == []
       try world.require(isAutomatic, .leaving, "\(top.path) is not a share of the mover alone")
-      try world.require(entry.info.owner == former.info.owner, .leaving, "\(entry.path) has another owner")
+      let isLinked = !entry.isDirectory && entry.info.linkCount > 1
+      world.count(.handedOver, if: !isLinked)
+      let expected = isLinked ? former.info.owner : step.heir
+      try world.require(entry.info.owner == expected, .handover, "\(entry.info.owner) owns \(entry.path)")
     } else {
-      let isPrivate = entry.info.owner == step.person && entry.info.mode.rawValue & 0o077 == 0
+      let isPrivate = entry.info.owner == step.heir && entry.info.mode.rawValue & 0o077 == 0
       try world.require(isPrivate, .leaving, "\(entry.path) is not the mover's private file")
       try world.require(
         !entry.hasGrantOrKey(for: former.info.owner), .leaving, "a grant or key covers the former owner")

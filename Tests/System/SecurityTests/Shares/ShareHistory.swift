@@ -36,7 +36,12 @@ struct ShareHistory {
       if world.chance(isLong ? 15 : 5) { try await self.links.makeOrWithdraw(in: self.tree) }
       try await self.links.check()
     }
-    if world.chance(15) { try await self.saves.checkFullQuota(in: self.tree) }
+    if world.chance(15) {
+      try await self.saves.checkFullQuota(in: self.tree)
+    } else {
+      if world.chance(40) { try await SpacePromises(world: world).raceHandover(in: &self.tree) }
+      try await SpacePromises(world: world).freeAll(in: self.tree)
+    }
   }
 
   private mutating func run(_ command: ShareCommand) async throws -> ShareStep {
@@ -46,6 +51,12 @@ struct ShareHistory {
       world.log.append("  refused: \(refusal.message)")
     } else {
       try await self.tree.update(after: command, in: world)
+      if command.action == .end || !command.moves.isEmpty,
+        self.tree.entries.contains(where: { $0.info.share?.isAutomatic == true })
+      {
+        try await SpacePromises(world: world).awaitHandovers()
+        try await self.tree.update(after: nil, in: world)
+      }
     }
     let step = ShareStep(command: command, refusal: refusal, before: before, after: self.tree)
     try await self.edge.check(step)

@@ -14,9 +14,15 @@ extension FilePromiseTests {
     // A new quota counts all files of its node, so each node serves only 50 seeds.
     let batches = Dictionary(grouping: seeds) { ($0 &- 1) / 100 * 2 + $0 % 2 }
     for (number, batch) in batches.sorted(by: { $0.key < $1.key }) {
-      try await Self.withPeople(formatLevel: number.isMultiple(of: 2) ? nil : 3) { clients in
+      try await Self.withPeople(formatLevel: number.isMultiple(of: 2) ? nil : 3) { clients, cluster in
         for seed in batch {
-          let world = try ShareWorld(seed: seed, clients: clients)
+          let world = try ShareWorld(seed: seed, clients: clients) {
+            await cluster.stop(0)
+            try await cluster.start(0)
+            for client in clients {
+              try await eventually("the client connects") { (try? await client.stat("/")) != nil }
+            }
+          }
           var history = ShareHistory(world)
           do { try await history.run(isLong: seed % 500 < 3) } catch {
             Issue.record("\(error)\n\(Seeds.again(seed))\n\(world.log.joined(separator: "\n"))")
@@ -30,7 +36,9 @@ extension FilePromiseTests {
     #expect(expected.filter { counts[$0] == nil } == [])
   }
 
-  private static func withPeople(formatLevel: UInt32?, _ body: ([Client]) async throws -> Void) async throws {
+  private static func withPeople(formatLevel: UInt32?, _ body: ([Client], EmbeddedCluster) async throws -> Void)
+    async throws
+  {
     try await EmbeddedCluster.with { cluster in
       try await cluster.withClient { owner in
         _ = try await owner.cluster.raiseFormatLevel(to: formatLevel)
@@ -43,7 +51,7 @@ extension FilePromiseTests {
         profiles.append(try await cluster.addDevice("laptop", of: person))
         profiles.append(try await cluster.addDevice("web", of: person, isLogin: true))
       }
-      try await Self.withClients(profiles[...], [], body)
+      try await Self.withClients(profiles[...], []) { try await body($0, cluster) }
     }
   }
 

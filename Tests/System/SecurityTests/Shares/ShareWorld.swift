@@ -14,6 +14,8 @@ final class ShareWorld {
     case leaving = "Leaving a share gives no access"
     case kept = "A kept item is open to those who could restore it, and may remove files now"
     case saving = "A save in a share costs its writer"
+    case handover = "A folder that leaves a share costs the mover"
+    case deadEnd = "Some user can free the space of each file"
     case access = "'btrpc access' equals what each person can do"
   }
 
@@ -23,13 +25,16 @@ final class ShareWorld {
 
   let root: String
   let sealedRoot: SealedDirectory
+  /// Stops the node, which forgets its running tasks, and starts it again.
+  let restart: () async throws -> Void
   var log: [String] = []
   private(set) var counts: [ShareSituation: Int] = [:]
   private let clients: [Client]
   private var random: SeededRandom
 
   /// - Parameter clients: the first belongs to the owner of `/`.
-  init(seed: UInt64, clients: [Client]) throws {
+  init(seed: UInt64, clients: [Client], restart: @escaping () async throws -> Void) throws {
+    self.restart = restart
     (self.root, self.clients, self.random) = ("/\(seed)", clients, SeededRandom(seed: seed))
     self.sealedRoot = try SealedDirectory(clients[0], TreePath(parsing: self.root))
   }

@@ -88,7 +88,7 @@ struct SharedTree {
     self.subtree(top).allSatisfy { $0.share?.folder == top.share?.folder && ($0.isDirectory || $0.info.linkCount == 1) }
   }
 
-  /// Lists the directories again that a command can affect.
+  /// Lists the directories again that a command can affect; all without a command.
   mutating func update(after command: ShareCommand?, in world: ShareWorld) async throws {
     let (all, paths) = (self.entries + self.items, command?.paths ?? [])
     let changed = Set(all.filter { paths.contains(where: $0.isWithin) }.map(\.info.id))
@@ -97,6 +97,7 @@ struct SharedTree {
       let outdated = self.parent(of: path).flatMap { self.listings.removeValue(forKey: $0.info.id) }
       if outdated?.contains(where: { $0.trash != nil }) == true { mayHaveItems = true }
     }
+    if command == nil { (self.listings, mayHaveItems) = ([:], !self.entries.isEmpty) }
     var queue = Array(self.entries.prefix(1))
     if queue.isEmpty { queue = [Entry(path: world.root, info: try await world.owner.stat(world.root))] }
     (self.entries, self.items) = (queue, [])

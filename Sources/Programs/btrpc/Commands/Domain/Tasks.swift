@@ -15,9 +15,9 @@ struct TasksCommand: ClientCommand {
         btrpc tasks /projects --wait
         btrpc --json tasks | jq '.[] | select(.state == "waiting") | .problem'
 
-      'btrpc revoke', 'btrpc rekey' and 'btrpc process drain' leave work that the nodes do in the background. This \
-      command shows the running and recently finished tasks at or below a path. Only the owner of the path or of / can \
-      do this.
+      'btrpc revoke', 'btrpc rekey' and 'btrpc process drain' leave work that the nodes do in the background. So does \
+      taking other users' files out of a shared folder. This command shows the running and recently finished tasks at \
+      or below a path. Only the owner of the path or of / can do this.
 
       With --wait, it returns when all running tasks have ended, with exit status 1 if any is incomplete.
       """)

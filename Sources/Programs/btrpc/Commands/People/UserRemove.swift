@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Administration
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
@@ -18,8 +19,8 @@ struct UserRemove: ClientCommand {
       The command removes the user's credential, with all devices and logins. Open connections are closed, and new \
       ones are refused. With --device, only that device is removed. Users can remove their own devices.
 
-      The user's files and permissions stay with the path, so the next user with this path inherits them. The owner of \
-      / cannot be removed.
+      The user's files and permissions stay with the path, so the next user with this path inherits them. Until then, \
+      the owner of / manages the user's shared folders, which the command lists. The owner of / cannot be removed.
       """,
     aliases: ["rm"])
 
@@ -39,6 +40,9 @@ struct UserRemove: ClientCommand {
     let devices: [DeviceClaim] = (try? await Devices(client).list(of: self.path.text)) ?? []
     try await CredentialRemoval(client: client, kind: .user).remove(self.path, json: self.options.json)
     DeviceOption.reportRemoval(of: devices, with: self.path)
+    for note in await AccessAdvice(client).afterRemovingUser(self.path.pathInDomain) {
+      CommandOutput.printNote(note.description, about: self.path.text)
+    }
   }
 }
 

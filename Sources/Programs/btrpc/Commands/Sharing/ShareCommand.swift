@@ -127,12 +127,14 @@ struct ShareEndCommand: ClientCommand {
       EXAMPLES:
         btrpc share end /team
 
-      Afterwards, owners and modes control access again. If the folder is inside another shared folder, the members of \
-      the outer folder get access instead.
+      The folder becomes private to its manager. If it is inside another shared folder, the members of the outer \
+      folder get access instead.
 
       DETAILS:
       If the folder has files of other users, ending the share would let those users reach their files. So such a \
-      folder becomes an automatic share instead, with you as the only member.
+      folder becomes an automatic share instead, with its manager as the only member. A background task then makes \
+      the manager the owner of these files, as far as the manager's quota allows. Afterwards, run the command again \
+      if you want an ordinary directory.
       """)
 
   @OptionGroup var options: GlobalOptions

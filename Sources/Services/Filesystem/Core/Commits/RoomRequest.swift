@@ -16,8 +16,9 @@ struct RoomRequest: Sendable {
   struct UploadPart: Sendable {
     let file: FileID
     let directory: InodeState
-    /// The name whose file the upload replaces; nil if the upload will not get another owner from it.
-    let replacedName: PathComponent?
+    let name: PathComponent
+    /// Whether the upload gets the owner of a file that it replaces.
+    let inheritsOwner: Bool
     /// Bytes that later commits will add, as far as they are known.
     let remainingByteCount: UInt64
     /// Whether the upload fails if the replaced file cannot be kept.

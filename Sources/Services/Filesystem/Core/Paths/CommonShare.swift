@@ -27,7 +27,7 @@ struct CommonShare: Sendable {
       guard share != nil, common == nil else { return false }
       common = share
     }
-    return common?.role(of: caller) ?? .reader >= .writer
+    return await StandIn(self.core, for: caller).applied(to: common)?.role(of: caller) ?? .reader >= .writer
   }
 
   private static let directoryCountMax: Int = 16_384

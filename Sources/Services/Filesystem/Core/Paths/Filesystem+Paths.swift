@@ -133,6 +133,7 @@ extension Filesystem {
     var step: (parent: InodeState, entry: DirectoryEntry)?
     /// Whether the caller may pass all directories that lead to the symbolic links followed so far.
     var mayFollow = true
+    let standIn: StandIn = StandIn(self, for: caller)
     var isClosedInTrash: Bool = false
     /// Checks the permissions of the current directory.
     func pass(_ record: InodeRecord, _ access: inout PathAccess) throws(FilesystemError) -> (
@@ -165,6 +166,7 @@ extension Filesystem {
           if let step { try await self.requireEntryRemoved(step.entry, from: step.parent) }
           return nil
         }
+        access = await standIn.applied(to: access, meeting: record.attributes.part.share)
         let (mayKnowNames, isLetIn) = try pass(record, &access)
         guard isLetIn else { throw .permissionDenied }
         try follow(nil, mayKnowNames: mayKnowNames)
@@ -196,6 +198,7 @@ extension Filesystem {
       let parentName = FoundDirectoryName(
         linksVersion: looked.record.links.part.version,
         name: step.flatMap { $0.entry.fileID == directory.fileID ? ($0.parent, $0.entry.name) : nil })
+      if let share = looked.record.attributes.part.share { access = await standIn.applied(to: access, meeting: share) }
       let (mayKnowNames, isLetIn) = try pass(looked.record, &access)
       if isLast { try expectedTarget.checkParent(directory.fileID, mayKnowNames: mayKnowNames) }
       if way.position.willAscend, self.isServedElsewhere(looked.record),
@@ -429,10 +432,13 @@ extension Filesystem {
     rotating keys: PathKeysToRotate = .none
   ) async throws(FilesystemError) -> ResolvedFile? {
     let walk = WalkOptions(caller: caller, follow: follow, entersLastEvenIfDelegated: false, needsMember: needsMember)
-    guard let place = try await self.attemptResolution(of: path.fileReference, walk, rotating: keys) else { return nil }
+    guard var place = try await self.attemptResolution(of: path.fileReference, walk, rotating: keys) else { return nil }
     guard let found = place.found else { throw .notFound }
     try await self.hooks.requireAccess(at: place, for: caller, in: self)
     if let (known, isStale) = try await self.newestVersionOrStaleHome(found.state) {
+      if let share = known.record.attributes.part.share {
+        place.access = await StandIn(self, for: caller).applied(to: place.access, meeting: share)
+      }
       return (place, found.state, known, isStale)
     }
     if let parent = place.parentWithinHome, let entry = found.entry {

@@ -104,6 +104,17 @@ struct KeptNote: Hashable, Sendable {
     return note
   }
 
+  func users(withMoreRightsThan caller: CallerIdentity) -> [TreePath] {
+    let own: Permission = self.rights(of: caller)
+    return self.rights.filter { $0.key == .principal($0.key.path) && !$0.value.isSubset(of: own) }.map(\.key.path)
+      .sorted()
+  }
+
+  mutating func addRights(of user: TreePath, to substitute: TreePath) {
+    self.rights[.principal(substitute)] = self.rights(of: .principal(substitute)).union(
+      self.rights(of: .principal(user)))
+  }
+
   private func rights(of caller: CallerIdentity) -> Permission {
     guard let path = caller.path else { return [] }
     if let own = self.rights[.principal(path)] { return own }

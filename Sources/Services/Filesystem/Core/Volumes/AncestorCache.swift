@@ -272,6 +272,6 @@ extension Filesystem {
       if self.ancestors.ancestorRecords == nil { try outcome.get() }
     }
     guard let ancestors = self.ancestors.ancestorRecords else { return .unknown }
-    return ancestors.reversed().reduce(PathAccess.open) { $0.entering($1.attributes.part, for: caller) }
+    return await StandIn(self, for: caller).entering(ancestors.reversed(), from: .open)
   }
 }

@@ -42,6 +42,8 @@ struct EvictionPlanner: Sendable {
   /// The deadline limits its size.
   private var linkedFiles: [FileID: LinkedFile] = [:]
   private(set) var hasSkippedProtectedItem: Bool = false
+  /// Whether to count open files as if they were closed, for an estimate that deletes nothing.
+  var ignoresOpenings: Bool = false
 
   /// A removed directory with more inodes is not deleted early. Limits the memory of a plan.
   private static let inodesPerItemMax: Int = 250_000
@@ -81,7 +83,8 @@ struct EvictionPlanner: Sendable {
 
   /// Adds a step for an item if deleting it reduces the shortage.
   private mutating func add(_ item: OldestTrashItems.Item, _ contents: [FileID: Names]) async throws(FilesystemError) {
-    let closed: Set<FileID> = try await self.maker.filesNotOpen(among: Array(contents.keys))
+    let closed: Set<FileID> =
+      self.ignoresOpenings ? Set(contents.keys) : try await self.maker.filesNotOpen(among: Array(contents.keys))
     var step = Step(items: [item])
     let isRemovableByWriter: Bool = contents.values.allSatisfy(\.isRemovableByWriter)
     for (file, names) in contents where file.generation == self.maker.member.generation {

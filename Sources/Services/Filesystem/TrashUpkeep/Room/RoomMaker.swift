@@ -78,16 +78,17 @@ struct RoomMaker: Sendable {
     if let upload = request.upload, let piece = commit.records.first(where: { $0.fileID == upload.file }),
       piece.links.part.count == 0
     {
-      whole.addRest(of: upload, after: piece, replacing: try await self.fileReplaced(by: upload))
+      whole.addRest(
+        of: upload, after: piece, replacing: upload.inheritsOwner ? try await self.fileReplaced(by: upload) : nil)
       // Each refusal by the disk can cause a change of leaders, so make room for as much again as has arrived.
       if quota == nil { demand.diskByteCount += min(upload.remainingByteCount, piece.countedByteCount) }
     }
     return try await self.evict(for: demand, of: whole, request, exceeding: quota)
   }
 
-  private func fileReplaced(by upload: RoomRequest.UploadPart) async throws(FilesystemError) -> InodeRecord? {
-    guard let name = upload.replacedName,
-      let entry = try await self.filesystem.newestEntry(name, in: upload.directory)?.entry, entry.type == .file
+  func fileReplaced(by upload: RoomRequest.UploadPart) async throws(FilesystemError) -> InodeRecord? {
+    guard let entry = try await self.filesystem.newestEntry(upload.name, in: upload.directory)?.entry,
+      entry.type == .file
     else { return nil }
     return try await self.filesystem.newestRecord(entry.fileID)
   }

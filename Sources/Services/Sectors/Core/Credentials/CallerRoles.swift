@@ -41,6 +41,19 @@ package final class CallerRoles: Sendable {
     return !self.credentials.sectorHostDirectories.contains { $0.isAncestor(of: directory) && !$0.isRoot }
   }
 
+  /// Whether this cluster serves a path, and has no credential there, not even an expired or damaged one. At a site,
+  /// the parent cluster must agree, because it stores the directories from before the delegation.
+  package func confirmsAbsence(of path: TreePath) -> Bool {
+    let home: TreePath = self.log.home.path
+    guard self.credentials.entry(path) == nil, self.credentials.damaged.isEmpty, let directory = path.parent,
+      !self.credentials.sectorHostDirectories.contains(where: {
+        home.isAncestor(of: $0) && $0.isAncestor(of: directory)
+      })
+    else { return false }
+    // The parent's answer does not tell a damaged credential from none, so a site also needs the removal's record.
+    return home.isRoot || home.isAncestor(of: directory) && self.credentials.formerPerson(at: path) != nil
+  }
+
   /// A principal that its own cluster has confirmed recently; nil if this cluster should know it itself.
   private func remotePrincipal(_ credential: VerifiedCredential) -> RemotePrincipals.RemotePrincipal? {
     guard let remotePrincipal = self.remotePrincipals.remotePrincipal(credential),
