@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The table of scenarios, in the order of the duties in docs/clients.md."""
+"""The table of scenarios, in the order of the duties in Sources/Clients/README.md."""
 
 import contextlib
 import json
