@@ -73,7 +73,8 @@ struct RestoreReport {
       Output.line("  \(losses.unidentifiedCount) more, whose ids are unknown; 'btrpc check' finds their names")
     }
     Output.line(
-      "first free their names with 'btrpc check --remove', and choose a backup from before the damage with --at")
+      "first free their names with 'btrpc check --remove' and 'btrpc rm --permanent', and choose a backup from before "
+        + "the damage with --at")
   }
 
   private func printFiles(_ files: [UInt64: [String]], directoryNote: String) {

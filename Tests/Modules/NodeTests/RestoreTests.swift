@@ -2,6 +2,8 @@
 
 import BlocktreeClient
 import BlocktreeSchema
+import DaemonClusters
+import EmbeddedClusters
 import Foundation
 import SwiftProtobuf
 import TestSupport
@@ -92,6 +94,11 @@ struct RestoreTests {
       process = try await node.start()
       #expect(try await withClient(node.profile) { try await $0.readAll("/file").bytes } == [2])
       try await process.stop()
+      var undoing = ClusterRestoration(NodeDirectory(node.directory))
+      (undoing.skipsDamage, undoing.setsStoreAside) = (true, true)
+      let former = RestoreSource.store(try #require(result.storeSetAside))
+      let refusal = await #expect(throws: NodeError.self) { try await undoing.run(from: former) }
+      #expect(refusal?.description.contains("may be older than this node's last restore") == true)
     }
   }
 
@@ -112,6 +119,20 @@ struct RestoreTests {
       try await restoration.run(from: RestoreSource(path: target)).answeringMembers.map(\.description) == ["/node1"])
     try await process.stop()
     #expect(throws: NodeError.self) { try Rejoining.prepare(NodeDirectory(node.directory)) }
+  }
+
+  @Test("a salvage needs the root key while another member is off")
+  func stoppedMember() async throws {
+    try await EmbeddedCluster.with { cluster in
+      try await cluster.add()
+      try await cluster.settle()
+      for member in [1, 0] { await cluster.stop(member) }
+      var restoration = ClusterRestoration(cluster.directory(0))
+      restoration.skipsDamage = true
+      let store = RestoreSource.store(cluster.directory(0).path + "/generation-1")
+      let refusal = await #expect(throws: NodeError.self) { try await restoration.run(from: store) }
+      #expect(refusal?.description.hasPrefix("/node2 is a member, too") == true)
+    }
   }
 
   @Test("chosen addresses stay, and a node that detected its address does so again")

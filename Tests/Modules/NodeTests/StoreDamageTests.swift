@@ -102,16 +102,14 @@ struct StoreDamageTests {
     let process = try await node.start()
     let (failed, wrong) = try await self.compare(node, files)
     let unnamed = (failed + wrong).filter { path in
-      !["\(path) (", "\(path.prefix(3)) (", "/ ("].contains { end.output.contains("\n  \($0)") }
+      !["\(path) (", "\(path.prefix(3)) ("].contains { end.output.contains("\n  \($0)") }
     }
     #expect(unnamed.isEmpty || end.output.contains("any file below /"), "\(unnamed); \(end); \(comment)")
     #expect(wrong.isEmpty || end.output.contains("any file below /"), "\(wrong); \(end); \(comment)")
-    if !end.output.contains("\n  / (") {
-      try await withClient(node.profile) { client in
-        _ = try await client.write([1], to: "/new")
-        try? FileManager.default.removeItem(atPath: node.scratch.path + "/after")
-        _ = try await client.cluster.backup(toFile: node.scratch.path + "/after") { _ in }
-      }
+    try await withClient(node.profile) { client in
+      _ = try await client.write([1], to: "/new")
+      try? FileManager.default.removeItem(atPath: node.scratch.path + "/after")
+      _ = try await client.cluster.backup(toFile: node.scratch.path + "/after") { _ in }
     }
     try await process.stop()
     let count = failed.count + wrong.count

@@ -275,7 +275,9 @@ package struct ClusterRestoration: Sendable {
       skipsDamage: self.skipsDamage)
     let imported: RestoreImport.Outcome = try await LocalFile.onThread { try copy.run() }
     let review: ImportedStoreReview = try await .run(at: place, imported, home: node.home.path)
-    let answering: [TreePath] = try await self.answeringMembers(among: review.members, source, node)
+    let answering: [TreePath] = try await self.answeringMembers(
+      among: review.members + MemberListFile.read(node.directory), source, node)
+    if source.isStore, node.rootKeys == nil { try self.requireSingleHistory(of: source, review, node) }
     var (reissued, hasNewKeys): (CredentialReissue.Outcome?, Bool) = (nil, false)
     if let rootKeys = node.rootKeys, node.generation == Generation.root.rawValue {
       let reissue: CredentialReissue = try CredentialReissue(
@@ -307,6 +309,21 @@ package struct ClusterRestoration: Sendable {
     let reader: BackupReaderKeys = .init(root: node.root, agreement: (node.rootKeys ?? identity.keys).agreement)
     result.losses = try await imported.salvage?.losses(of: imported.summary, reader, store: imported.storeLosses)
     return (result, reissued)
+  }
+
+  /// Refuses a salvage in the same incarnation if nodes or clients may know a newer state. Only a new incarnation makes
+  /// them give it up, and that takes the root key.
+  private func requireSingleHistory(of source: RestoreSource, _ review: ImportedStoreReview, _ node: Destination) throws
+  {
+    if let other = review.members.first(where: { $0.path != node.identity?.credential.path }) {
+      throw NodeError.restoreFailed(
+        "\(other.path) is a member, too, and may have newer data; start the other nodes, and run 'btnode rejoin' here; "
+          + "if they are all lost, add --root-key FILE")
+    }
+    let own: StoreLocation = StoreLocation(node.directory.store(generation: node.generation), files: HostFiles())
+    if !own.isAt(source.path), try StoredNodeState(readingFrom: node.directory.stateFile).completedRecovery != nil {
+      throw NodeError.restoreFailed("\(source.path) may be older than this node's last restore; add --root-key FILE")
+    }
   }
 
   private func answeringMembers(

@@ -153,6 +153,9 @@ struct RestoreImport: Sendable {
     for item in rest { counts.countRow(item.cursor.kind) }
     if store.losses.mayLackRecords { counts.records += state.missingRecordCount }
     try builder.add(try salvage.add((rest + [.end(counts)]).map { .item($0) }))
+    if isRoot, salvage.damagedInodes.contains(Inodes.FileID.rootDirectory.inode.rawValue) {
+      throw self.refusal("it has lost the entries of the root directory")
+    }
     try builder.finish(hardState: LogTermAndVote(term: term))
     guard let summary else { throw self.refusal("its domain is unknown") }
     return Outcome(
