@@ -17,7 +17,7 @@ package struct FilesystemParts: Sendable {
     Trash(filesystem: self.core, ledger: self.trashLedger, copyType: UploadedCopy.self)
   }
   var versions: Versions { Versions(filesystem: self.core, trash: self.trash, keys: self.keys) }
-  package var tasks: TaskQueue { TaskQueue(core: self.core, table: self.state.tasks) }
+  package var tasks: TaskQueue { TaskQueue(core: self.core, table: self.state.tasks, handovers: self.state.handovers) }
   var keys: KeyRotation { KeyRotation(core: self.core, tasks: self.tasks) }
   package var grants: Grants { Grants(core: self.core, keys: self.keys, tasks: self.tasks, versions: self.versions) }
   package var shares: Shares {
@@ -102,6 +102,7 @@ extension FilesystemParts {
 /// The features' state in memory. It does not refer to the core, so the core can keep it as its hooks without a cycle.
 final class FeatureState: FilesystemHooks {
   fileprivate let tasks: TaskTable = TaskTable()
+  fileprivate let handovers: HandoverSchedule = HandoverSchedule()
   fileprivate let watches: WatchTable = WatchTable()
   fileprivate let drains: SequentialDrains = SequentialDrains()
   fileprivate let trash: TrashKeeper.State = TrashKeeper.State()

@@ -85,17 +85,21 @@ struct HandoverTests: TeamSuite {
     }
   }
 
-  @Test("The task stops at the mover's quota, and continues on request")
+  @Test("The task stops at the mover's quota, and continues when there is space")
   func quota() async throws {
     try await self.with { ann, bob, _, _ in
       for number in 0..<5 { try await bob.save("/p/team/\(number)", 1) }
+      // Her own trash gives way.
+      try await ann.save("/p/old", 1)
+      try await ann.remove("/p/old")
       try await ann.limit(to: 3)
       try await ann.change("/p/team", .end)
       #expect(await ann.handOver().map { $0.contains("the quota of /ann is full") } == [true])
+      await ann.filesystem.parts.tasks.loadHandovers()
+      #expect(!ann.filesystem.tasks.hasUnfinishedTasks)
+      #expect(try await bob.limit(to: 100) == 3)
       #expect(try await ann.limit(to: 100) == 3)
-      #expect(await ann.handOver().count == 1)
-      try await ann.change("/p/team", .end)
-      await ann.handOver()
+      #expect(await ann.handOver() == [""])
       #expect(try await bob.limit(to: 100) == 0)
     }
   }

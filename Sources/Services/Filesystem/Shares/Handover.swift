@@ -22,7 +22,7 @@ struct Handover {
   private var mayHaveMissedFiles: Bool = false
   private let start: Int64
 
-  /// - Returns: why the task has stopped early, for the user; empty if it has not.
+  /// - Returns: why the task has stopped early, for the user; empty if it has not. The folder stays marked then.
   static func run(_ folder: FileID, _ progress: TaskProgress, in core: Filesystem) async throws(FilesystemError)
     -> String
   {
@@ -35,16 +35,15 @@ struct Handover {
         throw .contended
       }
       var pass: Handover = Handover(core: core, progress: progress, folder: folder, share: share)
-      var problem: String = ""
       do throws(FilesystemError) {
         try await pass.walk(from: top)
         // A folder that is in constant use must not keep the task running.
         if pass.mayHaveMissedFiles, passCount < Self.passesMax { continue }
+        if try await pass.finish(unlessChangedSince: marked.version) { break }
       } catch {
         guard case .sector(.quotaExceeded) = error else { throw error }
-        problem = "the quota of \(share.manager) is full, so some files still count for their previous owners"
+        return "the quota of \(share.manager) is full, so some files still count for their previous owners"
       }
-      if try await pass.finish(unlessChangedSince: marked.version, takesFolder: problem.isEmpty) { return problem }
     }
     return ""
   }
@@ -155,26 +154,25 @@ struct Handover {
   private static func isPlain(_ file: AttributesPart) -> Bool { file.servedByGeneration == nil && !file.isCutOff }
 
   /// Clears the folder's mark. Returns false if more files may have entered the folder since the pass began.
-  private func finish(unlessChangedSince version: Version, takesFolder: Bool) async throws(FilesystemError) -> Bool {
-    do throws(FilesystemError) {
-      return try await Retry.onConflict { () throws(FilesystemError) -> Bool? in
-        var edit: Edit = self.newEdit()
-        guard let record = try await edit.originalRecord(self.folder), record.attributes.part.version == version else {
-          return false
-        }
-        try await self.core.verify(record)
-        try await edit.changeAttributes(of: self.folder) { folder in
-          folder.share?.isHandingOver = false
-          if takesFolder, Self.isPlain(folder) { folder.rules.owner = self.share.manager }
-        }
-        return try await self.core.commit(&edit) == nil ? nil : true
+  private func finish(unlessChangedSince version: Version) async throws(FilesystemError) -> Bool {
+    try await Retry.onConflict { () throws(FilesystemError) -> Bool? in
+      var edit: Edit = self.newEdit()
+      guard let record = try await edit.originalRecord(self.folder), record.attributes.part.version == version else {
+        return false
       }
-    } catch {
-      guard case .sector(.quotaExceeded) = error, takesFolder else { throw error }
-      return try await self.finish(unlessChangedSince: version, takesFolder: false)
+      try await self.core.verify(record)
+      try await edit.changeAttributes(of: self.folder) { folder in
+        folder.share?.isHandingOver = false
+        if Self.isPlain(folder) { folder.rules.owner = self.share.manager }
+      }
+      return try await self.core.commit(&edit) == nil ? nil : true
     }
   }
 
-  /// An edit in the node's own name displaces nothing in the trash.
-  private func newEdit() -> Edit { Edit(self.core, caller: .principal(self.core.identity.path)) }
+  /// Like the move of a single file, the edit may displace the manager's own trash.
+  private func newEdit() -> Edit {
+    var edit: Edit = Edit(self.core, caller: .principal(self.core.identity.path))
+    edit.roomRequest = RoomRequest(writer: self.share.manager, reach: .ownItems)
+    return edit
+  }
 }

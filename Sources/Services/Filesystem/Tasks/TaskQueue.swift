@@ -14,6 +14,7 @@ package import Trust
 package struct TaskQueue: Sendable {
   let core: Filesystem
   let table: TaskTable
+  let handovers: HandoverSchedule
 
   /// Stores a task. The leader starts it when its turn comes.
   ///
@@ -99,23 +100,8 @@ package struct TaskQueue: Sendable {
     }
   }
 
-  /// Adds a task for each folder that is marked for a handover. A folder that cannot be read now, or whose manager has
-  /// too many tasks, waits for the next call.
-  func loadHandovers() async {
-    guard let member = self.core.member, let folders = try? ShareIndex(member).handovers(), !folders.isEmpty else {
-      return
-    }
-    let begun: Set<FileID> = Set(self.table.unfinishedTasks.map(\.record).filter { $0.kind == .handover }.map(\.file))
-    for folder in folders where !begun.contains(folder) {
-      guard let record = try? await self.core.newestRecord(folder), let share = record.attributes.part.share,
-        share.isHandingOver, let parent = record.links.part.parents.first,
-        let path = try? await self.core.currentPathBelowHome(of: folder, in: parent)
-      else { continue }
-      let task: TaskRecord = TaskRecord(
-        kind: .handover, path: path, file: folder, started: self.core.now(), taskOwner: TaskQuotaOwner(share.manager))
-      if self.table.reserve(task, .share, unlessPresent: true) { _ = self.table.note(task) }
-    }
-  }
+  /// Adds the handovers that are due.
+  func loadHandovers() async { await self.handovers.addDueTasks(to: self.table, in: self.core) }
 
   // MARK: Calls
 

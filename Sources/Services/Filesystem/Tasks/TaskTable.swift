@@ -48,13 +48,10 @@ final class TaskTable: Sendable {
   }
 
   /// Reserves room for a task until `note` or ``releaseReservation(_:)`` is called; false when there is none.
-  ///
-  /// - Parameter unlessPresent: whether to refuse a second task of this kind for the same file.
-  func reserve(_ record: TaskRecord, _ quota: TaskQuota, unlessPresent: Bool = false) -> Bool {
+  func reserve(_ record: TaskRecord, _ quota: TaskQuota) -> Bool {
     self.state.withLock { state in
       let present =
         state.open.values.map(\.record) + state.recordsBeingStored.values.filter { state.open[$0.id] == nil }
-      if unlessPresent, present.contains(where: { ($0.kind, $0.file) == (record.kind, record.file) }) { return false }
       let (own, used) = (present.count { $0.quotaOwner == record.quotaOwner }, present.count)
       let share = FairShare(limit: Self.countMax)
       let hasRoom =
@@ -127,6 +124,9 @@ final class TaskTable: Sendable {
       if state.ended.count > Self.endedCountMax { state.ended.removeFirst() }
     }
   }
+
+  /// Drops a finished task from the list, because another one continues its work.
+  func forget(_ ended: TaskProgress) { self.state.withLock { $0.ended.removeAll { $0 === ended } } }
 
   /// Forgets and stops all unfinished tasks, because another process runs them now.
   func dropUnfinishedTasks() {

@@ -141,7 +141,13 @@ package struct AccessAdvice: Sendable {
   }
 
   package func afterEndingShare(_ path: String, _ result: ShareResult) async -> [Explanation] {
-    let note: Explanation? = result.info.automaticShareNote
+    var remark: Explanation? = result.info.automaticShareNote
+    if let fact = remark?.fact, case let owner = result.info.owner, owner != result.info.share?.manager {
+      let command: String = "btrpc share add --manager \(ShellWord.quoted(path)) \(ShellWord.quoted(owner))"
+      remark = Explanation(
+        fact, remedy: "to return it to \(owner), the owner of / can run '\(command)', and end it again")
+    }
+    let note: Explanation? = remark
     let people: [String] = (result.former?.members.map(\.person) ?? []).filter { $0 != result.info.share?.manager }
     return await self.checking(path, otherwise: note.map { [$0] } ?? []) { report in
       let rule: Explanation =

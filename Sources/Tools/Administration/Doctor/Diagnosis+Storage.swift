@@ -265,8 +265,8 @@ extension Diagnosis {
           "btrpc tasks \(path)")
       case (.finished, let problem?) where task.kind == .handover:
         return Finding(
-          .info, [task.path], "\(what) is incomplete: \(problem)", "once there is space, continue it",
-          "btrpc share end \(path)")
+          .info, [task.path], "\(what) is incomplete: \(problem)", "it continues when that quota has space",
+          "btrpc quota list")
       case (.finished, let problem?):
         let again =
           switch task.kind {

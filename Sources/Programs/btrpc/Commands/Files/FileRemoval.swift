@@ -2,6 +2,7 @@
 
 internal import Trees
 internal import BlocktreeClient
+private import Synchronization
 internal import Trust
 
 /// Removes files and directories, for `btrpc rm` and `btrpc trash empty`.
@@ -15,11 +16,25 @@ struct FileRemoval: Sendable {
   var asksForCredentials: Bool = false
 
   func remove(_ path: RemotePath, directories: TreeRemoval.RemovableDirectories) async throws -> TreeRemoval.Outcome {
-    let removal = TreeRemoval(
-      self.client, isPermanent: self.isPermanent, removeOne: self.removeOne, report: ContinueOnError.report)
-    do { return try await removal.run(path, directories: directories) } catch let error
-      as TreeRemoval.DelegatedDirectory
-    {
+    let removedCount: Mutex<Int> = Mutex(0)
+    let removal: TreeRemoval = TreeRemoval(
+      self.client, isPermanent: self.isPermanent,
+      removeOne: { step in
+        let item: TrashItem? = try await self.removeOne(step)
+        removedCount.withLock { $0 += 1 }
+        return item
+      }, report: ContinueOnError.report)
+    var isComplete: Bool = false
+    defer {
+      if !isComplete, !self.options.json, case let count = removedCount.withLock({ $0 }), count > 0 {
+        CommandOutput.printNote("the removal is incomplete (\(count) removed)", about: path.text)
+      }
+    }
+    do {
+      let outcome: TreeRemoval.Outcome = try await removal.run(path, directories: directories)
+      if case .removed = outcome { isComplete = true }
+      return outcome
+    } catch let error as TreeRemoval.DelegatedDirectory {
       throw CommandFailure(
         "\(path): nothing was removed, as \(error.path) has a cluster of its own; run 'btrpc process drain "
           + "\(ShellWord.quoted(error.path.text))', and then remove its processes with 'btrpc process remove'")

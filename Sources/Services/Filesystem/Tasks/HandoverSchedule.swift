@@ -1,0 +1,67 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Inodes
+internal import SectorStore
+internal import Sectors
+private import Synchronization
+internal import Trust
+
+/// Begins a task for each folder that is marked for a handover, on the leader.
+///
+/// A task that meets the manager's quota ends, but leaves the mark. Another one begins when it may get further.
+final class HandoverSchedule: Sendable {
+  private struct Attempt: Sendable {
+    let task: TaskProgress
+    /// The version of the folder's attributes.
+    let version: Version
+    /// The least free space in the manager's quota since the task began.
+    var freeByteCount: UInt64
+    let start: ContinuousClock.Instant = .now
+  }
+
+  /// Files that the manager moves to the trash make room without freeing any space, so time counts, too.
+  private static let pauseMax: Duration = .seconds(600)
+
+  private let attempts: Mutex<[FileID: Attempt]> = Mutex([:])
+
+  /// A folder that cannot be read now, or whose manager has too many tasks, waits for the next call.
+  func addDueTasks(to table: TaskTable, in core: Filesystem) async {
+    guard let member = core.member, let folders = try? Set(ShareIndex(member).handovers()) else { return }
+    self.attempts.withLock { attempts in
+      for (folder, attempt) in attempts where !folders.contains(folder) {
+        if !attempt.task.figures.problem.isEmpty { table.forget(attempt.task) }
+        attempts[folder] = nil
+      }
+    }
+    for folder in folders.sorted() { try? await self.addTaskIfDue(for: folder, to: table, in: core, member) }
+  }
+
+  private func addTaskIfDue(for folder: FileID, to table: TaskTable, in core: Filesystem, _ member: SectorCluster)
+    async throws
+  {
+    guard let record = try await member.possiblyStaleRecord(folder), let share = record.attributes.part.share,
+      share.isHandingOver, let parent = record.links.part.parents.first
+    else { return }
+    let version: Version = record.attributes.part.version
+    let quota: Quota? = try await member.quotas.possiblyStaleQuotas(covering: folder, owner: share.manager).first(
+      where: \.isForOwner)
+    let free: UInt64 = quota.map { $0.limit - min($0.used, $0.limit) } ?? .max
+    func isDue(_ attempts: inout [FileID: Attempt]) -> Bool {
+      guard let last = attempts[folder] else { return true }
+      attempts[folder]?.freeByteCount = min(free, last.freeByteCount)
+      if table.unfinishedTasks.contains(where: { $0 === last.task }) { return false }
+      // A node that stops leading drops its tasks unfinished.
+      return last.task.figures.state != .finished || last.version != version || free > last.freeByteCount
+        || .now - last.start > Self.pauseMax
+    }
+    guard self.attempts.withLock({ isDue(&$0) }), let path = try await core.currentPathBelowHome(of: folder, in: parent)
+    else { return }
+    let task: TaskRecord = TaskRecord(
+      kind: .handover, path: path, file: folder, started: core.now(), taskOwner: TaskQuotaOwner(share.manager))
+    self.attempts.withLock { attempts in
+      guard isDue(&attempts), table.reserve(task, .share) else { return }
+      if let last = attempts[folder] { table.forget(last.task) }
+      attempts[folder] = Attempt(task: table.note(task), version: version, freeByteCount: free)
+    }
+  }
+}
