@@ -6,7 +6,7 @@ extension FileOperations {
   package func parsedPath(_ text: String) throws -> TreePath { try TreePath(parsing: self.treePath(text)) }
 
   /// Describes a file; nil if it does not exist.
-  func statIfPresent(_ path: TreePath, followsLink: Bool = false) async throws -> FileInfo? {
+  package func statIfPresent(_ path: TreePath, followsLink: Bool = false) async throws -> FileInfo? {
     do {
       return try await self.stat(path.description, followsLink: followsLink)
     } catch let error as BlocktreeError where error.reason == .notFound || error.reason == .notDirectory {

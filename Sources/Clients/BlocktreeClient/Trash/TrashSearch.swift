@@ -103,7 +103,11 @@ package struct TrashSearch: Sendable {
       let found: TreeSearch.Findings = try await TreeSearch(client, for: .trash).run(from: Array(originals.keys))
       let removed: Mutex<[Directory]> = Mutex([])
       try await Parallel.forEach(found.trashDirectories.map(directory), limit: Self.parallelCount) { directory in
-        let listing: Listing = try await self.listing(of: directory)
+        var listing: Listing = Listing(originalPath: directory.originalPath)
+        // A cluster that is down must cost only its own part.
+        do { listing = try await self.listing(of: directory) } catch let error as BlocktreeError {
+          listing.error = error
+        }
         listings.withLock { $0[directory.currentPath] = listing }
         removed.withLock { $0 += Self.directories(among: listing.trash) }
       }

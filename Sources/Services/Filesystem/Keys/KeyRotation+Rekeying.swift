@@ -70,7 +70,12 @@ extension KeyRotation {
         try await self.removeOrphans(after: task)
         if progress.requestedRunCount == runCount { progress.updateRekeyMemory { $0.missed = run.missedClusters } }
         try run.throwIfUnreachable()
-        return [withdrawn, run.problem].filter { !$0.isEmpty }.joined(separator: "; ")
+        if task.file == self.core.home.fileID, !run.keysOnly, run.problem.isEmpty, let member = self.core.member {
+          // If this fails, the next removal walks again.
+          try? await KeyUse.noteCompleteRekey(in: member)
+        }
+        let isolated: [String] = try await RemovalReports(core: self.core).problems(in: run.isolated, of: progress)
+        return ([withdrawn, run.problem] + isolated).filter { !$0.isEmpty }.joined(separator: "; ")
       }
     }
     throw .contended
@@ -96,6 +101,8 @@ private struct RekeyRun {
   /// The first problem of this round, as a message for people. Out of date while `problemCount` is 0.
   private var firstProblem = ""
   private var problemCount = 0
+  /// The directories that this process cannot open, each with its parent.
+  private(set) var isolated: [FileID: FileID] = [:]
   /// Whether no file was skipped because it was changing.
   private(set) var skippedNoChangingFile = true
   /// The first error about a cluster that could not be reached. Stays set in later rounds.
@@ -233,7 +240,10 @@ private struct RekeyRun {
         }
         // Skip a cut-off directory that this process cannot open. The keys above do not open it either, so its keys
         // stay safe.
-        if child.key == nil { continue }
+        if child.key == nil {
+          self.isolated[entry.fileID] = file
+          continue
+        }
         try await self.visitTree(entry.fileID, child, depth: depth + 1, visit)
       }
     }

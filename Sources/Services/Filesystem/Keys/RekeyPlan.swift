@@ -20,7 +20,8 @@ struct RekeyPlan: Sendable {
 
   init(_ progress: TaskProgress, _ core: Filesystem) async throws(FilesystemError) {
     let memory: RekeyMemory = progress.rekeyMemory
-    let key: Digest32? = memory.maySkipWalk ? progress.record.revokedPrincipal?.keyID : nil
+    let maySkipWalk: Bool = memory.maySkipWalk && core.member.map(KeyUse.isComplete) == true
+    let key: Digest32? = maySkipWalk ? progress.record.revokedPrincipal?.keyID : nil
     guard key != nil || !memory.missed.isEmpty else {
       (self.step, self.silence) = (.walk, nil)
       return

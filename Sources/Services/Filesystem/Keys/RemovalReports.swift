@@ -8,6 +8,8 @@ internal import Trust
 struct RemovalReports: Sendable {
   let core: Filesystem
 
+  private static let problemCountMax: Int = 16
+
   /// Tells each cluster above that has not been told yet. The nearer ones need it if they are cut off from the root.
   ///
   /// - Throws: the first error, after all clusters were tried.
@@ -39,8 +41,35 @@ struct RemovalReports: Sendable {
     guard let holder = progress.record.revokedPrincipal, !holder.keysOnly,
       progress.rekeyMemory.reports.values.contains(false)
     else { return "" }
-    return "a cluster above runs an earlier release, so \(holder.principal) keeps any keys at or above "
+    return "a cluster above runs an earlier release, so \(holder.principal) may keep keys at or above "
       + "\(self.core.home.path); revoke them"
+  }
+
+  /// Names the key-isolated directories of other clusters in which the removed principal may keep keys. Only their own
+  /// nodes can replace those.
+  ///
+  /// - Parameter directories: each with its parent.
+  func problems(in directories: [FileID: FileID], of progress: TaskProgress) async throws(FilesystemError) -> [String] {
+    guard let holder = progress.record.revokedPrincipal, let key = holder.keyID else { return [] }
+    var problems: [String] = []
+    for (directory, parent) in directories.sorted(by: { $0.key < $1.key }) where problems.count < Self.problemCountMax {
+      guard let record = try await self.core.newestRecord(directory),
+        let path = try await self.core.currentPathBelowHome(of: directory, in: parent),
+        // The site that has removed a credential replaces its keys itself.
+        !path.isAncestor(of: holder.principal)
+      else { continue }
+      let site: Generation? = record.attributes.part.servedByGeneration
+      if let site { self.core.volumes.note(site, serving: path, directory) }
+      guard case let generation = site ?? directory.generation, generation != self.core.sectors.generation else {
+        continue
+      }
+      let use: KeyUse? = try? await self.core.volumes.volume(of: generation).use(of: key, for: self.core.identity)
+      if use?.mayBeUsed != false || record.attributes.part.readcaps.contains(where: holder.has) {
+        problems.append(
+          "\(holder.principal) may keep keys in the key-isolated directory \(path); use 'btrpc revoke' there")
+      }
+    }
+    return problems
   }
 
   /// Begins a task for each report from below, while there is room. The leader calls this.

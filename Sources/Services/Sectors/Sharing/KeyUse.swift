@@ -14,6 +14,7 @@ package struct KeyUse: Sendable {
   package var nextInode: UInt64?
   package var children: [ChildCluster]
 
+  private static let completeFact: Change.Fact = Change.Fact(key: "former-key.complete", value: [1])
   private static let inodesPerStep: UInt64 = 20_000
   private static let pageDuration: Duration = .seconds(1)
 
@@ -29,11 +30,23 @@ package struct KeyUse: Sendable {
 
   /// The facts for a record that is changed or removed.
   static func facts(from old: InodeRecord?, to new: InodeRecord?) -> [Change.Fact] {
+    if old == nil, new?.fileID == .rootDirectory { return [Self.completeFact] }
     guard let former = old?.attributes.part.readcaps, !former.isEmpty else { return [] }
     let kept: Set<Digest32> = Set(new?.attributes.part.readcaps.map(\.recipientKeyID) ?? [])
     return former.map(\.recipientKeyID).filter { !kept.contains($0) }.map {
       Change.Fact(key: self.factKey($0), value: [1])
     }
+  }
+
+  /// Whether the facts cover all former readcaps that still matter. Earlier releases wrote none, so this needs a
+  /// new domain, or ``noteCompleteRekey(in:)``.
+  package static func isComplete(in cluster: SectorCluster) -> Bool {
+    (try? cluster.log.fact(Self.completeFact.key)) != nil
+  }
+
+  /// Records that all compromised keys at and below the cluster's home were replaced. This member must lead.
+  package static func noteCompleteRekey(in cluster: SectorCluster) async throws(SectorError) {
+    if !Self.isComplete(in: cluster) { try await cluster.log.write([Self.completeFact], in: nil) }
   }
 
   /// Searches a cluster's records for about a second.

@@ -226,11 +226,10 @@ package struct DomainExamination: Sendable {
   private func lookForProcesses() async -> (
     processes: [QueryTarget], gap: String?, dnsProblem: String?, keyless: [KeylessDirectory]
   ) {
-    let search: TreeSearch = TreeSearch(self.client, for: .credentialsAndLostKeys, within: Self.searchTimeout)
     let (start, found): (TreePath, TreeSearch.Findings)
     do {
       start = try self.client.parsedPath(self.start.text)
-      found = try await search.run(from: [start])
+      found = try await self.search(from: start)
     } catch {
       return ([], ErrorText.sentence(for: error, about: self.start.text), nil, [])
     }
@@ -259,6 +258,19 @@ package struct DomainExamination: Sendable {
     }
     let (processes, firstGap): ([QueryTarget], String?) = results.withLock { $0 }
     return (processes, firstGap, found.failures.values.first { $0.metadata["dns"] != nil }?.message, keyless)
+  }
+
+  /// Looking for lost keys reads all directories of a cluster. One that is large, and not down, gets more time.
+  private func search(from start: TreePath) async throws -> TreeSearch.Findings {
+    var client: Client = self.client
+    let found: TreeSearch.Findings = try await TreeSearch(
+      client, for: .credentialsAndLostKeys, within: Self.searchTimeout
+    ).run(from: [start])
+    guard let slow = found.failures.filter({ $0.value.code == .deadlineExceeded }).keys.min(),
+      try await TreeSearch(client, for: .credentials).runInOneCluster(from: slow).failures.isEmpty
+    else { return found }
+    client.timeout = Self.searchTimeout
+    return try await TreeSearch(client, for: .credentialsAndLostKeys, within: Self.searchTimeout * 2).run(from: [start])
   }
 
   private func findProcesses(in directory: RemotePath) async throws -> [QueryTarget] {

@@ -87,7 +87,7 @@ package struct CredentialListing {
         let sectors: SectorClient = try await self.client.sectors(storing: first.id, at: place.text)
         // Read as many records as one call permits.
         for start in stride(from: 0, to: stored.count, by: 256) {
-          result.rows += try await self.rows(Array(stored[start..<min(start + 256, stored.count)]), sectors)
+          try await self.read(Array(stored[start...].prefix(256)), sectors, into: &result)
         }
       } catch let error as BlocktreeError {
         result.gaps += stored.map { ($0.path, error) }
@@ -95,6 +95,24 @@ package struct CredentialListing {
     }
     result.rows = Self.markingOrphans(result.rows)
     return result
+  }
+
+  /// One credential that was removed since the search makes the node refuse its whole batch, so this splits the batch.
+  private func read(
+    _ batch: [(path: RemotePath, id: BlocktreeClient.FileID)], _ sectors: SectorClient, into result: inout Result
+  ) async throws {
+    do { result.rows += try await self.rows(batch, sectors) } catch let error as BlocktreeError
+      where error.reason == .permissionDenied
+    {
+      if batch.count > 1 {
+        try await self.read(Array(batch[..<(batch.count / 2)]), sectors, into: &result)
+        try await self.read(Array(batch[(batch.count / 2)...]), sectors, into: &result)
+      } else if let path = batch.first?.path,
+        try await self.client.statIfPresent(self.client.parsedPath(path.text)) != nil
+      {
+        result.gaps.append((path, error))
+      }
+    }
   }
 
   /// Marks devices whose person has expired, was removed or has new keys. A restore can leave their files behind.

@@ -54,7 +54,7 @@ package struct CrossClusterMove: Sendable {
       // can read a file may also copy it.
     } catch let error as BlocktreeError where error.metadata["field"] == Self.quotaMoveField {
       self.note("\(source) is too large to be renamed across a quota, so it is copied; public links to its files end")
-      self.note("if the copy is interrupted, remove \(destination), and run the command again")
+      self.note("if the move is interrupted, keep \(destination): some files may exist only there")
     }
     if !acceptsReaders { try await self.client.requireNoMoreReaders(from: source, to: destination) }
     let (info, copied) = try await self.copy(source, to: destination, acceptsReaders: acceptsReaders)
