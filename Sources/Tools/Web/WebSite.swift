@@ -22,6 +22,8 @@ struct WebSite: Sendable {
   var transferLimiter = TransferLimiter()
   /// For downloads through links, so that they cannot use up the person's own transfers.
   var linkTransferLimiter: TransferLimiter = TransferLimiter()
+  let thumbnailLimiter: TransferLimiter = TransferLimiter(countMax: ThumbnailResponse.readerCountMax)
+  let linkThumbnailLimiter: TransferLimiter = TransferLimiter(countMax: 2 * ThumbnailResponse.readerCountMax)
   let domainStatusCache: DomainStatusCache
   var locks = DAVLocks()
   let formerFiles: FormerFiles

@@ -91,6 +91,19 @@ struct FolderPageTests {
     #expect(Set([["a", "b"], ["ab"], ["\u{E9}"], ["e\u{301}"]].map { NamesDigest($0).text }).count == 4)
   }
 
+  @Test("A picture's address changes with its content, and not with its attributes")
+  func pictureAddress() throws {
+    func html(_ token: String, version: UInt64) throws -> String {
+      var file: FileInfo = info()
+      (file.contentToken, file.version) = (token, version)
+      var shown: FolderPage = try page([listed("a.jpg")], "")
+      shown.entries = [DirectoryEntry(name: "a.jpg", id: file.id, type: .file, info: file)]
+      return source(FileTable(directory: .root).html(shown))
+    }
+    #expect(try html("a", version: 1) == html("a", version: 2))
+    #expect(try html("a", version: 1) != html("b", version: 1))
+  }
+
   @Test("A link's table has no readers, details or changes")
   func link() throws {
     let html = try listing([listed("a.jpg")], in: FileTable(directory: .root, linkAddress: "/s/x"))

@@ -31,10 +31,14 @@ struct SelectionTests {
   @Test("A name in a ZIP archive is one ordinary name on any system")
   func names() {
     let names = [
-      #"..\..\x"#: ".._.._x", "C:x": "C_x", ".. ": "_.. ", ".\u{1}.": "_.\u{1}.", "nul.txt": "_nul.txt",
-      "Café 12:30.jpg": "Café 12:30.jpg", ".hidden": ".hidden",
+      #"..\..\x"#: ".._.._x", "C:x": "C_x", ".. ": ".._", ".\u{1}.": ".__", "nul.txt": "_nul.txt",
+      "Café 12:30.jpg": "Café 12_30.jpg", ".hidden": ".hidden", "<>\"\u{301}|?*": "___\u{301}___", "Inc.": "Inc_",
+      "Com¹ .tar.gz": "_Com¹ .tar.gz", "console": "console",
     ]
     for (name, expected) in names { #expect(ZipEncoder.name(name) == Array(expected.utf8)) }
+    #expect(ZipEncoder.name("aux." + String(repeating: "x", count: 251)).count == 255)
+    let unique: [String] = ZipEncoder.uniqueNames(["a?", "A.", "a_"]).map { String(decoding: $0, as: UTF8.self) }
+    #expect(unique == ["a_", "A_ (2)", "a_ (3)"])
   }
 
   @Test("A file near 4 GiB gets the fields of ZIP64 if its blocks need them", arguments: [0xfff0_0000, 0xffff_0000])

@@ -19,4 +19,17 @@ struct SharingPageTests {
       """)
     #expect(output == "ok\nok\n")
   }
+
+  @Test("ending a guest's share gives the family its former access, and partial results are reported as partial")
+  func family() async throws {
+    let node = try await NodeUnderTest.initialized()
+    let process = try await node.start()
+    let output: String = try await Shell(directory: node.scratch.path, profile: "\(node.directory)/profile").succeed(
+      """
+      btrpc cluster raise-format >&2
+      '\(Installed.python)' -B '\(Installed.clients)/python/family_page.py'
+      """)
+    #expect(output == "ok\n")
+    _ = try await process.stop()
+  }
 }

@@ -69,12 +69,17 @@ struct WebSelectionTests {
       btrpc stat /team/to/trip/large
 
       link=$(btrpc --profile ann share link /team/trip)
-      for form in all=/ 'place=/large&place=/out&place=/closed/file'; do
+      for form in all=/ 'place=/large&place=/closed'; do
         get "$link?zip" --data "$form" | unpacks
         cmp out/large trip/large
-        grep -E 'closed|file' 'out/NOT IN THIS ARCHIVE.txt'
+        grep closed 'out/NOT IN THIS ARCHIVE.txt'
         rm out/large
         (! grep -rE 'SECRET|team' out)
+      done
+      # A visitor cannot tell a hidden name from a vanished file.
+      for name in out closed/file closed/missing missing; do
+        fails_with curl: get "$link?zip" --data "place=/large&place=/$name" -o got.zip
+        (! grep -aE 'SECRET|/team' got.zip)
       done
       get "$link?zip" --data place=/large | cmp - trip/large
 

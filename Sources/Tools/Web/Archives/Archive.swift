@@ -10,8 +10,8 @@ internal import HummingbirdCore
 /// Files that cannot be read are left out, and are listed in a text file at the end of the archive. Unpacked files are
 /// at most as accessible as the originals; see ``FileInfo/archivedMode``.
 ///
-/// After damage or an outage, the archive and its transfer break off at the end of that text, so that both the program
-/// that downloads and the one that unpacks fail.
+/// After damage or an outage, or if a listed file has vanished, the archive and its transfer break off at the end of
+/// that text, so that both the program that downloads and the one that unpacks fail.
 struct Archive<Encoder: ArchiveEncoder> {
   private struct Member: Sendable {
     let path: WebPath
@@ -52,7 +52,7 @@ struct Archive<Encoder: ArchiveEncoder> {
       }
       try await writer.finish(nil)
     }
-    let disposition: String = FilesSite.contentDisposition("attachment", "\(name).\(Encoder.fileExtension)")
+    let disposition: String = ContentDisposition.header("attachment", "\(name).\(Encoder.fileExtension)")
     return Response(
       status: .ok, headers: [.contentType: Encoder.mediaType, .contentDisposition: disposition], body: body)
   }
@@ -82,7 +82,7 @@ struct Archive<Encoder: ArchiveEncoder> {
         do {
           try await self.add(member, result.get())
         } catch let error as BlocktreeError {
-          if LookupFailure(error) == .unknown { self.hasFailure = true }
+          if !self.hasFailure, await !self.source.withholds(member.path, after: error) { self.hasFailure = true }
           if self.source.findInLink == nil {
             self.omit(self.source.audience.sentence(for: error, about: member.path.text))
           } else {

@@ -27,6 +27,23 @@ struct ArchiveSource: Sendable {
     }
   }
 
+  /// Whether a read has failed only because the reader may not get the file. False if the file may have vanished.
+  func withholds(_ path: WebPath, after error: BlocktreeError) async -> Bool {
+    let failure: LookupFailure = LookupFailure(error)
+    // Below a private directory, the files of a renamed folder are reported as forbidden, not as missing.
+    guard failure != .unknown, (try? await self.stat(path.parent ?? .root)) != nil else { return false }
+    if failure == .closed { return true }
+    // A link reports the files that it excludes as missing. The parent is open, so the visitor can list this name.
+    guard let find = self.findInLink else { return false }
+    do {
+      let type: FileType = try await self.client.stat(path.text, followsLink: false).type
+      guard type == .file || type == .directory else { return false }
+      return (try? await find(path)) == nil
+    } catch {
+      return LookupFailure(error) == .closed
+    }
+  }
+
   /// The entries of a folder; fails if some may be missing.
   func allEntries(of folder: WebPath) async throws -> [DirectoryEntry] {
     if try await self.stat(folder).isStale { throw BlocktreeError.staleListing }

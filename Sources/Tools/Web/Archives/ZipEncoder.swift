@@ -24,8 +24,10 @@ package struct ZipEncoder: ArchiveEncoder {
   private static let blockByteCountMax: UInt64 = 0xffff
   /// In a field of 32 bits, this value refers to ZIP64's field.
   private static let wide: UInt64 = 0xffff_ffff
+  private static let nameLengthMax: Int = 255
+  private static let forbiddenBytes: Set<UInt8> = Set("<>:\"/\\|?*\u{7f}".utf8).union(0..<0x20)
   private static let deviceNames: Set<String> = Set(
-    ["CON", "PRN", "AUX", "NUL", "CONIN$", "CONOUT$"] + "123456789¹²³".flatMap { ["COM\($0)", "LPT\($0)"] })
+    ["CON", "PRN", "AUX", "NUL", "CONIN$", "CONOUT$"] + "0123456789¹²³".flatMap { ["COM\($0)", "LPT\($0)"] })
 
   private struct OpenEntry {
     var offset: UInt64 = 0
@@ -59,15 +61,16 @@ package struct ZipEncoder: ArchiveEncoder {
     Array(String(decoding: name, as: UTF8.self).uppercased().lowercased().decomposedStringWithCanonicalMapping.utf8)
   }
 
-  /// Changes a name that would be a path, a drive, a device or the parent folder on some system.
+  /// Makes a name valid on Windows: an underscore replaces each forbidden character and a final dot or space, and
+  /// precedes the name of a device.
   package static func name(_ name: String) -> [UInt8] {
-    let (dot, colon, mark): (UInt8, UInt8, UInt8) = (UInt8(ascii: "."), UInt8(ascii: ":"), UInt8(ascii: "_"))
-    var bytes: [UInt8] = name.utf8.map { $0 == UInt8(ascii: "\\") ? mark : $0 }
-    if bytes.count > 1, bytes[1] == colon { bytes[1] = mark }
-    // Windows ignores final spaces and reads a colon as the end of the name. Some programs drop control characters.
-    let visible: [UInt8] = bytes.prefix { $0 != colon }.filter { $0 > UInt8(ascii: " ") && $0 != 0x7f }
-    let stem: String = String(decoding: visible.prefix { $0 != dot }, as: UTF8.self).uppercased()
-    return visible.allSatisfy { $0 == dot } || self.deviceNames.contains(stem) ? [mark] + bytes : bytes
+    let (dot, space, mark): (UInt8, UInt8, UInt8) = (UInt8(ascii: "."), UInt8(ascii: " "), UInt8(ascii: "_"))
+    let stem: [UInt8] = name.utf8.prefix { $0 != dot }.filter { $0 != space }
+    var name: String = self.deviceNames.contains(String(decoding: stem, as: UTF8.self).uppercased()) ? "_" + name : name
+    while name.utf16.count > self.nameLengthMax { name.unicodeScalars.removeLast() }
+    var bytes: [UInt8] = name.utf8.map { self.forbiddenBytes.contains($0) ? mark : $0 }
+    if bytes.last == dot || bytes.last == space { bytes[bytes.count - 1] = mark }
+    return bytes
   }
 
   package mutating func whole(_ entry: ArchiveEntry, _ content: [UInt8]) throws -> [UInt8] {

@@ -61,7 +61,8 @@ struct FileChanges: Sendable {
   }
 
   func write(_ plan: PlannedWrite, modified: Timestamp?, _ content: RequestContent) async throws -> ChangedFile {
-    try await self.write(plan, modified: modified, byteCount: content.byteCount, content.send)
+    try await self.write(
+      plan, modified: modified, byteCount: content.byteCount ?? content.expectedByteCount, content.send)
   }
 
   /// Stores the bytes that `body` writes. If it throws, the old file remains unchanged.
@@ -133,7 +134,7 @@ struct FileChanges: Sendable {
       await self.saves.prepareToVacate(path, by: info)
       if onlyEmptyFolder, info.type != .symbolicLink {
         try await self.require(condition, at: path)
-        try await self.trees.discardEmptyFolder(path)
+        try await self.trees.discardEmptyFolder(path, progress: progress)
       } else if condition != .none, info.type == .file, !isPermanent {
         guard condition.holds(for: info) else { throw ChangeError.conditionFailed }
         // Check the version once more in the removal itself.
@@ -223,7 +224,13 @@ extension WebSite {
 
 extension RequestContent {
   @Sendable func send(to file: FileWriter) async throws {
-    try await self.forEach { try await file.write(Array($0.readableBytesView)) }
+    var received: UInt64 = 0
+    try await self.forEach { part in
+      received += UInt64(part.readableBytes)
+      try await file.write(Array(part.readableBytesView))
+    }
+    // Some proxies drop the chunks, and pass on a complete request without them.
+    guard received >= self.expectedByteCount ?? 0 else { throw Incomplete() }
   }
 }
 

@@ -22,6 +22,8 @@ final class RequestContent: Sendable {
   private let progress: Mutex<Progress> = Mutex(.unread)
   /// Nil if the body is sent in chunks, which mark its end themselves.
   let byteCount: UInt64?
+  /// The sum of the chunks, which Finder announces.
+  let expectedByteCount: UInt64?
   /// Whether the client may wait for "100 Continue" before it sends the body.
   let expectsContinue: Bool
 
@@ -29,6 +31,8 @@ final class RequestContent: Sendable {
     self.body = request.body
     self.isChunked = request.headers.contains(.transferEncoding)
     self.byteCount = request.headers[.contentLength].flatMap { UInt64($0) }
+    let expected: String? = HTTPField.Name("X-Expected-Entity-Length").flatMap { request.headers[$0] }
+    self.expectedByteCount = expected.flatMap { UInt64($0) }
     self.expectsContinue = request.headers[.expect]?.lowercased() == "100-continue"
   }
 

@@ -97,7 +97,7 @@ struct FileActions: Sendable {
     await self.beginJob("Moving \(path.text) to \(newPath.text)", then: newPath.parent ?? .root) { _ in
       do {
         let moved: FileInfo = try await self.site.changes.move(path, to: newPath, .refuse).info
-        return moved.automaticShareNote.map { .doneWithNotes(self.site.audience.notes([$0])) } ?? .done
+        return moved.privateFolderNote.map { .doneWithNotes(self.site.audience.notes([$0])) } ?? .done
       } catch {
         return .failed(self.site.audience.sentence(for: error, about: newPath.text, isNew: true))
       }
@@ -157,13 +157,13 @@ struct FileActions: Sendable {
   private func remove(_ places: [WebPath], isPermanent: Bool) async -> Response {
     let title = places.count == 1 ? "Deleting \(places[0].text)" : "Deleting \(places.count) files and directories"
     return await self.beginJob(title, then: places.first?.parent ?? .root) { progress in
-      var sentence: String?
       for place in places {
         do { try await self.site.changes.remove(place, isPermanent: isPermanent, progress: progress) } catch {
-          sentence = sentence ?? self.site.audience.sentence(for: error, about: place.text)
+          progress.add(failure: PathFailure.naming(place.text, in: error, isNew: false))
         }
       }
-      return sentence.map { .failed($0) } ?? .done
+      if progress.failures.count == 0 { return .done }
+      return .failed(RemovalReport(progress: progress, audience: self.site.audience).text)
     }
   }
 
@@ -181,7 +181,8 @@ struct FileActions: Sendable {
     case .doneWithNotes: break
     case .failed(let sentence):
       self.site.jobs.forget(job.id)
-      return self.noticePage(.conflict, sentence)
+      let title: String = job.progress.count > 0 ? "Only a part was done" : "This did not work"
+      return self.site.page(self.request, title, status: .conflict, self.site.notice(sentence))
     }
     return .redirect(to: "/files" + next.encoded)
   }

@@ -14,23 +14,25 @@ struct FilePage: Sendable {
   private static let previewByteCountMax = 256 << 10
 
   func response(_ request: RequestHead) async -> Response {
+    async let actions: HTML = self.renameAndRemoveForms()
     let preview = self.info.type == .directory ? .none : await self.preview()
     var report: AccessReport?
     let access: HTML
     do {
       let found: AccessReport = try await self.site.client.access(to: self.path.text)
-      (report, access) = (found, await AccessSection(site: self.site, path: self.path, report: found).html())
+      (report, access) = (
+        found, await AccessSection(site: self.site, path: self.path, report: found, request: request).html()
+      )
     } catch {
       access = self.site.notice(self.site.audience.sentence(for: error, about: self.path.text, isNew: false))
     }
-    let mayMove: Bool = await self.mayMove()
     return self.site.page(
       request, self.path.name ?? "/", Breadcrumbs(self.path).html(),
       JobList(jobs: self.site.jobs.all, returnPath: self.path).html(),
       HTML(
         "p", ["class": "actions"], self.downloadButton, await SharePage.button(for: report, self.site),
         self.site.login == nil ? .none : LinksPage.button(for: self.path), self.trashButton), preview,
-      HTML("div", ["class": "cards"], self.detailsSection, access, mayMove ? self.renameAndRemoveForms : .none))
+      HTML("div", ["class": "cards"], self.detailsSection, access, await actions))
   }
 
   private var downloadButton: HTML {
@@ -54,7 +56,7 @@ struct FilePage: Sendable {
 
   private func preview() async -> HTML {
     guard self.info.type == .file, self.info.size > 0 else { return .none }
-    let media: MediaFile = MediaFile(name: self.path.name ?? "", address: "/raw" + self.path.encoded)
+    let media: MediaFile = MediaFile(name: self.path.name ?? "", address: "/raw" + self.path.encoded, info: self.info)
     if media.kind != nil { return media.preview }
     do {
       let read = try await self.site.client.readBytes(self.path.text, count: Self.previewByteCountMax)
@@ -88,7 +90,9 @@ struct FilePage: Sendable {
     return (try? await self.site.client.access(to: parent.text).callerMayWrite) ?? false
   }
 
-  private var renameAndRemoveForms: HTML {
+  private func renameAndRemoveForms() async -> HTML {
+    guard await self.mayMove() else { return .none }
+    let warning: HTML = await MovedLinksWarning(client: self.site.client, paths: [self.path]).html()
     let name = self.path.name ?? ""
     let rename = HTML.form(
       "move", [self.path],
@@ -96,7 +100,7 @@ struct FilePage: Sendable {
         "label", [:], "Name, or path to move it to",
         HTML("input", ["name": "name", "required": "", "value": name, "maxlength": "4096"])), .button("Rename"))
     return HTML(
-      "section", ["class": "changes"], HTML("h2", [:], "Actions"), rename,
+      "section", ["class": "changes"], HTML("h2", [:], "Actions"), warning, rename,
       .form("move-to", [self.path], .button("Move…")), .form("copy-to", [self.path], .button("Copy…")),
       .form("remove", [self.path], .button("Delete…", kind: "danger")))
   }

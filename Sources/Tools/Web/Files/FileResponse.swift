@@ -16,7 +16,7 @@ struct FileResponse: Sendable {
 
   /// The response for a browser, which runs no code from the file.
   func download(_ path: WebPath, _ request: RequestHead, _ slot: TransferLimiter.Slot) async throws -> Response {
-    if let size = PictureScaler.Size.allCases.first(where: { request.query.contains($0.rawValue) }) {
+    if let size = request.pictureSize {
       let file: FileBody = FileBody(client: self.client, path: self.path, info: self.info)
       return try await ThumbnailResponse(file: file, size: size).response(request, slot)
     }
@@ -25,7 +25,7 @@ struct FileResponse: Sendable {
     let isShown: Bool = media.map { MediaType.isSafeToOpen($0.type) } ?? false && !request.query.contains("save")
     var response: Response = try await self.response(request, slot)
     response.headers[.contentType] = media?.type ?? "application/octet-stream"
-    response.headers[.contentDisposition] = FilesSite.contentDisposition(isShown ? "inline" : "attachment", name)
+    response.headers[.contentDisposition] = ContentDisposition.header(isShown ? "inline" : "attachment", name)
     // The browser's player requests the file again, and needs the cookie for that. Scripts and forms stay forbidden.
     let isPlayed: Bool = media?.kind == .video || media?.kind == .audio
     response.headers[.contentSecurityPolicy] =

@@ -64,7 +64,8 @@ struct FilesSite: Sendable {
   }
 
   private func fileContent(of path: WebPath, _ request: RequestHead) async -> Response {
-    guard let slot = self.site.transferLimiter.reserveSlot() else { return self.busyResponse }
+    let limiter: TransferLimiter = request.isForThumbnail ? self.site.thumbnailLimiter : self.site.transferLimiter
+    guard let slot = limiter.reserveSlot() else { return self.busyResponse }
     do {
       let path: WebPath = try await self.site.names.stored(path)
       let info = try await self.site.client.stat(path.text)
@@ -75,11 +76,6 @@ struct FilesSite: Sendable {
     } catch {
       return self.site.errorPage(error, about: path.text, request)
     }
-  }
-
-  /// The `Content-Disposition` header (RFC 6266), with the file name in the encoding that supports every character.
-  package static func contentDisposition(_ kind: String, _ name: String) -> String {
-    "\(kind); filename*=UTF-8''\(PercentEncoding.encoded(Array(name.utf8)))"
   }
 
   // MARK: Uploads

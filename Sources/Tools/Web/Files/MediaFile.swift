@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import BlocktreeClient
+
 /// The markup that shows a picture, a video, a sound or a PDF file.
 struct MediaFile: Sendable {
   enum Kind: String, Sendable {
@@ -9,10 +11,13 @@ struct MediaFile: Sendable {
   /// Nil if the browser cannot show the file.
   let kind: Kind?
   private let address: String
+  /// Names the content in a query. An open page reuses the picture of an address without asking the server.
+  private let version: String
   private let hasThumbnail: Bool
 
   /// - Parameter address: the address of the file's bytes, without a query.
-  init(name: String, address: String) {
+  init(name: String, address: String, info: FileInfo?) {
+    self.version = info.map { "&v=" + NamesDigest([$0.contentToken ?? $0.entityTag]).text.prefix(16) } ?? ""
     self.address = address
     self.hasThumbnail = Thumbnails.shared != nil && MediaType.hasThumbnail(name)
     self.kind = self.hasThumbnail ? .picture : MediaType.forBrowsers(name)?.kind
@@ -20,12 +25,13 @@ struct MediaFile: Sendable {
 
   /// The address for the viewer's script; nil if the browser cannot show the file.
   var viewedAddress: String? {
-    self.kind == nil ? nil : self.address + (self.hasThumbnail ? "?preview" : "?open")
+    self.kind == nil ? nil : self.address + (self.hasThumbnail ? "?preview" : "?open") + self.version
   }
 
   var thumbnail: HTML {
     guard self.hasThumbnail else { return .none }
-    return HTML("img", ["class": "thumbnail", "loading": "lazy", "alt": "", "src": self.address + "?thumbnail"])
+    let source: String = self.address + "?thumbnail" + self.version
+    return HTML("img", ["class": "thumbnail", "loading": "lazy", "alt": "", "src": source])
   }
 
   /// Shows the file on its own page.

@@ -40,7 +40,7 @@ struct WebTrees: Sendable {
   }
 
   /// Removes a folder that has at most symbolic links, which listings can leave out. Never removes a concurrent upload.
-  func discardEmptyFolder(_ path: WebPath) async throws {
+  func discardEmptyFolder(_ path: WebPath, progress: Jobs.Progress?) async throws {
     var links: [(RemotePath, FileInfo)] = []
     let folder: RemotePath = RemotePath(text: path.text)
     for try await entry in self.client.list(path.text, includesInfo: true) {
@@ -48,7 +48,10 @@ struct WebTrees: Sendable {
       links.append((folder.appending(entry.name), info))
     }
     let removal: ShorteningRemoval = ShorteningRemoval(client: self.client)
-    for (link, info) in links { try await removal.discard(link, ifStill: info) }
+    for (link, info) in links {
+      try await removal.discard(link, ifStill: info)
+      progress?.add()
+    }
     do {
       try await removal.discard(folder, .directory, withContents: false)
     } catch let error as BlocktreeError where error.reason == .notEmpty {
@@ -56,7 +59,7 @@ struct WebTrees: Sendable {
     }
   }
 
-  /// Removes as much as possible, and returns the first failure.
+  /// Removes as much as possible, and returns the first failure. Adds the further ones to `progress`.
   func remove(_ path: WebPath, isPermanent: Bool, progress: Jobs.Progress? = nil) async -> PathFailure? {
     let first = Mutex<PathFailure?>(nil)
     let removal = TreeRemoval(self.client, isPermanent: isPermanent, removesLostNames: false, taskCountMax: 16) {
@@ -75,7 +78,7 @@ struct WebTrees: Sendable {
       progress?.add()
       return nil
     } report: { failure in
-      first.withLock { $0 = $0 ?? failure }
+      first.withLock { if $0 == nil { $0 = failure } else { progress?.add(failure: failure) } }
     }
     do { if case .removed = try await removal.run(RemotePath(text: path.text), directories: .all) { return nil } } catch
     {

@@ -57,6 +57,8 @@ struct LinkVisit: Sendable {
       return self.endingWithLink(
         try await FileResponse(self.client, path.text, info).download(path, request, slot), inner)
     }
+    // The slot of a thumbnail does not cover an archive or a listing.
+    if request.isForThumbnail { return LinkVisitorPage.notFound }
     if request.query.contains("archive") {
       return self.endingWithLink(
         LinkDownload(client: self.client, token: self.token, top: topPath).tar(of: inner, slot), inner)

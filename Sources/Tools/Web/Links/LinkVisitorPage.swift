@@ -43,7 +43,7 @@ struct LinkVisitorPage: Sendable {
     let address: String = self.token.urlPath + "?save"
     return Self.page(
       self.topName, .ok, self.heading, self.actions("Download (\(Format.size(info.size))B)", address),
-      MediaFile(name: self.topName, address: self.token.urlPath).preview)
+      MediaFile(name: self.topName, address: self.token.urlPath, info: info).preview)
   }
 
   func listing(_ page: FolderPage, in table: FileTable) -> Response {

@@ -83,9 +83,7 @@ struct LinksPage: Sendable {
     let isLocal: Bool = HostAndPort(httpsURL: origin).map { AccessGuard.isThisMachine($0.description) } ?? false
     let card = HTML(
       "section", [:], HTML("h2", [:], "Your link"),
-      HTML(
-        "p", ["class": "command"], HTML("code", ["id": "link-address"], .text(url)),
-        HTML("button", ["type": "button", "class": "copy", "hidden": ""], "Copy")),
+      .copyable(url, id: "link-address"),
       HTML("p", ["class": "hint"], "Copy the address now. It is not stored, and cannot be shown again."),
       isLocal ? .hint("This address works only on this machine. Outsiders need the server's public address.") : .none,
       HTML("ul", ["class": "rows"], self.row(link)))

@@ -40,7 +40,7 @@ package struct FileTable: Sendable {
     (self.directory, self.linkAddress) = (WebPath(names: directory.names, meansDirectory: true), linkAddress)
     (self.actions, self.access, self.links) = (actions, access, links)
     let readers: String = access.map(links.readersText(_:)) ?? ""
-    self.rowOverhead = 600 + 5 * ((linkAddress ?? "") + directory.encoded).utf8.count + readers.utf8.count
+    self.rowOverhead = 650 + 5 * ((linkAddress ?? "") + directory.encoded).utf8.count + readers.utf8.count
   }
 
   /// Estimates the size of a row from above. It has the name in five addresses, and three times as text.
@@ -115,7 +115,8 @@ package struct FileTable: Sendable {
 
   private func link(to entry: DirectoryEntry, at place: String) -> HTML {
     let media: MediaFile? =
-      entry.type == .file ? MediaFile(name: entry.name, address: (self.linkAddress ?? "/raw") + place) : nil
+      entry.type == .file
+      ? MediaFile(name: entry.name, address: (self.linkAddress ?? "/raw") + place, info: entry.info) : nil
     let icon: String =
       switch (entry.type, media?.kind) {
       case (.directory, _): "directory"

@@ -57,6 +57,13 @@ extension HTML {
     HTML("p", ["class": "hint"], .text(Terminal.escaped(sentence)))
   }
 
+  /// A text with a button that copies it.
+  static func copyable(_ text: String, id: String) -> HTML {
+    HTML(
+      "p", ["class": "command"], HTML("code", ["id": id], .text(Terminal.escaped(text))),
+      HTML("button", ["type": "button", "class": "copy", "hidden": ""], "Copy"))
+  }
+
   static func hidden(_ name: String, _ value: String?) -> HTML {
     HTML("input", ["type": "hidden", "name": name, "value": value])
   }

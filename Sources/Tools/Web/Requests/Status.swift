@@ -2,11 +2,11 @@
 
 internal import Trees
 internal import BlocktreeClient
-internal import HTTPTypes
+package import HTTPTypes
 
 extension HTTPResponse.Status {
   /// The status for an error. File managers and scripts use it, because they do not read the error message.
-  init(_ error: any Error) {
+  package init(_ error: any Error) {
     guard let error = error as? BlocktreeError else {
       self =
         switch error {
@@ -26,8 +26,8 @@ extension HTTPResponse.Status {
       case .fileChanged: .preconditionFailed
       // Programs repeat a request after this status, but not after a conflict.
       case .busy: .serviceUnavailable
-      case .noSpace: Self.insufficientStorage
-      case .limitReached where error.exceededSpaceLimit != nil: Self.insufficientStorage
+      // A retry does not help against a quota, or any other fixed limit.
+      case .noSpace, .limitReached: Self.insufficientStorage
       case .alreadyExists, .notDirectory, .isDirectory, .notEmpty, .loop, .crossGeneration, .wrongType: .conflict
       case .tooLarge: .contentTooLarge
       default: Self(error.code)

@@ -25,6 +25,8 @@ struct FolderPicker: Sendable {
     if usesGet, self.request.method == "POST", problem == nil { return .redirect(to: self.address + "?" + query) }
 
     async let access: AccessReport? = try? self.site.client.access(to: folder.text)
+    async let warning: HTML = MovedLinksWarning(client: self.site.client, paths: self.kind == .move ? self.paths : [])
+      .html()
     let (rows, isListed): (HTML, Bool) = await self.subfolders(of: folder, page: page)
     let mayWrite: Bool = await access?.callerMayWrite ?? isListed
     let fields: HTML = selection.fields
@@ -37,7 +39,8 @@ struct FolderPicker: Sendable {
     let subject: HTML = self.paths.count == 1 ? .name(self.paths[0].name ?? "/") : "\(self.paths.count) items"
     return self.site.page(
       self.request, "\(self.kind.verb) to…", status: problem == nil ? .ok : .conflict,
-      HTML("h1", [:], "\(self.kind.verb) ", subject, " to…"), problem.map(self.site.notice) ?? .none, browse,
+      HTML("h1", [:], "\(self.kind.verb) ", subject, " to…"), problem.map(self.site.notice) ?? .none, await warning,
+      browse,
       mayWrite
         ? .form(self.kind.rawValue, [], fields, .hidden("make", folder.encoded), name, .button("Create")) : .none,
       await self.shortcuts(from: folder, isListed: isListed))

@@ -143,7 +143,7 @@ struct Transfer: Sendable {
     where await client.ancestors(of: RemotePath(text: path.text)).contains(where: { $0.id == other.id }) {
       throw CommandFailure("\(step.source.text): one of the two folders lies within the other; keep both instead")
     }
-    guard !present.opensEntries(of: step.info), self.kind == .copy || step.info.share == nil else {
+    guard !present.opensEntries(of: step.info), self.kind == .copy || step.info.share?.isAutomatic != false else {
       throw CommandFailure(
         "\(step.source.text): \(step.target.text) is readable by other users than this folder; keep both instead")
     }
@@ -172,7 +172,7 @@ struct Transfer: Sendable {
       }
       let moved: ChangedFile = try await self.site.changes.move(source, to: target, conflict)
       self.progress.add()
-      if let note = moved.info.automaticShareNote { self.progress.add(note: note.about(moved.path.text)) }
+      if let note = moved.info.privateFolderNote { self.progress.add(note: note.about(moved.path.text)) }
     }
   }
 }

@@ -10,6 +10,16 @@ internal import HummingbirdCore
 struct AccessActions: Sendable {
   enum Action: String {
     case open, close, grant, revoke, share, unshare
+    case endShare = "end-share"
+
+    /// The query of the page that shows the result.
+    fileprivate var nextPage: String {
+      switch self {
+      case .open, .close, .revoke: "about"
+      case .grant: "about#grants"
+      case .share, .unshare, .endShare: "share"
+      }
+    }
   }
 
   let site: WebSite
@@ -20,16 +30,22 @@ struct AccessActions: Sendable {
     let sentence: String
   }
 
+  private struct Unconfirmed: Error {
+    let question: HTML
+  }
+
   func response(to action: Action, _ request: RequestHead) async -> Response {
     do {
       let warnings: [String] = self.site.audience.notes(try await self.perform(action))
-      let next: String = "/files\(self.path.encoded)?\(action == .share || action == .unshare ? "share" : "about")"
+      let next: String = "/files\(self.path.encoded)?\(action.nextPage)"
       if warnings.isEmpty { return .redirect(to: next) }
       return self.site.page(
         request, "Done", HTML("h1", [:], "Done. Please note:"),
         .all(warnings.map { self.site.notice(Terminal.escaped($0)) }),
         HTML(
           "p", ["class": "actions"], HTML("a", ["class": "button main", "id": "continue", "href": next], "Continue")))
+    } catch let error as Unconfirmed {
+      return self.site.page(request, "Stop sharing?", error.question)
     } catch let error as InvalidForm {
       return self.site.page(request, "This did not work", status: .badRequest, self.site.notice(error.sentence))
     } catch {
@@ -66,15 +82,35 @@ struct AccessActions: Sendable {
       let before: FileInfo? = await advice.beforeRevoke(path)
       _ = try await client.revoke(path, from: principal, isGroup: isGroup)
       return await advice.afterRevoke(path, from: principal, isGroup: isGroup, before: before)
-    case .share:
-      let result: ShareResult = try await client.share(
-        path, with: self.people(), readOnly: self.form["role"] != "writer")
-      return await advice.afterSharing(path, result)
+    case .share: return try await self.share()
+    case .endShare:
+      guard let ending = try await ShareEnding(of: self.path, client) else { return [] }
+      guard self.form["asked"] == ending.digest else { throw Unconfirmed(question: ending.question) }
+      try await client.endShare(path)
+      return await advice.afterUnsharing(path, people: ending.leavers)
     case .unshare:
       let people: [String] = try self.people()
       _ = try await client.unshare(path, from: people)
       return await advice.afterUnsharing(path, people: people)
     }
+  }
+
+  /// Adds the chosen users with the role in `role`, and the users in `writer` and `reader` with those roles.
+  private func share() async throws -> [Explanation] {
+    guard let writers = self.form.paths("writer"), let readers = self.form.paths("reader") else {
+      throw InvalidForm(sentence: "The form is malformed.")
+    }
+    let (client, isReadOnly): (Client, Bool) = (self.site.client, self.form["role"] != "writer")
+    let chosen: [String] = try self.people(mayBeEmpty: !writers.isEmpty || !readers.isEmpty)
+    // A call takes one role. The typed name is in the first call, so that a typo changes nothing.
+    let result: ShareResult = try await client.share(
+      self.path.text, with: chosen + (isReadOnly ? readers : writers).map(\.text), readOnly: isReadOnly)
+    let rest: [String] = (isReadOnly ? writers : readers).map(\.text).filter { !chosen.contains($0) }
+    var warnings: [Explanation] = []
+    do { if !rest.isEmpty { try await client.share(self.path.text, with: rest, readOnly: !isReadOnly) } } catch {
+      warnings.append(Explanation("not all members were added: \(self.site.audience.sentence(for: error))"))
+    }
+    return await warnings + AccessAdvice(client).afterSharing(self.path.text, result)
   }
 
   private func principal() throws -> String {
@@ -85,12 +121,12 @@ struct AccessActions: Sendable {
   }
 
   /// The people chosen from the list, and the typed one.
-  private func people() throws -> [String] {
+  private func people(mayBeEmpty: Bool = false) throws -> [String] {
     // Phone keyboards add a space after a word.
     var typed: Substring = (self.form["other"] ?? "").drop(while: \.isWhitespace)
     while typed.last?.isWhitespace == true { typed.removeLast() }
     guard let chosen = self.form.paths("person"), let other = WebPath(tree: "/\(typed)"),
-      !chosen.isEmpty || other != .root
+      mayBeEmpty || !chosen.isEmpty || other != .root
     else { throw InvalidForm(sentence: "Choose a user, or type a name such as /bob.") }
     return (chosen + (other == .root ? [] : [other])).map(\.text)
   }

@@ -7,6 +7,7 @@ struct AccessSection: Sendable {
   let site: WebSite
   let path: WebPath
   let report: AccessReport
+  let request: RequestHead
 
   private var info: FileInfo { self.report.info }
 
@@ -42,7 +43,17 @@ struct AccessSection: Sendable {
           "revoke", [self.path], .hidden("principal", entry.path), entry.isGroup ? .hidden("group", "1") : .none,
           .button("Revoke")))
     }
-    return rows.isEmpty ? .none : HTML("ul", ["class": "rows"], .all(rows))
+    return rows.isEmpty ? .none : .all(HTML("ul", ["class": "rows", "id": "grants"], rows), self.address)
+  }
+
+  /// No page lists a user's grants, so the receiver needs this. The local page's URL works for no other user.
+  private var address: HTML {
+    let path: WebPath = WebPath(tree: self.report.path) ?? self.path
+    let url: String = (self.site.publicOrigin ?? self.request.origin ?? "") + "/files" + path.encoded
+    let (noun, text): (String, String) = self.site.audience == .login ? ("address", url) : ("path", path.text)
+    return .all(
+      .hint("Send this \(noun) to the users above. They are not notified, and may not see the folder around it."),
+      .copyable(text, id: "grant-address"))
   }
 
   private var grantForm: HTML {

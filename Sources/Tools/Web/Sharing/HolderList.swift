@@ -13,15 +13,16 @@ struct HolderList: Sendable {
       self.report.path)
     let holders: [AccessHolder] = self.report.holders
     let absent: AbsentPeople = await AbsentPeople(among: holders, self.site.client)
+    let isPrivate: Bool = self.report.sharedFolder?.isAutomatic == true
     let people: [HTML] = holders.filter { !$0.isSystem }.map(absent.marking).map {
-      Self.row($0.who, $0.rights, .name($0.why))
+      Self.row($0.who, $0.rights, .name(isPrivate && $0.has(.share) ? "private folder" : $0.why))
     }
     let outsiders: [HTML] = (links ?? []).map { link in
       Self.row(
         "holders of a link", "read",
         .all("to ", .name(link.path), ", by ", .name(link.maker), ", until ", .time(link.expires)))
     }
-    var notes: [String] = self.report.notes
+    var notes: [String] = self.report.notes.filter { !$0.contains(" is an automatic share") }
     if links == nil {
       notes.append("More users may have access: the links could not be listed.")
     } else if !self.report.callerMayManage {

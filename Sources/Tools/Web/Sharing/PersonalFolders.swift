@@ -22,8 +22,17 @@ struct PersonalFolders: Sendable {
       WebPath(directory: folder.path).map { Folder(path: $0, info: folder.info) }
     }
     let (own, unreachable): ([Folder], [WebPath]) = try await search
+    // An automatic share is a private folder. Inside another one, it needs no entry of its own.
+    let caller: WebPath? = client.profile.person.flatMap(WebPath.init(tree:))
+    func isPrivate(_ folder: Folder) -> Bool {
+      folder.info.share.map { $0.isAutomatic && WebPath(tree: $0.manager) == caller } ?? false
+    }
+    let automatic: [Folder] = shared.filter { folder in
+      isPrivate(folder) && !own.contains { folder.path.isAtOrBelow($0.path) }
+    }
     return PersonalFolders(
-      own: own, shared: shared, unreachable: unreachable + shares.unreachable.compactMap(WebPath.init(directory:)))
+      own: own + automatic, shared: shared.filter { !isPrivate($0) },
+      unreachable: unreachable + shares.unreachable.compactMap(WebPath.init(directory:)))
   }
 
   /// The folders below a directory that the person could not open.

@@ -5,7 +5,7 @@ internal import BlocktreeClient
 internal import HTTPTypes
 internal import HummingbirdCore
 
-/// The page that shares a folder, and lists and removes its members.
+/// The page that shares a folder, lists and removes its members, and offers to end the share.
 struct SharePage: Sendable {
   let site: WebSite
   let path: WebPath
@@ -30,7 +30,9 @@ struct SharePage: Sendable {
 
   /// A line that leads to the members of the share that contains a file; empty outside shared folders.
   static func summary(_ report: AccessReport) -> HTML {
-    guard let folder = report.sharedFolder, let path = WebPath(directory: folder.path) else { return .none }
+    guard let folder = report.sharedFolder, !folder.isAutomatic, let path = WebPath(directory: folder.path) else {
+      return .none
+    }
     return HTML(
       "p", ["class": "hint"], "Shared with the ",
       HTML("a", ["href": "/files\(path.encoded)?share"], "members of ", .name(folder.path)), ".")
@@ -48,8 +50,9 @@ struct SharePage: Sendable {
 
   private func membersSection(_ report: AccessReport, mayShare: Bool) -> HTML {
     let heading = HTML("h2", [:], "Members")
-    guard let share = report.info.share else {
-      let state: HTML = report.sharedFolder == nil ? HTML("p", [:], "This folder is not shared.") : Self.summary(report)
+    guard let share = report.info.share, !share.isAutomatic else {
+      let isInShare: Bool = report.sharedFolder?.isAutomatic == false
+      let state: HTML = isInShare ? Self.summary(report) : HTML("p", [:], "This folder is not shared.")
       return HTML("section", [:], heading, state)
     }
     func row(_ person: String, _ role: String, _ forms: HTML) -> HTML {
@@ -68,20 +71,35 @@ struct SharePage: Sendable {
     }
     return HTML(
       "section", ["id": "members"], heading,
-      HTML("ul", ["class": "rows"], row(share.manager, "manager", .none), .all(rows)))
+      HTML("ul", ["class": "rows"], row(share.manager, "manager", .none), .all(rows)),
+      mayShare ? .form(AccessActions.Action.endShare.rawValue, [self.path], .button("Stop sharing…")) : .none)
+  }
+
+  /// Ticked boxes for the members of the share around the folder, who would lose access to a new share otherwise.
+  private func outerMembers(_ report: AccessReport) async -> [(user: WebPath, box: HTML)] {
+    guard report.info.share == nil else { return [] }
+    let roles: ShareRoles = await ShareRoles(report, self.site.client)
+    let caller: WebPath? = self.site.client.profile.person.flatMap(WebPath.init(tree:))
+    return roles.users.compactMap { (user: WebPath) -> (user: WebPath, box: HTML)? in
+      guard user != caller, let role = roles[user] else { return nil }
+      let box: HTML = HTML("input", ["type": "checkbox", "name": role.rawValue, "value": user.encoded, "checked": ""])
+      return (user, HTML("label", [:], box, .name(user.text), HTML("span", ["class": "hint"], .text(role.text))))
+    }
   }
 
   private func additionSection(_ report: AccessReport) async -> HTML {
     let present: [String] =
       report.info.share.map { [$0.manager] + $0.members.map(\.person) } ?? [self.site.client.profile.person ?? "/"]
-    let excluded: Set<WebPath> = Set(present.compactMap(WebPath.init(tree:)))
+    let outer: [(user: WebPath, box: HTML)] = await self.outerMembers(report)
+    let excluded: Set<WebPath> = Set(present.compactMap(WebPath.init(tree:)) + outer.map(\.user))
     // The user can type the people that the search does not find.
     let people: [String] = (try? await PeopleSearch(self.site.client).quickList()) ?? []
-    let choices: [HTML] = people.compactMap(WebPath.init(tree:)).filter { !excluded.contains($0) }.map { person in
+    let further: [HTML] = people.compactMap(WebPath.init(tree:)).filter { !excluded.contains($0) }.map { person in
       HTML(
         "label", [:], HTML("input", ["type": "checkbox", "name": "person", "value": person.encoded]),
         .name(person.text))
     }
+    let choices: [HTML] = outer.map(\.box) + further
     let roles = [("writer", "read and write"), ("reader", "read only")].map {
       HTML("option", ["value": $0.0], .text($0.1))
     }
@@ -95,7 +113,9 @@ struct SharePage: Sendable {
         HTML(
           "label", [:], choices.isEmpty ? "User" : "Another user",
           HTML("input", ["name": "other", "maxlength": "4096", "placeholder": "/name", "autocapitalize": "none"])),
-        HTML("label", [:], "Permission", HTML("select", ["name": "role"], .all(roles))), .button("Share", kind: "main"))
+        HTML(
+          "label", [:], outer.isEmpty ? "Permission" : "Permission of new users",
+          HTML("select", ["name": "role"], .all(roles))), .button("Share", kind: "main"))
     )
   }
 }

@@ -61,7 +61,7 @@ struct StartPage: Sendable {
 
   private func origin(of share: FolderShare) -> HTML {
     func isCaller(_ path: String) -> Bool { self.site.client.profile.person?.utf8.elementsEqual(path.utf8) ?? false }
-    if isCaller(share.manager) { return "by you" }
+    if isCaller(share.manager) { return share.isAutomatic ? .none : "by you" }
     let isReader: Bool = share.members.contains { isCaller($0.person) && !$0.mayWrite }
     return .all("by ", .name(share.manager), isReader ? ", read-only" : .none)
   }

@@ -25,6 +25,11 @@ package struct UsableLinks: Sendable {
     return links.isEmpty ? [] : sequence(first: place, next: \.parent).flatMap { links[$0] ?? [] }
   }
 
+  /// The targets of links that are among some paths, or below them; nil if they are unknown.
+  func targets(atOrBelow paths: Set<WebPath>) -> [WebPath]? {
+    self.links?.keys.filter { sequence(first: $0, next: \.parent).contains(where: paths.contains) }
+  }
+
   /// The readers of a file in a few words, including the holders of links.
   func readersText(_ report: AccessReport) -> String {
     if report.info.type == .symbolicLink { return "the readers of its target" }

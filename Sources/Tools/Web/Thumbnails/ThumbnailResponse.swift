@@ -10,6 +10,9 @@ struct ThumbnailResponse: Sendable {
   let file: FileBody
   let size: PictureScaler.Size
 
+  /// Concurrent thumbnails of one reader. Through a proxy with HTTP/2, a browser requests up to this many at once.
+  static let readerCountMax: Int = 128
+
   /// - Throws: the domain's error if the client may not read the file, even if the picture is cached.
   func response(_ request: RequestHead, _ slot: TransferLimiter.Slot) async throws -> Response {
     let info: FileInfo = self.file.info
@@ -43,4 +46,12 @@ struct ThumbnailResponse: Sendable {
     let showsOriginal: Bool = self.size == .preview && MediaType.pictureType(self.file.path) != nil
     return showsOriginal ? .redirect(to: "?open") : .plain(.unsupportedMediaType, reason)
   }
+}
+
+extension RequestHead {
+  /// The size of the scaled picture that the query asks for.
+  var pictureSize: PictureScaler.Size? { PictureScaler.Size.allCases.first { self.query.contains($0.rawValue) } }
+
+  /// Thumbnails are small, and many wait at once, so they have their own limits instead of those for transfers.
+  var isForThumbnail: Bool { self.method != "POST" && self.pictureSize == .thumbnail }
 }

@@ -48,7 +48,7 @@ package final class Thumbnails: Sendable {
     }
   }
 
-  /// The caller must have checked that the client may read this version now, and must hold a transfer's slot.
+  /// The caller must have checked that the client may read this version now, and must hold a limiter's slot.
   ///
   /// - Parameter source: the reader's address, which tells the visitors of one person's links apart.
   func picture(of file: FileBody, _ size: PictureScaler.Size, source: String) async throws -> Outcome {

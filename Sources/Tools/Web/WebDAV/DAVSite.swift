@@ -163,19 +163,8 @@ struct DAVSite: Sendable {
     return .body { content in
       defer { withExtendedLifetime(place) {} }
       return await self.withErrorResponses(path) {
-        // Finder sends chunks, and announces their sum. The trash makes more room for a known size.
-        let announced: UInt64? = request.headers["x-expected-entity-length"].flatMap { UInt64($0) }
-        let byteCount: UInt64? = content.byteCount ?? announced
         let modified: Timestamp? = request.modifiedTime
-        let file: ChangedFile = try await changes.write(plan, modified: modified, byteCount: byteCount) { writer in
-          var received: UInt64 = 0
-          try await content.forEach { part in
-            received += UInt64(part.readableBytes)
-            try await writer.write(Array(part.readableBytesView))
-          }
-          // Some proxies drop the chunks, and pass on a complete request without them.
-          guard received >= announced ?? 0 else { throw RequestContent.Incomplete() }
-        }
+        let file: ChangedFile = try await changes.write(plan, modified: modified, content)
         var response = Response(status: file.isNew ? .created : .noContent, headers: [.eTag: file.info.entityTag])
         if modified != nil, let name = HTTPField.Name("X-OC-MTime") { response.headers[name] = "accepted" }
         return response
@@ -207,19 +196,23 @@ struct DAVSite: Sendable {
   }
 
   private func delete(_ path: WebPath, _ request: RequestHead, _ changes: FileChanges) async throws -> Response {
+    let progress: Jobs.Progress = Jobs.Progress()
     do {
       try await changes.remove(
-        path, isPermanent: false, onlyEmptyFolder: self.removesOnlyEmptyFolders, if: ChangeCondition(request))
-    } catch let failure as PathFailure {
-      return self.partialRemovalResponse(failure, of: path)
+        path, isPermanent: false, onlyEmptyFolder: self.removesOnlyEmptyFolders, if: ChangeCondition(request),
+        progress: progress)
+    } catch let error where error is PathFailure || progress.count > 0 {
+      let failure: PathFailure = error as? PathFailure ?? PathFailure(path: path.text, error: error)
+      progress.add(failure: failure)
+      return self.partialRemovalResponse(failure, of: path, progress)
     }
     return Response(status: .noContent)
   }
 
-  /// The response for a tree that was removed only in part, with the reason.
-  func partialRemovalResponse(_ failure: PathFailure, of path: WebPath) -> Response {
+  /// The response for a tree that was removed only in part, with the amount and the reasons.
+  private func partialRemovalResponse(_ failure: PathFailure, of path: WebPath, _ progress: Jobs.Progress) -> Response {
     let status = HTTPResponse.Status(failure.error)
-    let sentence = self.site.audience.sentence(for: failure)
+    let sentence: String = RemovalReport(progress: progress, audience: self.site.audience).text
     guard let place = WebPath(tree: failure.path), place.names != path.names else { return .plain(status, sentence) }
     return .multiStatus([
       """

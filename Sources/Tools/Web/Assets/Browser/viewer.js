@@ -58,8 +58,8 @@ class Playlist {
       if (!answer.ok) throw new Error(answer.statusText);
       const page = new DOMParser().parseFromString(await answer.text(), "text/html");
       // Pages overlap if the folder has changed.
-      const known = new Set(this.files.map((other) => other.address));
-      const added = Playlist.filesOf(page).filter((other) => !known.has(other.address));
+      const known = new Set(this.files.map((other) => other.address.split("?")[0]));
+      const added = Playlist.filesOf(page).filter((other) => !known.has(other.address.split("?")[0]));
       this.files = side === "next" ? this.files.concat(added) : added.concat(this.files);
       this.pages[side] = Playlist.pageBeside(page, answer.url, side);
     }
