@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, fields
+from functools import partial
 from pathlib import Path
 
 from .cluster import Member
@@ -88,9 +89,14 @@ def lists(domain: Domain, count: int, column: Column) -> None:
 
 
 def hidden(domain: Domain, count: int, column: Column) -> None:
+    def has_made(directory: str) -> bool:
+        domain.btrpc("mkdir", "-p", directory)
+        return True
+
     for number in range(count):
         domain.add_site(f"/site{number}", is_hidden=True)
-        domain.btrpc("mkdir", f"/site{number}/work")
+        # A node is ready before it has connected to its relay.
+        wait_until("the site serves", partial(has_made, f"/site{number}/work"))
     report: str = run("sh", "-c", '"$@" || true', "sh", *domain.command, "doctor", "--json")
     with mounted(domain, "/") as folder:
         listed: int = sum((folder / f"site{number}/work").is_dir() for number in range(count))

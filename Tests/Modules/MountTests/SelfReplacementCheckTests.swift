@@ -63,7 +63,7 @@ struct SelfReplacementCheckTests {
     }
     #expect(
       try !program.hasOpenThroughSibling(
-        TreePath(parsing: "/photos/b"), inode: inode + 1, besideOwn: folders(isOwn: false)))
+        TreePath(parsing: "/photos/b"), inode: .max, besideOwn: folders(isOwn: false)))
     #expect(
       try !program.hasOpenThroughSibling(TreePath(parsing: "/photos/a"), inode: inode, besideOwn: folders(isOwn: true)))
   }
