@@ -119,7 +119,7 @@ struct HandoverTests: TeamSuite {
   func interleaved() async throws {
     try await self.with { ann, bob, owner, domain in
       var interruptedCount = 0
-      let seeds = Seeds.first(usually(40, soak: 100))
+      let seeds = Seeds.first(100)
       for seed in seeds {
         var random = SeededRandom(seed: seed)
         let (shared, top, gate) = ("/p/team/\(seed)", "/p/\(seed)", Gate())

@@ -103,6 +103,10 @@ struct Handover {
         self.mayHaveMissedFiles = true
         continue
       }
+      // The file can also be moved between the reads of its entry and its record.
+      if try await edit.intactDraft(entry.fileID)?.currentLinks?.parents.contains(directory.fileID) == false {
+        self.mayHaveMissedFiles = true
+      }
       guard let record = try await self.recordIfIncluded(entry, in: directory, &edit) else { continue }
       if entry.type == .directory { directories.append(entry) }
       guard record.attributes.part.rules.owner != self.share.manager else { continue }
