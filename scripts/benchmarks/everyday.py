@@ -32,7 +32,8 @@ class Contestant:
 
 
 PEERS: dict[str, Contestant] = {
-    "garage": Contestant("Garage", garage, share=1 / 5, delayed_share=1 / 10),
+    "garage": Contestant("Garage, fsync", garage, share=1 / 5, delayed_share=1 / 10),
+    "garage-defaults": Contestant("Garage, defaults", partial(garage, storage=""), share=1 / 2, delayed_share=1 / 5),
     "sshfs": Contestant("sshfs", sshfs, share=1 / 2, delayed_share=1 / 150),
 }
 JOBS: list[str] = ["trees", "large", "tar"]
