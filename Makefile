@@ -22,6 +22,7 @@ BENCH_PACKAGES := curl golang-go golang-google-grpc-dev openssl
 CLUSTER_BENCH_PACKAGES := golang-etcd-server-dev golang-go golang-google-grpc-dev openssl python3 python3-venv
 # sshd is only unpacked, so the library that it needs, libwrap0, is listed here.
 EVERYDAY_BENCH_PACKAGES := fuse3 iproute2 libwrap0 linux-perf openssh-client protobuf-compiler python3 python3-venv rclone sshfs
+EFFICIENCY_BENCH_PACKAGES := gcc golang-go golang-google-grpc-dev iproute2 openssl protobuf-compiler python3 python3-venv
 UPKEEP_BENCH_PACKAGES := iproute2 python3 util-linux-extra
 MESSAGE_BENCH_PACKAGES := golang-github-nats-io-go-nats-dev golang-go openssl
 
@@ -146,6 +147,15 @@ bench-everyday: ## Builds for release, and measures everyday work and home lines
 	$(build-shipped) btnode btrpc
 	PATH="$(CURDIR)/.build/conda/garage/bin:$(CURDIR)/.build/openssh-server/usr/sbin:$$PATH" \
 		$(BLOCKTREE_PYTHON) -B -m scripts.benchmarks.everyday --former $(FORMER) $(BENCH_OPTIONS)
+
+.PHONY: bench-efficiency
+bench-efficiency: ## Builds for release, and measures the costs of small calls and uploads, relative to FORMER='NAME=DIR ...'.
+	@scripts/install-packages $(SHIPPED_PACKAGES) $(EFFICIENCY_BENCH_PACKAGES)
+	@scripts/install-python
+	@scripts/install-grpc
+	$(build-shipped) btnode btrpc
+	PATH="$(CURDIR)/.build/grpc:$$PATH" \
+		$(BLOCKTREE_PYTHON) -B -m scripts.benchmarks.efficiency --former $(FORMER) $(BENCH_OPTIONS)
 
 .PHONY: bench-upkeep
 bench-upkeep: ## Builds for release, and measures starts, backups, first copies and catching up, at two sizes.

@@ -57,6 +57,10 @@ class Member:
             raise ProcessLookupError(f"{self.name} has ended: {self.log.read_text()[-500:]}")
         return self._process.pid
 
+    @property
+    def tls_name(self) -> str:
+        return self.log.read_text().split("tls.name=")[1].split()[0]
+
     def read_bytes(self) -> int:
         return self._counter("io", "rchar:")
 
@@ -117,9 +121,9 @@ class Cluster:
         self.members.append(member)
         return member
 
-    def grow(self, count: int) -> None:
+    def grow(self, count: int, **settings: str) -> None:
         while len(self.members) < count:
-            self.add().start()
+            self.add().start(**settings)
             self.members[0].wait_until_ready()
         self.settle()
 

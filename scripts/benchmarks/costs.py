@@ -1,9 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The costs of everyday work in a cluster of three: log entries, syncs, memory, and the waits of other writers."""
+"""The costs of everyday work in a cluster of three: log entries, syncs, memory, and fairness between writers."""
 
-import statistics
-import time
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
@@ -11,7 +8,7 @@ from pathlib import Path
 from .cluster import Cluster
 from .files import MIB, make_tree
 from .jobs import unpack
-from .programs import Argument, run
+from .programs import Argument, run, timer
 from .report import Column
 from .systems import mounted
 from .writer import write_until
@@ -56,27 +53,14 @@ class Costs:
         self.cluster.btrpc("mkdir", "/busy")
         leader = self.cluster.leader()
         follower = next(member for member in self.cluster.members if member is not leader)
-        is_over = _timer(self.duration)
+        is_over = timer(self.duration)
         members = [leader, follower] * WRITERS_PER_MEMBER
         with ThreadPoolExecutor(len(members)) as pool:
             writers = list(pool.map(lambda member: write_until(is_over, self.cluster, member, "/busy"), members))
-        at_leader, at_follower = (sum(len(each.milliseconds) for each in writers[side::2]) for side in (0, 1))
+        at_leader, at_follower = (sum(each.successes for each in writers[side::2]) for side in (0, 1))
         self.column.add("one directory: errors", sum(each.errors for each in writers))
         self.column.add("one directory: writes/s at the leader", at_leader / self.duration)
         self.column.add("one directory: follower beside leader", at_follower / at_leader)
-
-    def wait(self) -> None:
-        self.cluster.btrpc("mkdir", "/small")
-        leader = self.cluster.leader()
-        alone = write_until(_timer(1), self.cluster, leader, "/small")
-        with ThreadPoolExecutor() as pool:
-            upload = pool.submit(self.cluster.btrpc, "put", self.large, "/beside")
-            beside = write_until(upload.done, self.cluster, leader, "/small")
-            upload.result()
-        self.column.add("small write: errors", alone.errors + beside.errors)
-        self.column.add("small write alone: median, ms", statistics.median(alone.milliseconds))
-        self.column.add("small write beside an upload: median, ms", statistics.median(beside.milliseconds))
-        self.column.add("small write beside an upload: longest, ms", max(beside.milliseconds))
 
     def memory(self) -> None:
         for member in self.cluster.members:
@@ -88,8 +72,3 @@ class Costs:
 
     def _log_index(self) -> int:
         return int(self.cluster.status()["commitIndex"])
-
-
-def _timer(duration: float) -> Callable[[], bool]:
-    end = time.monotonic() + duration
-    return lambda: time.monotonic() >= end

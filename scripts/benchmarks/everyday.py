@@ -19,7 +19,7 @@ from .network import LOOPBACK, Network, delayed
 from .report import Column, Report
 from .sshfs import sshfs
 from .systems import System, blocktree
-from .workspace import common_options, home, isolate, positive, scratch
+from .workspace import add_former_option, common_options, home, isolate, positive, scratch
 
 
 @dataclass
@@ -38,7 +38,7 @@ PEERS: dict[str, Contestant] = {
 }
 JOBS: list[str] = ["trees", "large", "tar"]
 COSTS: dict[str, Callable[[Costs], None]] = {
-    part.__name__: part for part in (Costs.entries, Costs.syncs, Costs.turns, Costs.wait, Costs.memory)
+    part.__name__: part for part in (Costs.entries, Costs.syncs, Costs.turns, Costs.memory)
 }
 HOMES: dict[str, Callable[[Homes], None]] = {
     part.__name__: part
@@ -46,16 +46,11 @@ HOMES: dict[str, Callable[[Homes], None]] = {
 }
 
 
-def release(text: str) -> tuple[str, Path]:
-    name, _, folder = text.rpartition("=")
-    return name or folder, Path(folder)
-
-
 def parse_options() -> argparse.Namespace:
     parser = common_options(__doc__, ["local", "delayed", *COSTS, "delayed-memory", "homes", *HOMES])
     add = parser.add_argument
     add("--jobs", nargs="+", choices=JOBS, default=JOBS, help="the jobs of the parts 'local' and 'delayed'")
-    add("--former", nargs="*", type=release, default=[], metavar="[NAME=]DIR", help="programs of former releases")
+    add_former_option(parser)
     add("--peers", nargs="*", choices=list(PEERS), default=list(PEERS), help="the other systems")
     add("--rounds", type=positive, default=3, help="how often the jobs and the home lines run")
     add("--files", type=positive, default=3000, help="files of 4 KiB in a tree")

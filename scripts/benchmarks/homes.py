@@ -1,22 +1,22 @@
 # SPDX-License-Identifier: Apache-2.0
 """Uploads over home lines, and two figures on loopback that tuning for such lines could spoil."""
 
-import statistics
-import time
+import uuid
 from dataclasses import dataclass
 from pathlib import Path
 
 from .cluster import Cluster, Member
 from .distant import THIN_LINE, Upload, distant_cluster, failure_of, wire_seconds
 from .files import MIB, make_large
+from .latency import add_latencies, probe
 from .links import Line
-from .programs import Failure, seconds, wait_until
+from .programs import Failure, seconds, timer, wait_until
 from .report import UNFINISHED, Column
 from .sites import Site
 
 # On fast lines, smaller packets would make the relaying process the bottleneck.
 JUMBO_MTU: int = 9000
-SMALL_WRITES: int = 5
+PROBE_SECONDS: int = 20
 SMALL_WRITE_TIMEOUT: int = 40
 FAST_UPLOAD_TIMEOUT: int = 120
 
@@ -44,21 +44,21 @@ class Homes:
         self.column.add("128 MiB, one member behind 95 Mbit/s: copies sent to it", upload.copies)
 
     def beside(self) -> None:
-        small: Path = self._small_file()
-        waits: list[float] = []
         with distant_cluster(self.programs, self.top, [THIN_LINE] * 3) as homes:
+
+            def write() -> bool:
+                with homes.putting(self._small_file()) as put:
+                    if failure := failure_of(put, SMALL_WRITE_TIMEOUT):
+                        self.column.announce(failure)
+                return not failure
+
             before: int = homes.internet.sent_bytes()
             with homes.putting(self._file(32)) as upload:
                 wait_until("the upload has begun", lambda: homes.internet.sent_bytes() - before > MIB / 4)
-                while len(waits) < SMALL_WRITES and sum(waits) < SMALL_WRITE_TIMEOUT:
-                    if upload.poll() is not None:
-                        raise Failure(f"the upload has ended early: {failure_of(upload, 1)}")
-                    began: float = time.monotonic()
-                    with homes.putting(small) as put:
-                        waits.append(self._time_unless(failure_of(put, SMALL_WRITE_TIMEOUT), time.monotonic() - began))
-                    time.sleep(1)
-        self.column.add("two bytes beside an upload at 2 Mbit/s: median, s", statistics.median(waits))
-        self.column.add("two bytes beside an upload at 2 Mbit/s: longest, s", max(waits))
+                waits: list[float] = probe(write, interval=1, is_over=timer(PROBE_SECONDS))
+                if upload.poll() is not None:
+                    raise Failure(f"the upload has ended early: {failure_of(upload, 1)}")
+        add_latencies(self.column, "two bytes beside an upload at 2 Mbit/s", waits)
 
     def resume(self) -> None:
         file: Path = self._file(256)
@@ -108,5 +108,6 @@ class Homes:
         return make_large(self.top / "large", mib)
 
     def _small_file(self) -> Path:
-        (self.top / "small").write_text("x\n")
-        return self.top / "small"
+        file: Path = self.top / uuid.uuid4().hex
+        file.write_text("x\n")
+        return file

@@ -54,6 +54,12 @@ def wait_until(what: str, condition: Callable[[], object], timeout: float = 120,
     raise Failure(f"timed out waiting until {what}{reason}")
 
 
+def timer(duration: float) -> Callable[[], bool]:
+    """Returns a function that tells whether the duration has passed."""
+    end: float = time.monotonic() + duration
+    return lambda: time.monotonic() >= end
+
+
 def seconds(job: Callable[[], object]) -> float:
     began = time.monotonic()
     job()

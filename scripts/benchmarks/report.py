@@ -51,10 +51,23 @@ class Column:
         print(f"{time.strftime('%X')} {self.title}: {text}", file=sys.stderr, flush=True)
 
 
+def ratios(table: dict[str, Column]) -> dict[str, Column]:
+    """Divides the medians of the first column by those of each other column."""
+    (_, first), *others = table.items()
+    result: dict[str, Column] = {}
+    for name, other in others:
+        column: Column = result.setdefault(f"relative to {name}", Column(name))
+        for row in first.rows.keys() & other.rows.keys():
+            if 0 < (base := statistics.median(other.rows[row])) < UNFINISHED:
+                column.rows[row] = [statistics.median(first.rows[row]) / base]
+    return result
+
+
 class Report:
     """When its block ends, prints the tables, also after Ctrl-C. Exits with status 1 if a part has failed."""
 
-    def __init__(self) -> None:
+    def __init__(self, shows_ratios: bool = False) -> None:
+        self._shows_ratios: bool = shows_ratios
         self._tables: dict[str, dict[str, Column]] = {}
 
     def column(self, table: str, name: str) -> Column:
@@ -66,6 +79,8 @@ class Report:
     def __exit__(self, error: type[BaseException] | None, *_: object) -> None:
         failures: list[str] = []
         for title, table in self._tables.items():
+            if self._shows_ratios:
+                table.update(ratios(table))
             columns = table.values()
             print(f"\n| {title} | {' | '.join(table)} |\n|{' --- |' * (len(table) + 1)}")
             for row in dict.fromkeys(row for column in columns for row in column.rows):

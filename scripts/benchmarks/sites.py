@@ -11,6 +11,9 @@ from .links import Line, Port, connected, tun_device
 from .network import Network
 from .programs import Failure, run
 
+# The benchmark's own end of the link to `lan_site`.
+LAN: Network = Network("198.18.0.1", "198.18.0.1")
+
 
 class Site:
     def __init__(self, number: int, pid: int) -> None:
@@ -35,7 +38,13 @@ class Site:
 
     def sent_bytes(self) -> int:
         """Includes all headers, and packets that a router has dropped."""
-        return int(Path(f"/proc/{self._pid}/net/dev").read_text().split("wan:")[1].split()[8])
+        return self._counter(8)
+
+    def received_bytes(self) -> int:
+        return self._counter(0)
+
+    def _counter(self, index: int) -> int:
+        return int(Path(f"/proc/{self._pid}/net/dev").read_text().split("wan:")[1].split()[index])
 
     def _ip(self, command: str) -> None:
         run(*self.network.enter, "ip", *command.split())
@@ -62,6 +71,17 @@ def internet(lines: Sequence[Line], mtu: int) -> Iterator[Internet]:
             site.attach(mtu)
             sites.append(site)
         yield Internet(sites, stack.enter_context(connected(ports)))
+
+
+@contextmanager
+def lan_site() -> Iterator[Site]:
+    """A site that reaches `LAN` directly, without a process that relays packets."""
+    with _namespace() as pid:
+        run("ip", "link", "add", "lan", "up", "type", "veth", "peer", "name", "wan")
+        run("ip", "address", "add", f"{LAN.listen}/16", "dev", "lan")
+        site: Site = Site(1, pid)
+        site.attach(mtu=1500)
+        yield site
 
 
 @contextmanager

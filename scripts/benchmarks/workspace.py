@@ -26,6 +26,16 @@ def common_options(description: str | None, parts: Sequence[str]) -> argparse.Ar
     return parser
 
 
+def add_former_option(parser: argparse.ArgumentParser) -> None:
+    def release(text: str) -> tuple[str, Path]:
+        name, _, folder = text.rpartition("=")
+        return name or folder, Path(folder)
+
+    parser.add_argument(
+        "--former", nargs="*", type=release, default=[], metavar="[NAME=]DIR", help="programs of former releases"
+    )
+
+
 def isolate() -> None:
     """Restarts this program with its own network, mounts and processes, which all end with it.
 

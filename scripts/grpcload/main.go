@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // grpcload calls another process of itself, or a btnode, by grpc-go over mutual TLS, and prints one JSON document about
-// it. btbench runs both. scripts/install-grpc compiles it, with Debian's package of grpc-go.
+// it. The benchmarks run both. scripts/install-grpc compiles it, with Debian's package of grpc-go.
 package main
 
 import (
@@ -9,6 +9,7 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/binary"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 	"io/ioutil"
 	"net"
 	"os"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -27,6 +29,8 @@ const (
 	// About what a read of one sector sends, and what it gets.
 	questionByteCount = 32
 	answerByteCount   = 4096
+	// Large files travel in messages of this size, as from a node.
+	chunkByteCount = 128 << 10
 
 	method = "/bench.Blocks/Read"
 	// The smallest call there is.
@@ -48,12 +52,13 @@ func main() {
 	plainAddress := flag.String("plain-address", "", "host:port at which to serve without TLS, too")
 	scope := flag.String("scope", "", "of an exposed server")
 	service := flag.String("service", "", "the name of an exposed server")
-	operation := flag.String("operation", "serve", "serve; call, small; and of a btnode: health, stat, read, download, upload")
-	size := flag.Int("size", 0, "of the file to upload")
+	operation := flag.String("operation", "serve", "serve; call, small; and of a btnode: health, stat, read, write, download, upload")
+	size := flag.Int("size", 0, "of the file to upload or serve")
 	name := flag.String("name", "", "of the process in TLS, where that is not its address")
-	path := flag.String("path", "", "of a file")
+	path := flag.String("path", "", "of a file; for write, of the directory for the new files")
 	inFlight := flag.Int("in-flight", 1, "calls at the same time")
 	milliseconds := flag.Int("milliseconds", 2000, "how long")
+	calls := flag.Int64("calls", 0, "make exactly this many calls, without a warm-up or a time limit")
 	authority := flag.String("ca", "", "the certificate that both sides are trusted by; none to call without TLS")
 	certificate := flag.String("certificate", "", "of this process")
 	key := flag.String("key", "", "of this process")
@@ -62,22 +67,22 @@ func main() {
 	if *operation == "serve" {
 		security, err := security(*authority, *certificate, *key, *name)
 		check(err)
-		serve(*address, grpc.Creds(security))
+		serve(*address, *size, grpc.Creds(security))
 		if *plainAddress != "" {
-			serve(*plainAddress)
+			serve(*plainAddress, *size)
 		}
 		fmt.Println("ready")
 		select {}
 	}
-	// Paths are short enough for a length of one byte.
-	question := append([]byte{10, byte(len(*path))}, *path...)
+	question := field(1, []byte(*path))
 	load := map[string]load{
 		"call":  {method: method, question: noise(questionByteCount), answerByteCount: answerByteCount},
 		"small": {method: smallMethod}, "health": {method: "/grpc.health.v1.Health/Check"},
 		"stat":     {method: "/blocktree.v1.FilesystemService/Stat", question: question},
 		"read":     {method: "/blocktree.v1.FilesystemService/Read", question: question, isStream: true, answerByteCount: answerByteCount},
 		"download": {method: "/blocktree.v1.FilesystemService/Read", question: question, isStream: true},
-		"upload":   {method: "/blocktree.v1.FilesystemService/Write", question: header(question), uploadByteCount: *size},
+		"upload":   {method: "/blocktree.v1.FilesystemService/Write", question: header(*path, modeReplace), uploadByteCount: *size},
+		"write":    {method: "/blocktree.v1.FilesystemService/Write", question: field(2, noise(answerByteCount)), directory: *path},
 	}[*operation]
 	if load.method == "" {
 		check(fmt.Errorf("there is no operation %q", *operation))
@@ -93,12 +98,23 @@ func main() {
 		transport = grpc.WithTransportCredentials(security)
 	}
 	isTransfer := *operation == "download" || *operation == "upload"
-	check(run(*address, transport, load, *inFlight, time.Duration(*milliseconds)*time.Millisecond, isTransfer))
+	check(run(*address, transport, load, *inFlight, *calls, time.Duration(*milliseconds)*time.Millisecond, isTransfer))
 }
 
-// header returns the first message of a write that replaces a file. It takes the encoded path.
-func header(path []byte) []byte {
-	return append(append([]byte{10, byte(len(path) + 2)}, path...), 16, 1)
+// Values of the schema's WriteMode.
+const (
+	modeReplace = 1
+	modeCreate  = 2
+)
+
+// field encodes a protobuf field that holds bytes, a string or a message.
+func field(number byte, value []byte) []byte {
+	return append(binary.AppendUvarint([]byte{number<<3 | 2}, uint64(len(value))), value...)
+}
+
+// header returns the first message of a write.
+func header(path string, mode byte) []byte {
+	return field(1, append(field(1, []byte(path)), 16, mode))
 }
 
 // A kind of call. Messages are bytes, so that decoding them takes the same for all.
@@ -110,6 +126,8 @@ type load struct {
 	// An answer has at least so many bytes.
 	answerByteCount int
 	uploadByteCount int
+	// If set, each call creates a file here, and question is the encoded data.
+	directory string
 }
 
 // upload returns the number of bytes that were stored.
@@ -118,11 +136,12 @@ func (l load) upload(connection *grpc.ClientConn) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	const pieceByteCount = 128 << 10
-	// The field data, with that length.
-	piece := append([]byte{18, 0x80, 0x80, 8}, noise(pieceByteCount)...)
+	var piece []byte
+	if l.uploadByteCount > 0 {
+		piece = field(2, noise(chunkByteCount))
+	}
 	count := 0
-	for err = stream.SendMsg(&l.question); err == nil && count < l.uploadByteCount; count += pieceByteCount {
+	for err = stream.SendMsg(&l.question); err == nil && count < l.uploadByteCount; count += chunkByteCount {
 		err = stream.SendMsg(&piece)
 	}
 	// RecvMsg returns the cause of any failure.
@@ -133,6 +152,10 @@ func (l load) upload(connection *grpc.ClientConn) (int, error) {
 
 // call returns the number of bytes in the answer.
 func (l load) call(connection *grpc.ClientConn) (int, error) {
+	if l.directory != "" {
+		l.question = append(header(fmt.Sprintf("%s/%x", l.directory, noise(8)), modeCreate), l.question...)
+		return l.upload(connection)
+	}
 	if l.uploadByteCount > 0 {
 		return l.upload(connection)
 	}
@@ -175,7 +198,7 @@ func (plain) Name() string   { return "proto" }
 func (plain) String() string { return "proto" }
 
 // Starts a server, which answers until the process is killed.
-func serve(address string, options ...grpc.ServerOption) {
+func serve(address string, fileByteCount int, options ...grpc.ServerOption) {
 	answering := func(answer []byte) func(
 		interface{}, context.Context, func(interface{}) error, grpc.UnaryServerInterceptor) (interface{}, error) {
 		return func(_ interface{}, _ context.Context, decode func(interface{}) error, _ grpc.UnaryServerInterceptor) (
@@ -196,13 +219,27 @@ func serve(address string, options ...grpc.ServerOption) {
 			{MethodName: "Check", Handler: answering(nil)},
 		},
 	}, nil)
+	chunk := field(2, noise(chunkByteCount))
+	read := func(_ interface{}, stream grpc.ServerStream) error {
+		var question []byte
+		err := stream.RecvMsg(&question)
+		for sent := 0; err == nil && sent < fileByteCount; sent += chunkByteCount {
+			err = stream.SendMsg(&chunk)
+		}
+		return err
+	}
+	server.RegisterService(&grpc.ServiceDesc{
+		ServiceName: "blocktree.v1.FilesystemService",
+		HandlerType: (*interface{})(nil),
+		Streams:     []grpc.StreamDesc{{StreamName: "Read", Handler: read, ServerStreams: true}},
+	}, nil)
 	listener, err := net.Listen("tcp", address)
 	check(err)
 	go func() { check(server.Serve(listener)) }()
 }
 
 func run(
-	address string, transport grpc.DialOption, load load, inFlight int, duration time.Duration,
+	address string, transport grpc.DialOption, load load, inFlight int, calls int64, duration time.Duration,
 	isTransfer bool) error {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
@@ -219,29 +256,38 @@ func run(
 		}
 		return json.NewEncoder(os.Stdout).Encode(result{Count: count, Seconds: time.Since(start).Seconds()})
 	}
-	if _, err := call(connection, load, inFlight, warmUp); err != nil {
-		return err
+	proceeds := func() bool { return atomic.AddInt64(&calls, -1) >= 0 }
+	if calls == 0 {
+		if _, err := call(connection, load, inFlight, during(warmUp)); err != nil {
+			return err
+		}
+		proceeds = during(duration)
 	}
 	start = time.Now()
-	count, err := call(connection, load, inFlight, duration)
+	count, err := call(connection, load, inFlight, proceeds)
 	if err != nil {
 		return err
 	}
 	return json.NewEncoder(os.Stdout).Encode(result{Count: count, Seconds: time.Since(start).Seconds()})
 }
 
+// during returns a function that is true until the duration has passed.
+func during(duration time.Duration) func() bool {
+	end := time.Now().Add(duration)
+	return func() bool { return time.Now().Before(end) }
+}
+
 // A closed loop: each of those in flight calls again when it has its answer.
-func call(connection *grpc.ClientConn, load load, inFlight int, duration time.Duration) (int, error) {
+func call(connection *grpc.ClientConn, load load, inFlight int, proceeds func() bool) (int, error) {
 	type outcome struct {
 		count int
 		err   error
 	}
 	outcomes := make(chan outcome)
-	end := time.Now().Add(duration)
 	for worker := 0; worker < inFlight; worker++ {
 		go func() {
 			var own outcome
-			for own.err == nil && time.Now().Before(end) {
+			for own.err == nil && proceeds() {
 				byteCount := 0
 				byteCount, own.err = load.call(connection)
 				if own.err == nil && byteCount < load.answerByteCount {

@@ -61,10 +61,11 @@ struct BenchCommandTests {
   }
 
   @Test(
-    "the benchmarks of everyday work and upkeep print their tables, and leave nothing behind", .soak,
+    "the benchmarks of everyday work, efficiency and upkeep print their tables, and leave nothing behind", .soak,
     .needs("user-namespaces"),
     arguments: [
-      ("everyday --only local wait --jobs trees large --peers --files 20 --mib 16", "| get -r, files/s |"),
+      ("everyday --only local turns --jobs trees large --peers --files 20 --mib 16", "| get -r, files/s |"),
+      ("efficiency --only cp copies slow-wait --mib 16", "| copies of each uploaded byte at the leader |"),
       ("upkeep --only start backup catch-up --sizes 4:100 --missed 1", "| catch-up: sent, MiB |"),
     ])
   func scripts(command: String, row: String) async throws {

@@ -15,7 +15,6 @@ struct NodeBench: Bench {
   func comparisons(of figures: Figures) -> [SystemComparison] {
     let files = TLSBaseline.cipherSuites.map { SystemComparison.ReferenceFigure(name: "nginx", figure: $0.name) }
     return Self.smallCallComparisons + [
-      SystemComparison("a Go client: large file, read", "go.download", beside: files),
       SystemComparison("start of btrpc", CommandStartBench.figureName),
       SystemComparison("one process: large file, written", "transfer.write"),
       SystemComparison("one process: large file, read", "transfer.read", beside: files),
