@@ -198,9 +198,17 @@ extension BlocktreeError {
   /// Whether a retry can succeed soon without any other change.
   package var isTransient: Bool { self.retry != .never && (self.code == .unavailable || self.reason == .busy) }
 
-  /// Whether the request certainly was not carried out.
+  /// This error, for a change that an earlier attempt may have made.
+  var afterLostAnswer: BlocktreeError {
+    var error: BlocktreeError = self
+    if !self.mayBeDone { error.followsLostAnswer = true }
+    return error
+  }
+
+  /// Whether the request certainly was not carried out, by any of its attempts.
   package var hadNoEffect: Bool {
-    switch self.reason {
+    if self.followsLostAnswer { return false }
+    return switch self.reason {
     case .busy, .notLeader, .staleIncarnation, .redirected, .parentUnreachable, .generationFrozen, .callNotBegun: true
     default: false
     }

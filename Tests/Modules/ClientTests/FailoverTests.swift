@@ -219,6 +219,32 @@ struct FailoverTests {
     }
   }
 
+  @Test("A change whose answer was lost may be done, although its retry had no effect", arguments: [false, true])
+  func declinedRetry(isUpload: Bool) async throws {
+    try await MockCluster.run(1) { cluster in
+      cluster.state.withLock { $0.losesParentAfterApplying = true }
+      try await withDirectory { directory in
+        let local: String = try self.write(Self.content, "local", in: directory)
+        try await cluster.withClient(knowing: [0]) { client in
+          func change() async throws {
+            if isUpload {
+              _ = try await client.upload(fromFile: local, to: "/a")
+            } else {
+              try await client.makeDirectory("/a")
+            }
+          }
+          let error = await #expect(throws: BlocktreeError.self) { try await change() }
+          #expect(error?.reason == .parentUnreachable)
+          #expect(error?.mayBeDone == true)
+          #expect(error?.hadNoEffect == false)
+          let next = await #expect(throws: BlocktreeError.self) { try await client.makeDirectory("/b") }
+          #expect(next?.hadNoEffect == true)
+        }
+      }
+      #expect(cluster.state.withLock { $0.appliedCount } == 1)
+    }
+  }
+
   @Test("A call fails at its timeout if no leader is elected")
   func leaderless() async throws {
     try await MockCluster.run(2) { cluster in

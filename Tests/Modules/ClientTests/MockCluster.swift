@@ -130,6 +130,8 @@ final class MockCluster: Sendable {
     var forgetsWhenDying = false
     /// The outcome of the next directory's creation: the leader dies before it answers, and the retry is refused.
     var lateAttempt: LateAttempt?
+    /// Whether the answer to the first change is lost, and all later calls fail with PARENT_UNREACHABLE.
+    var losesParentAfterApplying: Bool = false
     var cancelledOperations: [Blocktree_V1_OperationId] = []
     /// The headers of all received uploads.
     var uploadHeaders: [Blocktree_V1_WriteHeader] = []
@@ -348,6 +350,9 @@ final class MockCluster: Sendable {
       state.askedPaths.append(path)
       defer { state.frozenCount = max(0, state.frozenCount - 1) }
       return (state.redirect?(path), state.frozenCount > 0)
+    }
+    if self.state.withLock({ $0.losesParentAfterApplying && $0.appliedCount > 0 }) {
+      throw Declined(reason: "PARENT_UNREACHABLE")
     }
     if isFrozen { throw Declined(reason: "GENERATION_FROZEN", retryDelay: .milliseconds(20)) }
     guard let redirect else { return }
@@ -633,6 +638,9 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
   }
 
   private func dieAfterApplyingIfPrepared() async throws {
+    if self.cluster.state.withLock({ $0.losesParentAfterApplying }) {
+      throw RPCError(code: .unavailable, message: "Stream unexpectedly closed.")
+    }
     let dies = self.cluster.state.withLock { state in
       defer { state.diesAfterApplying = false }
       if state.diesAfterApplying {

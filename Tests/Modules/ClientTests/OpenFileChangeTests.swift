@@ -138,9 +138,10 @@ struct OpenFileChangeTests {
         try await client.withOpenFile("/file", writes: true) { file in
           _ = try await file.write(Array("one ".utf8), at: nil)
           cluster.state.withLock { $0.diesAfterApplying = true }
-          await #expect(throws: BlocktreeError.self) {
+          let error = await #expect(throws: BlocktreeError.self) {
             try await file.write(Array("two ".utf8), at: nil, as: change)
           }
+          #expect(error?.mayBeDone == true)
         }
         try await client.withOpenFile("/file", writes: true) { file in
           #expect(file.address.hasPrefix("/node2@"))

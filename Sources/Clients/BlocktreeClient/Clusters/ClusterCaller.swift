@@ -234,6 +234,11 @@ struct ClusterCallState {
   var canRetryWithNewID = false
   /// The process asked last.
   var lastAskedProcess: TreePath?
+
+  /// The error for the caller. The last attempt's error says nothing about an earlier attempt without an answer.
+  func finalError(_ last: BlocktreeError) -> BlocktreeError {
+    self.isMutation && self.mayHaveTakenEffect && !self.wasCancelled ? last.afterLostAnswer : last
+  }
 }
 
 extension NodeConnection {

@@ -59,7 +59,10 @@ extension OpenFile {
         }
         guard failure.isTransient, isRepeatable || !wasSent || failure.hadNoEffect,
           .now + Self.retryPause < (failure.reason == .busy ? busyDeadline : deadline)
-        else { throw failure.concernsOnlyLastAttempt ? doubt ?? failure : failure }
+        else {
+          guard let doubt else { throw failure }
+          throw (failure.concernsOnlyLastAttempt ? doubt : failure).afterLostAnswer
+        }
         if isChange, wasSent, !failure.hadNoEffect { doubt = failure }
         try await Task.sleep(for: failure.retryDelay ?? Self.retryPause)
       }

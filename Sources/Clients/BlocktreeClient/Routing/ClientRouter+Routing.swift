@@ -173,9 +173,8 @@ extension ClientRouter {
       if search.failed(step) { return }
     }
     let named = search.path == search.original ? error : error.reportingPath(search.original, insteadOf: search.path)
-    var failure = attempt.clusterCallState.isUnreachable ? named.unreachable(of: attempt.cluster.home) : named
-    if mayBeDone, !attempt.clusterCallState.wasCancelled { failure.followsLostAnswer = true }
-    throw failure
+    let failure = attempt.clusterCallState.isUnreachable ? named.unreachable(of: attempt.cluster.home) : named
+    throw attempt.clusterCallState.finalError(failure)
   }
 
   /// Makes a call whose request the client cannot interpret, and follows redirects.

@@ -85,7 +85,9 @@ struct StreamedWrite: Sendable {
       {
         await self.cancel(at: last.cluster, last.path)
       }
-      throw (error as? FinalError)?.error ?? error
+      let cause: any Error = (error as? FinalError)?.error ?? error
+      guard let last, let failure = cause as? BlocktreeError, self.sender.state.hasSentAll else { throw cause }
+      throw last.clusterCallState.finalError(failure)
     }
   }
 
