@@ -76,6 +76,19 @@ struct TaskTableTests {
     }
   }
 
+  @Test("A task does not start before the call that stores it has prepared it")
+  func prepared() {
+    let table: TaskTable = TaskTable()
+    let record: TaskRecord = self.record(1, of: nil, removing: "/ann")
+    #expect(table.reserve(record, .unlimited))
+    table.noteLoaded(record)
+    #expect(table.startNext() == nil)
+    let task: TaskProgress = table.note(record) { $0.stop() }
+    #expect(table.startNext() == nil)
+    task.resume()
+    #expect(table.startNext()?.record == record)
+  }
+
   @Test("Principals take turns, revocations go first, and the number of running tasks is limited")
   func turns() throws {
     let table = TaskTable()

@@ -52,8 +52,8 @@ extension KeyRotation {
       principal: principal, keyID: keyID, successor: successor, keysOnly: keysOnly || isLogin)
     // Store the task first, so that it survives a crash, but do not run it until the file is removed. After a crash,
     // the task waits while the credential exists, and finally ends without doing anything.
-    let task = try await self.tasks.beginTask(.rekey, self.core.home.path, self.core.home.fileID, withdrawing: holder)
-    task.stop()
+    let task = try await self.tasks.beginTask(
+      .rekey, self.core.home.path, self.core.home.fileID, withdrawing: holder, isStopped: true)
     do throws(FilesystemError) { try await remove() } catch {
       // If it is unknown whether the file was removed, the task finds out.
       if error.provesNothingChanged, let present = try? await self.validCredentialFile(at: principal),

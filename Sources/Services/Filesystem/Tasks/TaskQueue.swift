@@ -22,10 +22,12 @@ package struct TaskQueue: Sendable {
   ///   - reason: decides how much of the limit for tasks this one may use.
   ///   - holder: the principal whose credential is being removed. Such tasks ignore the limit.
   ///   - generation: for a drain, the generation from which to take the directory back.
+  ///   - isStopped: whether the task must wait for ``TaskProgress/resume()``.
   /// - Throws: `limitReached` when there are too many tasks, or too many of one principal.
   func beginTask(
     _ kind: TaskRecord.Kind, _ path: TreePath, _ file: FileID, for reason: TaskReason = .cluster,
-    withdrawing holder: TaskRecord.RevokedPrincipal? = nil, from generation: Generation? = nil
+    withdrawing holder: TaskRecord.RevokedPrincipal? = nil, from generation: Generation? = nil,
+    isStopped: Bool = false
   ) async throws(FilesystemError) -> TaskProgress {
     let member = try await self.core.requireMember()
     let present = self.unfinishedTasks()
@@ -38,6 +40,7 @@ package struct TaskQueue: Sendable {
         )
       }), open.requestAnotherRun()
     {
+      if isStopped { open.stop() }
       return open
     }
     let record = TaskRecord(
@@ -60,9 +63,11 @@ package struct TaskQueue: Sendable {
       self.table.releaseReservation(record)
       throw error
     }
-    let progress: TaskProgress = self.table.note(record)
-    if member.isLeading { progress.updateRekeyMemory { $0.maySkipWalk = true } }
-    return progress
+    let isLeading: Bool = member.isLeading
+    return self.table.note(record) { progress in
+      if isStopped { progress.stop() }
+      progress.updateRekeyMemory { $0.maySkipWalk = isLeading }
+    }
   }
 
   private func taskQuota(for reason: TaskReason) async -> TaskTable.TaskQuota {
@@ -96,7 +101,7 @@ package struct TaskQueue: Sendable {
   /// Reads all stored tasks. Skips those that cannot be read now.
   func loadTasks() {
     for (id, bytes) in (try? self.core.member?.tasks.all()) ?? [:] {
-      if let record = try? TaskRecord(id: id, bytes: bytes) { _ = self.table.note(record) }
+      if let record = try? TaskRecord(id: id, bytes: bytes) { self.table.noteLoaded(record) }
     }
   }
 

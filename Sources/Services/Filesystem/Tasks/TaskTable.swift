@@ -37,14 +37,22 @@ final class TaskTable: Sendable {
   private let state = Mutex(State())
 
   /// Adds a stored task, and returns its progress.
-  func note(_ record: TaskRecord) -> TaskProgress {
+  ///
+  /// - Parameter prepare: called for a new task, before it can start.
+  func note(_ record: TaskRecord, prepare: @Sendable (TaskProgress) -> Void = { _ in }) -> TaskProgress {
     self.state.withLock { state in
       state.recordsBeingStored[record.id] = nil
       if let known = state.open[record.id] ?? state.ended.first(where: { $0.record.id == record.id }) { return known }
       let progress = TaskProgress(record)
+      prepare(progress)
       state.open[record.id] = progress
       return progress
     }
+  }
+
+  /// Adds a task that was read from the store, unless the call that stores it is about to prepare and add it.
+  func noteLoaded(_ record: TaskRecord) {
+    if self.state.withLock({ $0.recordsBeingStored[record.id] == nil }) { _ = self.note(record) }
   }
 
   /// Reserves room for a task until `note` or ``releaseReservation(_:)`` is called; false when there is none.
