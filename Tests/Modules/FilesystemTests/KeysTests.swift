@@ -503,6 +503,19 @@ struct FileKeyTests {
     }
   }
 
+  @Test("A waiting removal names the silent site")
+  func removalNamesSilentSite() async throws {
+    try await DelegatedSite.with(services: [.sector]) { site in
+      let root = site.rootFilesystem
+      try await root.add(site.domain.principal(.user, "/ann"))
+      try await root.remove("/ann")
+      site.siteGate.cutOff()
+      let task: TaskProgress = try #require(root.tasks.startNext())
+      await root.runDueTasks(from: task)
+      #expect(task.figures.problem == "The cluster that stores /site does not answer.")
+    }
+  }
+
   @Test("A user who is removed at a site loses the keys outside it, once the parent can be told")
   func removalAtSite() async throws {
     try await DelegatedSite.with { site in

@@ -23,6 +23,7 @@ struct RekeyPlan: Sendable {
     let maySkipWalk: Bool = memory.maySkipWalk && core.member.map(KeyUse.isComplete) == true
     let key: Digest32? = maySkipWalk ? progress.record.revokedPrincipal?.keyID : nil
     guard key != nil || !memory.missed.isEmpty else {
+      progress.updateRekeyMemory { $0.silentSite = nil }
       (self.step, self.silence) = (.walk, nil)
       return
     }
@@ -44,7 +45,7 @@ struct RekeyPlan: Sendable {
     } else {
       self.step = memory.missed.isSubset(of: survey.silent.keys) ? .wait : .walk
     }
-    progress.updateRekeyMemory { $0.settled = survey.settled }
+    progress.updateRekeyMemory { ($0.settled, $0.silentSite) = (survey.settled, survey.silent.values.min()) }
   }
 }
 

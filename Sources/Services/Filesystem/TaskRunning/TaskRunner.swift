@@ -57,7 +57,11 @@ package struct TaskRunner: Sendable {
       if progress.endRun() { return }
       try await self.tasks.end(progress, .finished, problem)
     } catch {
-      progress.retryLater(error.status.message)
+      var problem: String = error.status.message
+      if error.isOutage, let site = progress.rekeyMemory.silentSite {
+        problem = "The cluster that stores \(site) does not answer."
+      }
+      progress.retryLater(problem)
     }
   }
 

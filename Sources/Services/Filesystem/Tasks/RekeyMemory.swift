@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
+internal import Trust
 
 /// The state that a rekey task keeps between its runs on one leader.
 struct RekeyMemory: Sendable {
@@ -9,6 +10,8 @@ struct RekeyMemory: Sendable {
   var maySkipWalk: Bool = false
   /// The clusters that need not be asked again.
   var settled: Set<Generation> = []
+  /// The first directory whose cluster has not answered the last survey.
+  var silentSite: TreePath?
   /// The clusters that the last walk could not reach, if that was its only failure.
   var missed: Set<Generation> = []
   /// The problems that the work in the home has left; nil until that work is complete.
