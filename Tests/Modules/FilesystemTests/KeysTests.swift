@@ -516,6 +516,23 @@ struct FileKeyTests {
     }
   }
 
+  @Test("A removal's walk spares a principal that has a credential for the same key again")
+  func removalSparesReturnedPrincipal() async throws {
+    try await withBob { _, filesystem, _ in
+      try await filesystem.makeDirectory("/docs")
+      try await filesystem.grantKey("/docs")
+      let readcaps = try await filesystem.record("/docs").attributes.part.readcaps
+      let holder = TaskRecord.RevokedPrincipal(principal: bob, keyID: readcaps.first?.recipientKeyID)
+      let task = TaskRecord(kind: .rekey, path: path("/"), file: .rootDirectory, holder: holder, started: 1)
+      var run: RekeyRun = RekeyRun(keys: filesystem.parts.keys, progress: TaskProgress(task))
+      try await run.revokeReadcaps(holder, from: .rootDirectory)
+      #expect(try await filesystem.record("/docs").attributes.part.readcaps.count == 1)
+      try await filesystem.remove("/people/bob")
+      try await run.revokeReadcaps(holder, from: .rootDirectory)
+      #expect(try await filesystem.record("/docs").attributes.part.readcaps.isEmpty)
+    }
+  }
+
   @Test("A user who is removed at a site loses the keys outside it, once the parent can be told")
   func removalAtSite() async throws {
     try await DelegatedSite.with { site in

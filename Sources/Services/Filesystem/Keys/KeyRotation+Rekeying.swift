@@ -14,13 +14,10 @@ extension KeyRotation {
     // Resolve the path only to register the clusters on the way.
     _ = try? await self.core.resolvedPath(
       of: task.path, for: .principal(self.core.identity.path), follow: false, entersLastEvenIfDelegated: true)
-    if let holder = task.revokedPrincipal {
-      let present = try await self.validCredentialFile(at: holder.principal)?.claims.agreementKey
-      if let present, holder.keyID.map({ $0 == Digest32(sha256: present.x963Representation) }) ?? true {
-        // The credential still exists: it is about to be removed, or the removal has failed.
-        guard self.core.now() - task.started > Self.credentialRemovalTimeout else { throw .contended }
-        return ""
-      }
+    if let holder = task.revokedPrincipal, try await self.hasValidCredential(holder) {
+      // The credential still exists: it is about to be removed, or the removal has failed.
+      guard self.core.now() - task.started > Self.credentialRemovalTimeout else { throw .contended }
+      return ""
     }
     // A site that is cut off from the clusters above must still replace its own keys.
     let (reports, runCount): (RemovalReports, Int) = (RemovalReports(core: self.core), progress.requestedRunCount)
@@ -33,6 +30,14 @@ extension KeyRotation {
       throw reportFailure
     }
     return [result ?? "", reports.problem(of: progress)].filter { !$0.isEmpty }.joined(separator: "; ")
+  }
+
+  /// Whether a principal has a valid credential for the revoked key, or any credential if that key is unknown.
+  fileprivate func hasValidCredential(_ holder: TaskRecord.RevokedPrincipal) async throws(FilesystemError) -> Bool {
+    guard let present = try await self.validCredentialFile(at: holder.principal)?.claims.agreementKey else {
+      return false
+    }
+    return holder.keyID.map { $0 == Digest32(sha256: present.x963Representation) } ?? true
   }
 
   private func replaceKeys(_ task: TaskRecord, _ progress: TaskProgress) async throws(FilesystemError) -> String {
@@ -92,7 +97,7 @@ extension KeyRotation {
 }
 
 /// One run over all files of a task.
-private struct RekeyRun {
+struct RekeyRun {
   let keys: KeyRotation
   var filesystem: Filesystem { self.keys.core }
   let progress: TaskProgress
@@ -341,6 +346,8 @@ private struct RekeyRun {
       guard let record = try await run.filesystem.newestRecord(state.fileID),
         record.attributes.part.readcaps.contains(where: holder.has)
       else { return }
+      // The principal may have been added again with the same keys since this run began, and have a new readcap.
+      if holder.keyID != nil, try await run.keys.hasValidCredential(holder) { return }
       do throws(FilesystemError) { try await run.keys.revokeReadcaps(holder, from: state.fileID) } catch {
         // The parent cluster replaces the home's key, when it is told of the removal.
         guard case .redirected = error, state.fileID == run.filesystem.home.fileID,
