@@ -378,6 +378,13 @@ struct DiagnosisTests {
     self.expect(diagnosis, [(.warning, "the examination is incomplete: tasks were not checked")])
   }
 
+  @Test("A caller who may not see all directories is not told that all is well, and gets no failure")
+  func restricted() {
+    let diagnosis = Self.diagnosis((1...3).map { Self.process(Self.status($0)) }) { $0.isRestricted = true }
+    #expect(diagnosis.isWell)
+    #expect(diagnosis.lines.first == "No problems in the part that you may see: 3 processes in 1 cluster")
+  }
+
   @Test("A wrong clock is found if more than half of the clocks agree")
   func clocks() {
     func diagnosis(_ leads: Duration...) -> Diagnosis {

@@ -44,6 +44,18 @@ struct DoctorTests {
     }
   }
 
+  @Test("the doctor tells an ordinary user that it has examined only a part")
+  func ordinaryUser() async throws {
+    try await DaemonCluster.with(1) { cluster in
+      let profile: String = "\(cluster.profileDirectory)-ann"
+      try await cluster.btrpc("user", "add", "/ann", "--create-profile", profile)
+      try await eventually("the doctor says it") {
+        let end = try await Program.run("btrpc", ["--profile", profile, "doctor"])
+        return end.status == 0 && end.lines.first == "No problems in the part that you may see: 1 process in 1 cluster"
+      }
+    }
+  }
+
   @Test("the doctor names a job that keeps failing, until it succeeds")
   func failingJob() async throws {
     try await DaemonCluster.with(1) { cluster in

@@ -54,6 +54,8 @@ package struct Diagnosis: Sendable {
   package let clusterCount: Int
   /// Number of running background tasks.
   package let runningTaskCount: Int
+  /// Whether the caller may see only a part of the domain.
+  private let isRestricted: Bool
 
   package init(_ facts: DomainFacts) {
     let clusters = facts.clusters
@@ -75,6 +77,7 @@ package struct Diagnosis: Sendable {
       ($0.element.severity, $0.offset) < ($1.element.severity, $1.offset)
     }.map(\.element)
     self.answeringProcessCount = facts.processes.count { $0.examination != nil }
+    self.isRestricted = facts.isRestricted || facts.isAnonymous
     self.clusterCount = clusters.count
     self.runningTaskCount = facts.tasks?.count { !$0.isOver } ?? 0
   }
@@ -128,6 +131,7 @@ package struct Diagnosis: Sendable {
       finding.remedy += "; if the owner's profile is lost, make another"
       finding.command = "btrpc profile recover --root-key FILE --address HOST:PORT PROFILE"
     }
+    self.isRestricted = false
     self.findings = [finding]
     (self.answeringProcessCount, self.clusterCount, self.runningTaskCount) = (0, 0, 0)
   }
@@ -141,8 +145,9 @@ package struct Diagnosis: Sendable {
     if self.isWell {
       func counted(_ count: Int, _ one: String, _ many: String) -> String { "\(count) \(count == 1 ? one : many)" }
       let tasks = self.runningTaskCount == 0 ? "" : ", \(counted(self.runningTaskCount, "task", "tasks")) under way"
+      let verdict: String = self.isRestricted ? "No problems in the part that you may see" : "All is well"
       lines.append(
-        "All is well: \(counted(self.answeringProcessCount, "process", "processes")) in "
+        "\(verdict): \(counted(self.answeringProcessCount, "process", "processes")) in "
           + "\(counted(self.clusterCount, "cluster", "clusters"))\(tasks)")
     }
     for (index, finding) in self.findings.enumerated() {

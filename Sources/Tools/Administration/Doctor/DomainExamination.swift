@@ -94,6 +94,7 @@ package struct DomainExamination: Sendable {
     async let spaceLimits = ClusterListing.spaceLimits(in: directoriesWithLeader, self.client)
     async let deletions = ClusterListing.earlyDeletions(in: directoriesWithLeader, self.client)
     async let root: AccessReport? = directoriesWithLeader.isEmpty ? nil : try? self.client.access(to: "/")
+    async let isRestricted: Bool = directoriesWithLeader.isEmpty ? false : self.isRefusedAsRootOwner()
     let tasks = await ClusterListing.tasks(in: facts.clusters.map(\.directory), self.client)
     facts.tasks = tasks.items
     (facts.staleAddresses, facts.outdatedProcesses) = await (stale, outdated)
@@ -102,12 +103,25 @@ package struct DomainExamination: Sendable {
     facts.earlyDeletions = await deletions.items ?? []
     omissions += await spaceLimits.omissions + deletions.omissions + tasks.omissions
     facts.gaps = omissions
+    facts.isRestricted = await isRestricted
     if facts.isAnonymous {
       omissions.append("only reachability was checked, as processes tell more only to callers with a credential")
     } else if tasks.items == nil, tasks.omissions.isEmpty, !facts.clusters.isEmpty {
       omissions.append("background tasks were not checked, as only owners may see them")
     }
+    if facts.isRestricted { omissions.append("directories that you may not list were not searched for processes") }
     return Result(facts: facts, omissions: omissions)
+  }
+
+  /// Only the owner of `/` may list its tasks, and all directories. A search cannot tell other callers whether it has
+  /// missed a process, because that would reveal the contents of private directories.
+  private func isRefusedAsRootOwner() async -> Bool {
+    do {
+      _ = try await self.client.tasks(at: "/")
+      return false
+    } catch {
+      return (error as? BlocktreeError)?.code == .permissionDenied
+    }
   }
 
   /// Does not wait for a folder on a network disk that hangs.

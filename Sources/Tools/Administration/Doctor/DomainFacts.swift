@@ -89,6 +89,8 @@ package struct DomainFacts: Sendable {
   package var outdatedProcesses: [OutdatedProcess] = []
   /// Sentences about the checks that have failed.
   package var gaps: [String] = []
+  /// Whether the caller does not own `/`, so that private directories may hide processes.
+  package var isRestricted: Bool = false
   var keylessDirectories: [KeylessDirectory] = []
 
   package init(now: Timestamp, release: String, processes: [Process]) {

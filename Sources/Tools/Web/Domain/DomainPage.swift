@@ -45,7 +45,8 @@ package struct DomainView: Sendable {
         HTML("strong", [:], .text(Terminal.escaped(finding.problem))),
         HTML("div", [:], .text(Terminal.escaped(finding.remedy))), command ?? .none)
     }
-    let words = rows.isEmpty ? "All is well." : "Everything works, but there are recommendations:"
+    var words: String = rows.isEmpty ? "All is well." : "Everything works, but there are recommendations:"
+    if !self.status.omissions.isEmpty { words = "No problems in the part that you may see." }
     let well = self.status.isWell ? HTML("p", ["class": "well"], .text(words)) : .none
     return HTML(
       "section", ["aria-label": "Problems"], well,
