@@ -9,7 +9,7 @@ enum UncoveredClusters {
   private static let timeout: Duration = .seconds(2)
   private static let namedCountMax: Int = 5
 
-  /// Names the clusters directly below some directories, on standard error. Says nothing if they cannot be found.
+  /// Names the clusters below some directories, on standard error. Says nothing if they cannot be found.
   ///
   /// - Parameter advice: how to run the command for one of them.
   static func printNote(below directories: [TreePath], _ client: Client, advice: String) async {
@@ -22,6 +22,8 @@ enum UncoveredClusters {
     }
     sites.subtract(directories)
     if sites.isEmpty { return }
+    let nested: Set<TreePath> = (try? await search.run(from: sites.sorted()))?.delegated ?? []
+    sites.formUnion(nested.subtracting(directories))
     let names: String = sites.sorted().prefix(Self.namedCountMax).map(\.description).joined(separator: ", ")
     let rest: String = sites.count > Self.namedCountMax ? " and \(sites.count - Self.namedCountMax) more" : ""
     CommandOutput.printNote("this does not cover the \(sites.count == 1 ? "site" : "sites") \(names)\(rest); \(advice)")

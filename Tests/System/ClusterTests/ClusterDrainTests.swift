@@ -149,6 +149,10 @@ struct ClusterDrainTests {
       let site = try await cluster.add(1, to: "/site")
       try await cluster.withClient { _ = try await $0.makeDirectory("/site/lab") }
       let lab = try await cluster.add(1, to: "/site/lab")
+      try await eventually("df names both sites") {
+        let end = try await Program.run("btrpc", ["--profile", cluster.profileDirectory, "df"])
+        return end.errors.contains("the sites /site, /site/lab;")
+      }
       try await cluster.withClient { client in
         try await client.makeDirectory("/site/lab/d")
         let places = ["/site/file", "/site/lab/file", "/site/lab/d/file"]

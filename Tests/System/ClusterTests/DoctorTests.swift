@@ -111,6 +111,9 @@ struct DoctorTests {
       let page = "see docs/clusters.md#lose-one"
       let lost = "\(cluster.path(of: site[0])) does not answer: nothing listens at \(siteAddress)"
       try await Self.eventuallySays(cluster, status: 1, ["1. \(lost)", "   \(start)", "   \(page)"] + unkept)
+      let list = try await Program.run(
+        "btrpc", ["--profile", cluster.profileDirectory, "--json", "--timeout", "10", "process", "list"])
+      #expect(list.status == 1 && list.errors.contains(#""path":"/site""#), "\(list)")
 
       // Lose one of three members. The doctor warns of losing another one.
       let leader = try await cluster.leader()

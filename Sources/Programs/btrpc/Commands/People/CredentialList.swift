@@ -60,7 +60,11 @@ extension CredentialListing {
     let list: Result = try await self.list(below: directory ?? RemotePath(.root))
     try self.print(list.rows, json: json)
     for (path, error) in list.gaps {
-      CommandOutput.printNote("the list lacks this part: \(ErrorText.text(for: error))", about: path.text)
+      if json {
+        FailureOutput.print(PathFailure(path: path.text, error: error))
+      } else {
+        CommandOutput.printNote("the list lacks this part: \(ErrorText.text(for: error))", about: path.text)
+      }
     }
     if !list.gaps.isEmpty { throw ExitCode.failure }
   }
