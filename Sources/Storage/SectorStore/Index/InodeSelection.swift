@@ -14,8 +14,18 @@ package enum InodeSelection: Sendable {
     switch self {
     case .numbered(let numbers): numbers.contains(record.inode)
     case .withoutParents: record.parents.isEmpty
-    case .containing(let bytes, let numbers): numbers.contains(record.inode) && record.bytes.contains(bytes)
+    case .containing(let bytes, let numbers): numbers.contains(record.inode) && Self.has(bytes, in: record.bytes)
     case .directories: RecordUsage(record: record.bytes).isDirectory
     }
+  }
+
+  /// The standard library's search is not specialized, and would hold the store's lock for seconds.
+  private static func has(_ part: [UInt8], in bytes: [UInt8]) -> Bool {
+    guard let first = part.first else { return true }
+    guard part.count <= bytes.count else { return false }
+    for start in 0...(bytes.count - part.count) where bytes[start] == first {
+      if bytes[start..<start + part.count].elementsEqual(part) { return true }
+    }
+    return false
   }
 }
