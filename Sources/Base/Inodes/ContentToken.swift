@@ -11,11 +11,19 @@ package struct ContentToken: Hashable, Sendable, CustomStringConvertible {
   package static let textByteCountMax: Int = 64
   private static let byteCount: Int = 16
 
-  let bytes: [UInt8]
+  private struct Words: Hashable, BitwiseCopyable {
+    let first: UInt64
+    let second: UInt64
+  }
+
+  /// Each description of a file has a token, so it must not need an allocation.
+  private let words: Words
+
+  var bytes: [UInt8] { withUnsafeBytes(of: self.words) { Array($0) } }
 
   init?(bytes: some Collection<UInt8>) {
     guard bytes.count == Self.byteCount else { return nil }
-    self.bytes = Array(bytes)
+    self.words = Array(bytes).withUnsafeBytes { $0.loadUnaligned(as: Words.self) }
   }
 
   /// - Parameter credential: the bytes of a credential file, which are not in its content part.
@@ -31,19 +39,21 @@ package struct ContentToken: Hashable, Sendable, CustomStringConvertible {
       withUnsafeBytes(of: number.bigEndian) { input.append(contentsOf: $0) }
     }
     input += content.stableContentID
-    input += content.integrityRoot.bytes
-    for leaf in content.recordLeaves { input += leaf.digest.bytes }
+    content.integrityRoot.withUnsafeBytes { input.append(contentsOf: $0) }
+    for leaf in content.recordLeaves { leaf.digest.withUnsafeBytes { input.append(contentsOf: $0) } }
     input += content.inlineContent
     input += credential
-    self.bytes = Array(Digest32(sha256: input).bytes.prefix(Self.byteCount))
+    self.words = input.withUnsafeBytes { Digest32(hashing: $0) }.withUnsafeBytes { $0.loadUnaligned(as: Words.self) }
   }
 
   /// The text that clients get: hexadecimal digits.
   package var description: String {
     func digit(_ value: UInt8) -> UInt8 { value + (value < 10 ? UInt8(ascii: "0") : UInt8(ascii: "a") - 10) }
     return String(unsafeUninitializedCapacity: 2 * Self.byteCount) { text in
-      for (index, byte) in self.bytes.enumerated() {
-        (text[2 * index], text[2 * index + 1]) = (digit(byte >> 4), digit(byte & 15))
+      withUnsafeBytes(of: self.words) { bytes in
+        for (index, byte) in bytes.enumerated() {
+          (text[2 * index], text[2 * index + 1]) = (digit(byte >> 4), digit(byte & 15))
+        }
       }
       return 2 * Self.byteCount
     }

@@ -33,6 +33,14 @@ package struct FileKey: Sendable, Equatable, CustomStringConvertible, CustomRefl
   /// The secret itself, for sealing in a directory entry or a readcap.
   package var bytes: [UInt8] { self.symmetricKey.withUnsafeBytes { Array($0) } }
 
+  /// Takes constant time, like the slower comparison of `SymmetricKey`. Each step of a path lookup compares keys.
+  package static func == (left: FileKey, right: FileKey) -> Bool {
+    left.epoch == right.epoch
+      && left.symmetricKey.withUnsafeBytes { left in
+        right.symmetricKey.withUnsafeBytes { right in zip(left, right).reduce(0 as UInt8) { $0 | ($1.0 ^ $1.1) } == 0 }
+      }
+  }
+
   /// Does not contain the secret.
   package var description: String { "FileKey(epoch: \(self.epoch))" }
   package var customMirror: Mirror { Mirror(self, children: ["epoch": self.epoch]) }

@@ -37,6 +37,7 @@ package struct PathWalker: Sendable {
     self.top = top.components
     self.directory = self.top
     self.names = path.components.dropFirst(self.top.count)
+    if self.names.count > 2 { self.directory.reserveCapacity(self.names.endIndex) }
   }
 
   /// The number of directories between the top and the next name.

@@ -55,6 +55,8 @@ package struct PathComponent: Hashable, Comparable, Sendable, CustomStringConver
     left.bytes.lexicographicallyPrecedes(right.bytes)
   }
 
+  package func hash(into hasher: inout Hasher) { hasher.combine(name: self.bytes) }
+
   /// Checks all rules except UTF-8, which is cheaper to check once for a whole path.
   static func validate(_ bytes: ArraySlice<UInt8>) throws(PathError) {
     guard let first = bytes.first else { throw .emptyComponent }
@@ -90,26 +92,26 @@ package struct TreePath: Hashable, Comparable, Sendable, CustomStringConvertible
     guard let first = bytes.first else { throw .empty }
     guard first == slash else { throw .notAbsolute }
     guard bytes.count <= Self.byteCountMax else { throw .pathTooLong }
-    if bytes.count > 1 {
-      for component in Self.split(bytes) { try PathComponent.validate(component) }
-    }
+    try Self.forEachName(in: bytes) { name throws(PathError) in try PathComponent.validate(name) }
     guard knownUTF8 || String(validating: bytes, as: UTF8.self) != nil else { throw .notUTF8 }
     self.bytes = bytes
   }
 
   package init(_ components: some Sequence<PathComponent>) throws(PathError) {
-    var bytes: [UInt8] = []
-    for component in components {
-      bytes.append(slash)
-      bytes.append(contentsOf: component.bytes)
-    }
-    guard bytes.count <= Self.byteCountMax else { throw .pathTooLong }
-    self.bytes = bytes.isEmpty ? [slash] : bytes
+    self.init(found: Array(components))
+    guard self.bytes.count <= Self.byteCountMax else { throw .pathTooLong }
   }
 
   /// The path of a file that was found step by step, which may be longer than `byteCountMax`. Receivers refuse those.
-  package init(found components: some Sequence<PathComponent>) {
-    let bytes = components.reduce(into: [UInt8]()) { $0 += [slash] + $1.bytes }
+  package init(found components: [PathComponent], then last: PathComponent? = nil) {
+    var bytes: [UInt8] = []
+    bytes.reserveCapacity(components.reduce(1 + (last?.bytes.count ?? 0)) { $0 + 1 + $1.bytes.count })
+    func append(_ component: PathComponent) {
+      bytes.append(slash)
+      bytes.append(contentsOf: component.bytes)
+    }
+    for component in components { append(component) }
+    if let last { append(last) }
     self.bytes = bytes.isEmpty ? [slash] : bytes
   }
 
@@ -121,7 +123,11 @@ package struct TreePath: Hashable, Comparable, Sendable, CustomStringConvertible
 
   /// The names from the root down; empty for the root.
   package var components: [PathComponent] {
-    self.isRoot ? [] : Self.split(self.bytes).map { PathComponent(validated: Array($0)) }
+    guard !self.isRoot else { return [] }
+    var components: [PathComponent] = []
+    components.reserveCapacity(self.depth)
+    Self.forEachName(in: self.bytes) { components.append(PathComponent(validated: Array($0))) }
+    return components
   }
 
   /// Number of components; 0 for the root.
@@ -194,8 +200,26 @@ package struct TreePath: Hashable, Comparable, Sendable, CustomStringConvertible
     left.bytes.lexicographicallyPrecedes(right.bytes)
   }
 
-  private static func split(_ bytes: [UInt8]) -> [ArraySlice<UInt8>] {
-    bytes.dropFirst().split(separator: slash, omittingEmptySubsequences: false)
+  package func hash(into hasher: inout Hasher) { hasher.combine(name: self.bytes) }
+
+  /// Visits the names between the slashes, including empty ones.
+  private static func forEachName<Failure: Error>(
+    in bytes: [UInt8], _ body: (ArraySlice<UInt8>) throws(Failure) -> Void
+  ) throws(Failure) {
+    guard bytes.count > 1 else { return }
+    var start: Int = 1
+    for end in 1...bytes.count where end == bytes.count || bytes[end] == slash {
+      try body(bytes[start..<end])
+      start = end + 1
+    }
+  }
+}
+
+extension Hasher {
+  /// An array would be hashed byte by byte. No name contains the NUL that ends this one.
+  fileprivate mutating func combine(name: [UInt8]) {
+    name.withUnsafeBytes { self.combine(bytes: $0) }
+    self.combine(0 as UInt8)
   }
 }
 

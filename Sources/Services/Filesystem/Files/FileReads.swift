@@ -60,11 +60,19 @@ package struct FileReads: Sendable {
 /// Reads one version of a file. If this process stores the file, that version stays available as long as the reader
 /// exists. Otherwise, a read may throw `versionGone` after the file has changed.
 package struct FileReader: Sendable {
-  package private(set) var info: FileInfo
-  /// Nil if the process reads for itself.
-  private var use: FileUse?
+  /// A class, because each call copies its reader many times.
+  private final class Description: Sendable {
+    let info: FileInfo
+    /// Nil if the process reads for itself.
+    let use: FileUse?
+
+    init(_ info: FileInfo, _ use: FileUse?) { (self.info, self.use) = (info, use) }
+  }
+
+  package var info: FileInfo { self.description.info }
+  private var description: Description
   private let content: FileContentIO
-  private let part: ContentPart
+  private let signed: Signed<ContentPart>
   private let version: Version
   private let key: FileKey?
   private let credential: [UInt8]?
@@ -75,9 +83,9 @@ package struct FileReader: Sendable {
     _ known: InodeState.VerifiedVersion, _ info: FileInfo, key: FileKey?, content: FileContentIO,
     versionPin: any BestEffortPin
   ) {
-    self.info = info
+    self.description = Description(info, nil)
     self.content = content
-    self.part = known.record.content.part
+    self.signed = known.record.content
     self.version = known.record.version
     self.key = key
     self.credential = known.record.attributes.part.type == .credential ? known.record.credential : nil
@@ -88,14 +96,16 @@ package struct FileReader: Sendable {
   /// The reader for a caller.
   func serving(_ use: FileUse, _ access: PathAccess) -> FileReader {
     var reader: FileReader = self
-    (reader.use, reader.info) = (use, self.info.seen(by: use.caller, access))
+    reader.description = Description(self.info.seen(by: use.caller, access), use)
     return reader
   }
 
   /// Throws if a share no longer lets the caller read the file, even if it was moved, deleted or closed meanwhile.
   func requireSharePermission(in filesystem: Filesystem) async throws(FilesystemError) {
     var review = ShareReview(filesystem)
-    guard let use, let verdict = try? await review.verdict(on: use, lastInfo: self.info) else { return }
+    guard let use = self.description.use, let verdict = try? await review.verdict(on: use, lastInfo: self.info) else {
+      return
+    }
     guard verdict.permitted.contains(.read) else { throw .permissionDenied }
   }
 
@@ -108,7 +118,7 @@ package struct FileReader: Sendable {
     if self.tree.loadedNodeCount > 64 { self.tree.forgetUnchangedNodes() }
     do throws(FilesystemError) {
       return try await self.content.read(
-        offset..<end, of: self.part, tree: &self.tree, key: self.key, version: self.version)
+        offset..<end, of: self.signed.part, tree: &self.tree, key: self.key, version: self.version)
     } catch .sector(.notFound(let file)) {
       // The file may have been replaced. `NOT_FOUND` would tell the caller that the path is free.
       throw .sector(.versionGone(file, version: self.version, current: Version(0)))
@@ -130,7 +140,8 @@ package struct FileReader: Sendable {
   mutating func dataOrHoleExtent(at offset: UInt64) async throws(FilesystemError) -> FileContentIO.DataOrHoleExtent {
     // Skip the search if the file has no holes. Holes that an earlier release did not count are reported as data.
     guard self.info.holeBytes > 0 else { return .init(isHole: false, end: self.info.size, mayGoOn: false) }
-    return try await self.content.dataOrHoleExtent(at: offset, of: self.part, tree: &self.tree, version: self.version)
+    return try await self.content.dataOrHoleExtent(
+      at: offset, of: self.signed.part, tree: &self.tree, version: self.version)
   }
 
   /// A reader of this version; nil when the file was changed before the version could be pinned.

@@ -87,10 +87,11 @@ enum Retry {
   ) async throws(SectorError) -> Value {
     var pauses = RetryPauses.duringElection
     var hasTakenRetry = false
-    var start = ContinuousClock.now
+    var firstFailure: ContinuousClock.Instant?
     return try await Self.repeating(body) { error in
       // A distant member needs seconds to notice that its leader is gone.
-      if !hasTakenRetry { start = .now }
+      let start: ContinuousClock.Instant = firstFailure ?? .now
+      firstFailure = start
       guard case .notLeader = error, WriteForwardingVolume.waitsForLeader,
         let pause = pauses.next(elapsed: .now - start)
       else { return false }

@@ -5,9 +5,9 @@ internal import Trust
 
 /// The directories from a process's home to the current position of a path lookup.
 struct PathWalk: Sendable {
-  private(set) var directories: [InodeState]
+  private(set) var directories: [InodeState] = []
   /// Findings about each directory.
-  private var findings: [DirectoryFindings]
+  private var findings: [DirectoryFindings] = []
   private(set) var position: PathWalker
   /// Whether a redirect was put off until after the last "..", which its path cannot contain.
   var hasDeferredRedirect: Bool = false
@@ -33,10 +33,12 @@ struct PathWalk: Sendable {
   ///   - isUnlimited: whether the path may be longer than a `TreePath` normally allows.
   init(_ path: TreePath, root: InodeState, home: TreePath, access: PathAccess, isUnlimited: Bool = false) {
     self.allowsLongPaths = isUnlimited
-    self.findings = [DirectoryFindings(access: access)]
     self.homeDirectory = root
-    self.directories = [root]
     self.position = PathWalker(path, from: home)
+    self.findings.reserveCapacity(self.position.names.count)
+    self.findings.append(DirectoryFindings(access: access))
+    self.directories.reserveCapacity(self.position.names.count)
+    self.directories.append(root)
   }
 
   /// The names from the domain's root to the last directory. Symbolic links are resolved.
@@ -56,7 +58,12 @@ struct PathWalk: Sendable {
     if !self.findings.isEmpty { self.findings[self.findings.count - 1].isReadable = true }
   }
 
-  var records: [InodeRecord] { self.findings.compactMap(\.record) }
+  var records: [InodeRecord] {
+    var records: [InodeRecord] = []
+    records.reserveCapacity(self.findings.count)
+    for finding in self.findings { if let record = finding.record { records.append(record) } }
+    return records
+  }
 
   /// Whether the last directory, or one above it, was removed.
   var isInTrash: Bool { self.findings.last?.isInTrash ?? false }
@@ -113,8 +120,8 @@ struct PathWalk: Sendable {
 
   /// The path of the last directory, or of a name in it.
   func path(_ name: PathComponent? = nil) throws(FilesystemError) -> TreePath {
-    let components = self.walkedComponents + (name.map { [$0] } ?? [])
-    if self.allowsLongPaths { return TreePath(found: components) }
-    do { return try TreePath(components) } catch { throw .invalidPath(error) }
+    let path: TreePath = TreePath(found: self.walkedComponents, then: name)
+    guard self.allowsLongPaths || path.bytes.count <= TreePath.byteCountMax else { throw .invalidPath(.pathTooLong) }
+    return path
   }
 }
