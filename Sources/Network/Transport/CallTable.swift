@@ -1,14 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/// A service's calls that take one request. The transport serves them without the gRPC runtime, and a process can
-/// offer the unary ones as messages, too.
+/// A service's calls that the transport serves without the gRPC runtime: all that take one request, and its busiest
+/// streams. A process can offer the unary ones as messages, too.
 package protocol CallTable: SingleRequestMethodProvider {
   var unaryCalls: [UnaryCall] { get }
   var serverStreamingCalls: [SingleRequestMethod] { get }
+  var clientStreamingCalls: [StreamedRequestMethod] { get }
 }
 
 extension CallTable {
   package var serverStreamingCalls: [SingleRequestMethod] { [] }
+  package var clientStreamingCalls: [StreamedRequestMethod] { [] }
 
   package var singleRequestMethods: [SingleRequestMethod] { self.unaryCalls.map(\.method) + self.serverStreamingCalls }
 }

@@ -56,5 +56,5 @@ extension ServerContext {
   package var requiresLeader: Bool { self.origin?.requiresLeader ?? false }
 
   /// The caller, taken only from the verified certificate chain of the connection; anonymous without a chain.
-  package var caller: Caller { self.connection?.caller ?? .anonymous }
+  package var caller: Caller { self.origin?.connection.caller ?? .anonymous }
 }

@@ -19,6 +19,7 @@ struct SendMemoryTests {
     func popMessage() -> [UInt8]? { nil }
     func isQuickToDecode(_ message: [UInt8]) -> Bool { true }
     func send(_ message: [UInt8]) {}
+    func send(parts: [ArraySlice<UInt8>]) {}
     func flush(ifAtLeast byteCount: Int) {}
   }
 

@@ -128,7 +128,27 @@ struct PlainMessagesTests {
     let pieces = [0..<0, 0..<1, 3..<131, 5..<200_000].map { FastReadResponse.data(bytes[$0]) }
     for response in [.info(.init()), .info(info)] + pieces {
       let expected: [UInt8] = try response.message.serializedBytes()
-      #expect(try response.serializedBytes() == expected)
+      #expect(try Array(response.serializedParts().joined()) == expected)
+    }
+  }
+
+  @Test("Bulk messages are encoded and decoded as by SwiftProtobuf, also with repeated or damaged fields")
+  func bulk() throws {
+    var maker = Maker(random: SeededRandom())
+    let content = maker.random.bytes(40_000)
+    for _ in 0..<Self.roundCount {
+      var message = Blocktree_V1_UploadRequest.with { ($0.header.path, $0.zeros) = (maker.text(), maker.number()) }
+      let data = content.prefix(maker.random.number(0...40_000))
+      var bytes: [UInt8] = try message.serializedParts(bulk: [data.prefix(7), data.dropFirst(7)]).reduce([], +)
+      message.data = Data(data)
+      #expect(try Blocktree_V1_UploadRequest(serializedBytes: bytes) == message)
+      if maker.random.chance(50) { bytes = try message.serializedBytes() }
+      if maker.random.chance(20) { bytes = [18, 1, 9] + bytes }
+      if maker.random.chance(20) { bytes += [18, 1, 9] }
+      if maker.random.chance(20) { bytes += maker.random.bytes(3) }
+      if maker.random.chance(30) { bytes[maker.random.number(0...min(30, bytes.count - 1))] = maker.random.bytes(1)[0] }
+      let expected = try? Blocktree_V1_UploadRequest(serializedBytes: bytes)
+      #expect((try? Blocktree_V1_UploadRequest(sharing: exchange(&bytes, with: []))) == expected)
     }
   }
 

@@ -187,6 +187,7 @@ final class TestPipe: StreamPipe {
   func popMessage() -> [UInt8]? { self.messages.popFirst() }
   func isQuickToDecode(_ message: [UInt8]) -> Bool { message.count <= TransportLimits.maxEventLoopFieldCount }
   func send(_ message: [UInt8]) { self.sent.append(message) }
+  func send(parts: [ArraySlice<UInt8>]) { self.send(Array(parts.joined())) }
   func flush(ifAtLeast byteCount: Int) {}
 }
 
@@ -219,7 +220,7 @@ func withServer(
     security: security, listeningOn: [ListenAddress(host: "127.0.0.1", port: 0)], group: group, limits: limits,
     prefaced: prefaced, directMethods: [TestMethod.echoDirectly], policy: hooks, countFields: countFields,
     serves: serves, needs: needs, logger: logger)
-  transport.setSingleRequestMethods(singleRequestMethods)
+  transport.serveWithoutRuntime(singleRequestMethods)
   let server = GRPCServer(transport: transport, services: [service])
   let result: Result<Void, any Error>
   do {

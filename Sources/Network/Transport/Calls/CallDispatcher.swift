@@ -26,10 +26,12 @@ final class CallDispatcher: Sendable {
     let isDirect: Bool
     /// Serves the method's calls faster, without the gRPC runtime; nil if the runtime must serve them.
     var singleRequestMethod: SingleRequestMethod?
+    var streamedRequestMethod: StreamedRequestMethod?
   }
 
   private let directMethods: Set<MethodDescriptor>
   let callHooks: ServerCallHooks
+  private let answerHead: AnswerWriter.Head
   /// Begins each answer to a call for an exposed server. By it, a client tells answers from its library's own errors.
   private let proxyAnswerMetadata: Metadata
   private let lastTaskNumber: Atomic<UInt64> = Atomic(0)
@@ -38,6 +40,7 @@ final class CallDispatcher: Sendable {
   init(directMethods: [MethodDescriptor], _ policy: ServerCallHooks) {
     self.directMethods = Set(directMethods)
     self.callHooks = policy
+    self.answerHead = AnswerWriter.Head(policy.answerMetadata)
     var metadata: Metadata = policy.answerMetadata
     metadata.addString("1", forKey: "blocktree-proxy")
     self.proxyAnswerMetadata = metadata
@@ -57,8 +60,11 @@ final class CallDispatcher: Sendable {
   }
 
   /// Serves the calls of these methods without the gRPC runtime.
-  func setSingleRequestMethods(_ methods: [SingleRequestMethod]) {
+  func serveWithoutRuntime(_ methods: [SingleRequestMethod], _ streamed: [StreamedRequestMethod]) {
     self.state.withLock { state in
+      for method in streamed {
+        state.methods["/\(method.descriptor.fullyQualifiedMethod)"]?.streamedRequestMethod = method
+      }
       for method in methods {
         state.methods["/\(method.descriptor.fullyQualifiedMethod)"]?.singleRequestMethod = method
       }
@@ -74,6 +80,7 @@ final class CallDispatcher: Sendable {
     let (known, methods) = self.state.withLock { ($0.handler, $0.methods) }
     guard let handler = known else { return nil }
     let executor = EventLoopExecutor(eventLoop)
+    let workers: CallWorkers = CallWorkers(executor, self)
     return { stream in
       connection.identity.capabilities.announced = stream.connection.peerCapabilities
       // Refuse calls on a connection that is about to close: its caller may have been revoked.
@@ -89,9 +96,9 @@ final class CallDispatcher: Sendable {
         return stream.sendStatus(status, self.callHooks.answerMetadata)
       }
       if let single = method.singleRequestMethod {
-        self.serveSingleRequest(stream, single, connection.identity, executor)
+        self.serveSingleRequest(stream, single, connection.identity, workers)
       } else {
-        self.serveWithGRPCRuntime(stream, method, connection.identity, executor, handler)
+        self.serveStream(stream, method, connection.identity, workers, handler)
       }
     }
   }
@@ -110,33 +117,20 @@ final class CallDispatcher: Sendable {
   }
 
   private func serveSingleRequest(
-    _ stream: HTTP2Stream, _ method: SingleRequestMethod, _ identity: ConnectionIdentity, _ executor: EventLoopExecutor
+    _ stream: HTTP2Stream, _ method: SingleRequestMethod, _ identity: ConnectionIdentity, _ workers: CallWorkers
   ) {
-    let eventLoop = executor.eventLoop
+    let eventLoop = workers.executor.eventLoop
     let call = ServedCall(stream, method.descriptor, port: nil, observer: self.callHooks.observer, on: eventLoop)
     stream.owningCall = call
     call.whenRequestComplete {
       let request = stream.popMessage()
       // The request must consist of exactly one message.
       let isWhole = stream.messages.isEmpty
-      let isForLeader = stream.head.requiresLeader
       let isQuickToDecode = stream.isQuickToDecode(request ?? [])
-      let answers = AnswerWriter(
-        access: ThreadSafeStream(stream, on: eventLoop), metadata: self.callHooks.answerMetadata)
-      self.run(call, on: executor) { cancellation in
-        var context = ServerContext(
-          descriptor: method.descriptor, remotePeer: identity.remoteAddress, localPeer: "",
-          cancellation: cancellation)
-        context.transportSpecific = CallOrigin(
-          connection: identity, direct: nil, executor: executor, requiresLeader: isForLeader)
-        do {
-          try await self.callHooks.admit?(context)
-          guard let request, isWhole else { throw RPCError(MessageRefusal.notSingleMessage.status) }
-          guard !isQuickToDecode else { return try await method.serve(request, answers, context) }
-          try await Self.serveOnOtherThread(method, request, answers, context)
-        } catch {
-          answers.fail(self.callHooks.makeRPCError(error, context))
-        }
+      self.run(call, identity, on: workers) { answers, context in
+        guard let request, isWhole else { throw RPCError(MessageRefusal.notSingleMessage.status) }
+        guard !isQuickToDecode else { return try await method.serve(request, answers, context) }
+        try await Self.serveOnOtherThread(method, request, answers, context)
       }
     }
   }
@@ -150,11 +144,11 @@ final class CallDispatcher: Sendable {
     }
   }
 
-  private func serveWithGRPCRuntime(
-    _ stream: HTTP2Stream, _ method: Method, _ identity: ConnectionIdentity, _ executor: EventLoopExecutor,
-    _ handler: @escaping Handler
+  private func serveStream(
+    _ stream: HTTP2Stream, _ method: Method, _ identity: ConnectionIdentity, _ workers: CallWorkers,
+    _ runtime: @escaping Handler
   ) {
-    let eventLoop = executor.eventLoop
+    let eventLoop = workers.executor.eventLoop
     if self.callHooks.methodsWithFewFields.contains(method.descriptor) {
       stream.fieldCountMax = TransportLimits.maxEventLoopFieldCount
     }
@@ -162,39 +156,41 @@ final class CallDispatcher: Sendable {
     let call = ServedCall(stream, method.descriptor, port: port, observer: self.callHooks.observer, on: eventLoop)
     call.learnsOfDraining = self.callHooks.announcesDraining
     stream.owningCall = call
-    let access = ThreadSafeStream(stream, on: eventLoop)
-    let inbound = RequestPartReader(metadata: stream.head.metadata, streamUnlessDirect: port == nil ? access : nil)
-    let outbound = ResponsePartWriter(access: access, metadata: self.callHooks.answerMetadata)
-    let direct = port.map { DirectStream($0) }
-    let isForLeader = stream.head.requiresLeader
-    self.run(call, on: executor) { cancellation in
-      var context = ServerContext(
-        descriptor: method.descriptor, remotePeer: identity.remoteAddress, localPeer: "", cancellation: cancellation)
-      context.transportSpecific = CallOrigin(
-        connection: identity, direct: direct, executor: executor, requiresLeader: isForLeader)
-      do { try await self.callHooks.admit?(context) } catch {
-        let end = CallStatus(self.callHooks.makeRPCError(error, context))
-        try? await outbound.write(.status(end.status, end.metadata))
-        return
-      }
-      await handler(
+    if let streamed = method.streamedRequestMethod { return self.run(call, identity, on: workers, streamed.serve) }
+    let metadata: Metadata = stream.head.metadata
+    self.run(call, identity, direct: port.map { DirectStream($0) }, on: workers) { answers, context in
+      let inbound = RequestPartReader(metadata: metadata, streamUnlessDirect: method.isDirect ? nil : answers.access)
+      let outbound = ResponsePartWriter(access: answers.access, metadata: self.callHooks.answerMetadata)
+      await runtime(
         RPCStream(
           descriptor: method.descriptor, inbound: RPCAsyncSequence(wrapping: inbound),
           outbound: Outbound(wrapping: outbound)), context)
     }
   }
 
-  /// Runs a call in a task of its own.
+  /// Admits a call, and runs its handler in a task.
   private func run(
-    _ call: ServedCall, on executor: EventLoopExecutor,
-    _ body: @escaping @Sendable (ServerContext.RPCCancellationHandle) async -> Void
+    _ call: ServedCall, _ identity: ConnectionIdentity, direct: DirectStream? = nil, on workers: CallWorkers,
+    _ serve: @escaping @Sendable (AnswerWriter, ServerContext) async throws -> Void
   ) {
-    let eventLoop = executor.eventLoop
+    let (eventLoop, method): (any EventLoop, MethodDescriptor) = (workers.executor.eventLoop, call.method)
     let bound = NIOLoopBound(call, eventLoop: eventLoop)
-    self.startTask(on: executor) {
+    let answers: AnswerWriter = AnswerWriter(
+      access: ThreadSafeStream(call.stream, on: eventLoop), head: self.answerHead)
+    let origin: CallOrigin = CallOrigin(
+      connection: identity, direct: direct, executor: workers.executor, requiresLeader: call.stream.head.requiresLeader)
+    workers.run {
       await withServerContextRPCCancellationHandle { cancellation in
         bound.value.handlerBegan(cancellation)
-        await body(cancellation)
+        var context: ServerContext = ServerContext(
+          descriptor: method, remotePeer: origin.connection.remoteAddress, localPeer: "", cancellation: cancellation)
+        context.transportSpecific = origin
+        do {
+          try await self.callHooks.admit?(context)
+          try await serve(answers, context)
+        } catch {
+          answers.fail(self.callHooks.makeRPCError(error, context))
+        }
       }
       if eventLoop.inEventLoop { bound.value.handlerEnded() } else { eventLoop.execute { bound.value.handlerEnded() } }
     }

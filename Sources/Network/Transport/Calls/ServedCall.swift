@@ -5,7 +5,7 @@ internal import NIOCore
 
 /// A call that this server handles, from the first fields to the status. Belongs to the event loop of the connection.
 final class ServedCall: HTTP2Call {
-  private let stream: HTTP2Stream
+  let stream: HTTP2Stream
   /// Nil unless this is a direct call.
   private let port: StreamPort?
   /// Tells the handler that the call has ended, or must end soon.
@@ -15,7 +15,7 @@ final class ServedCall: HTTP2Call {
   private(set) var isPastDeadline = false
   /// Notified of the end of the call, then set to nil, so that it is notified only once.
   private var observer: (any CallObserver)?
-  private let method: MethodDescriptor
+  let method: MethodDescriptor
   /// Serves a call that takes one message, once the whole request has arrived.
   private var serveCompleteRequest: (() -> Void)?
   private let start = ContinuousClock.now
@@ -116,13 +116,20 @@ struct RequestPartReader: AsyncSequence, Sendable {
 
     mutating func next(isolation actor: isolated (any Actor)?) async throws(any Error) -> Element? {
       if let metadata = self.metadata.take() { return .metadata(metadata) }
-      return try await self.access?.read { stream in
-        if let message = stream.popMessage() { return .part(.message(message)) }
-        if let refusal = stream.refusal { throw RPCError(refusal.status) }
-        if stream.hasReceivedAll { return .end }
-        guard stream.isOpen else { throw RPCError(code: .unavailable, message: "The client has ended the call.") }
-        return .nothing(changeCount: stream.waiters.changeCount)
-      }
+      return try await self.access?.nextRequestMessage().map { .message($0) }
+    }
+  }
+}
+
+extension ThreadSafeStream {
+  /// Nil at the end of the request.
+  func nextRequestMessage() async throws -> [UInt8]? {
+    try await self.read { stream in
+      if let message = stream.popMessage() { return .part(message) }
+      if let refusal = stream.refusal { throw RPCError(refusal.status) }
+      if stream.hasReceivedAll { return .end }
+      guard stream.isOpen else { throw RPCError(code: .unavailable, message: "The client has ended the call.") }
+      return .nothing(changeCount: stream.waiters.changeCount)
     }
   }
 }

@@ -8,7 +8,7 @@ package import SwiftProtobuf
 ///
 /// The runtime passes each call through a chain of generic streams, which takes longer than the work of most such
 /// calls. A caller sees no difference: the same handler answers, and the same ``ServerCallHooks`` applies. The runtime
-/// serves methods that take a stream, and all methods when requests are traced.
+/// serves all methods when requests are traced.
 package struct SingleRequestMethod: Sendable {
   let descriptor: MethodDescriptor
   let serve: @Sendable (_ request: [UInt8], _ answers: AnswerWriter, _ context: ServerContext) async throws -> Void
@@ -38,12 +38,12 @@ package struct SingleRequestMethod: Sendable {
     }
   }
 
-  /// A method that answers with a stream, and whose handler serializes the messages.
+  /// A method that answers with a stream, and whose handler serializes each message, in parts.
   package init<Request: Message>(
     serializing descriptor: MethodDescriptor,
     _ handler:
       @escaping @Sendable (
-        Request, _ write: @escaping @Sendable ([UInt8]) async throws -> Void, ServerContext
+        Request, _ write: @Sendable ([ArraySlice<UInt8>]) async throws -> Void, ServerContext
       ) async throws -> Void
   ) {
     self.descriptor = descriptor
@@ -63,42 +63,4 @@ package struct SingleRequestMethod: Sendable {
 /// A service whose handler offers methods that take one message.
 package protocol SingleRequestMethodProvider {
   var singleRequestMethods: [SingleRequestMethod] { get }
-}
-
-/// Writes the answer to a call of a ``SingleRequestMethod``.
-struct AnswerWriter: Sendable {
-  let access: ThreadSafeStream
-  /// Metadata that begins every answer.
-  let metadata: Metadata
-
-  func begin() { self.access.execute { $0.sendHead(.answer(self.metadata)) } }
-
-  /// Returns when the connection has room for more.
-  func write(_ message: [UInt8]) async throws {
-    try await self.access.write { stream in
-      guard stream.canSend else { throw RPCError(code: .unavailable, message: "The call has ended.") }
-      stream.send(message)
-    }
-  }
-
-  /// Ends the call with success, after an optional last message.
-  func finish(_ message: [UInt8]?) {
-    self.access.execute { stream in
-      stream.sendHead(.answer(self.metadata))
-      if let message { stream.send(message) }
-      stream.sendStatus(CallStatus(Status(code: .ok, message: "")))
-    }
-  }
-
-  func fail(_ error: RPCError) { self.access.execute { $0.sendStatus(CallStatus(error), self.metadata) } }
-}
-
-private struct MessageWriter<Element: Message>: RPCWriterProtocol {
-  let answers: AnswerWriter
-
-  func write(_ message: Element) async throws { try await self.answers.write(try message.serializedBytes()) }
-
-  func write(contentsOf messages: some Sequence<Element>) async throws {
-    for message in messages { try await self.write(message) }
-  }
 }

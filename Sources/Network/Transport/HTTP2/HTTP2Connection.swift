@@ -340,6 +340,9 @@ final class HTTP2Connection: ChannelInboundHandler {
         break
       }
     }
+    if self.events.output.capacity > Self.idleBufferByteCount, self.events.output.readableBytes == 0 {
+      self.events.output = ByteBuffer()
+    }
     self.isFlushing = false
     self.processStreamChanges()
     self.closeIfSessionEnded()
@@ -350,7 +353,6 @@ final class HTTP2Connection: ChannelInboundHandler {
     swap(&output, &self.events.output)
     context.writeAndFlush(self.wrapOutboundOut(output), promise: nil)
     // TLS has copied the bytes, unless the connection takes no more. Reuse the buffer for the next ones.
-    guard output.capacity <= Self.idleBufferByteCount else { return }
     output.clear()
     self.events.output = output
   }

@@ -196,6 +196,10 @@ final class HTTP2Events {
 
   fileprivate func sendDataFrame(_ id: Int32, _ header: UnsafePointer<UInt8>, _ byteCount: Int) -> Int32 {
     guard let stream = self.stream(id) else { return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE.rawValue }
+    // Growing in steps would copy bulk data again and again.
+    if self.output.readableBytes + byteCount >= TransportLimits.maxFrameByteCount {
+      self.output.reserveCapacity(2 * Self.outputFlushThreshold)
+    }
     self.output.writeBytes(UnsafeRawBufferPointer(start: header, count: 9))
     if stream.moveFrameReportingRoom(byteCount, to: &self.output) { self.writableStreams.append(stream) }
     return self.output.readableBytes < Self.outputFlushThreshold ? 0 : NGHTTP2_ERR_PAUSE.rawValue

@@ -15,6 +15,9 @@ final class ThreadSafeStream: Sendable {
     self.stream = NIOLoopBound(stream, eventLoop: eventLoop)
   }
 
+  /// Nil on other threads. This saves the closures of ``execute(_:)`` and ``write(_:)``.
+  var streamIfOnEventLoop: HTTP2Stream? { self.eventLoop.inEventLoop ? self.stream.value : nil }
+
   /// The next received part, or the reason why there is none.
   enum ReadResult<Part: Sendable>: Sendable {
     case part(Part)
@@ -49,7 +52,10 @@ final class ThreadSafeStream: Sendable {
       try put($0)
       return $0.isOutputFull
     }
-    guard isFull else { return }
+    if isFull { try await self.waitForRoom() }
+  }
+
+  func waitForRoom() async throws {
     await self.suspendTaskUntilWoken { $0.waitForRoom($1) }
     try Task.checkCancellation()
   }

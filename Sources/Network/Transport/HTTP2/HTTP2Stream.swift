@@ -208,12 +208,15 @@ final class HTTP2Stream {
   }
 
   /// Adds a message, even if the stream is full.
-  func send(_ message: [UInt8]) {
+  func send(_ message: [UInt8]) { self.send(parts: CollectionOfOne(message[...])) }
+
+  func send(parts: some Collection<ArraySlice<UInt8>>) {
     guard self.isOpen, !self.hasQueuedEnd else { return }
-    self.outgoing.append(message)
+    let formerByteCount: Int = self.outgoing.byteCount
+    self.outgoing.append(parts)
     if self.outgoing.byteCount >= self.connection.limits.sendAheadByteCount { self.isOutputFull = true }
     self.resumeSendingNewData()
-    self.connection.addUnflushedBytes(MessageReader.prefixByteCount + message.count)
+    self.connection.addUnflushedBytes(self.outgoing.byteCount - formerByteCount)
   }
 
   /// Ends this side after the waiting messages.

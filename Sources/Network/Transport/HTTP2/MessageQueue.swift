@@ -8,16 +8,25 @@ struct ReceivedMessage {
 
 /// Messages in the order in which they came.
 struct MessageQueue<Message> {
+  /// Most calls have only this message, and need no array.
+  private(set) var first: Message?
   private var messages: [Message?] = []
   /// Messages before this index have been taken.
   private var head = 0
 
-  var isEmpty: Bool { self.head == self.messages.count }
-  var first: Message? { self.isEmpty ? nil : self.messages[self.head] }
+  var isEmpty: Bool { self.first == nil }
+  var count: Int { self.isEmpty ? 0 : 1 + self.messages.count - self.head }
 
-  mutating func append(_ message: Message) { self.messages.append(message) }
+  mutating func append(_ message: Message) {
+    if self.isEmpty { self.first = message } else { self.messages.append(message) }
+  }
 
   mutating func popFirst() -> Message? {
+    let second: Message? = self.popSecond()
+    return exchange(&self.first, with: second)
+  }
+
+  private mutating func popSecond() -> Message? {
     guard self.head < self.messages.count else { return nil }
     var message: Message?
     swap(&message, &self.messages[self.head])

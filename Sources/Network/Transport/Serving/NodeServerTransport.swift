@@ -33,7 +33,7 @@ package final class NodeServerTransport: ServerTransport {
   private let limits: TransportLimits
   private let calls: CallDispatcher
   private let state = Mutex(State())
-  private let singleRequestMethods = Mutex<[SingleRequestMethod]>([])
+  private let methodsWithoutRuntime: Mutex<([SingleRequestMethod], [StreamedRequestMethod])> = Mutex(([], []))
   /// The addresses that the server listens on, once it does.
   private let boundAddresses = Promise<[NetworkAddress]>()
   /// Settled when the server is told to stop.
@@ -85,14 +85,14 @@ package final class NodeServerTransport: ServerTransport {
   }
 
   /// Sets the methods that the transport serves without the gRPC runtime. Call it before `listen`.
-  package func setSingleRequestMethods(_ methods: [SingleRequestMethod]) {
-    self.singleRequestMethods.withLock { $0 = methods }
+  package func serveWithoutRuntime(_ methods: [SingleRequestMethod], _ streamed: [StreamedRequestMethod] = []) {
+    self.methodsWithoutRuntime.withLock { $0 = (methods, streamed) }
   }
 
   /// Receives the methods of the server from the gRPC runtime, before it calls `listen`.
   package func configure(context: GRPCServerContext) {
     self.calls.setMethods(context.methods)
-    self.calls.setSingleRequestMethods(self.singleRequestMethods.withLock { $0 })
+    self.methodsWithoutRuntime.withLock { self.calls.serveWithoutRuntime($0.0, $0.1) }
   }
 
   /// Serves until the server has been shut down and its last call has ended. Returns at once if it was shut down

@@ -32,6 +32,8 @@ package protocol StreamPipe {
   /// Whether a received message has so few fields that it may be decoded on the event loop.
   func isQuickToDecode(_ message: [UInt8]) -> Bool
   func send(_ message: [UInt8])
+  /// Sends one message, which consists of these parts.
+  func send(parts: [ArraySlice<UInt8>])
   /// Sends the written bytes at once if there are this many, even if more may follow in this turn of the event loop.
   func flush(ifAtLeast byteCount: Int)
 }
@@ -85,6 +87,9 @@ package final class StreamPort {
 
   /// Writes a serialised message. Call it only while the port is writable. Ignored after the stream has ended.
   package func write(_ message: [UInt8]) { if !self.isClosed { self.pipe.send(message) } }
+
+  /// Writes one message, which consists of these parts, without copying the large ones.
+  package func write(parts: [ArraySlice<UInt8>]) { if !self.isClosed { self.pipe.send(parts: parts) } }
 
   /// Sends the written bytes at once if there are this many, so that the other side can start while more are being
   /// produced. Otherwise they are sent at the end of the turn of the event loop.

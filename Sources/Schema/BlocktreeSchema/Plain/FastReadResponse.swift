@@ -20,19 +20,17 @@ package enum FastReadResponse: Sendable {
     }
   }
 
-  package func serializedBytes() throws -> [UInt8] {
-    var writer: FieldWriter
+  /// The encoded message in two parts, so that its content need not be copied.
+  package func serializedParts() throws -> [ArraySlice<UInt8>] {
+    let (key, content): (FieldKey, ArraySlice<UInt8>)
     switch self {
-    case .info(let info):
-      let fields: [UInt8] = try info.serializedBytes()
-      writer = FieldWriter(reserving: FieldSize.of(byteCount: fields.count))
-      writer.beginField(.bytes(1), byteCount: fields.count)
-      writer.append(fields)
-    case .data(let bytes):
-      writer = FieldWriter(reserving: FieldSize.of(byteCount: bytes.count))
-      writer.write(.bytes(2), bytes)
-    case .other(let message): return try message.serializedBytes()
+    case .info(let info): (key, content) = (.bytes(1), (try info.serializedBytes() as [UInt8])[...])
+    case .data(let bytes) where bytes.isEmpty: return []
+    case .data(let bytes): (key, content) = (.bytes(2), bytes)
+    case .other(let message): return [(try message.serializedBytes() as [UInt8])[...]]
     }
-    return writer.bytes
+    var writer: FieldWriter = FieldWriter(reserving: 8)
+    writer.beginField(key, byteCount: content.count)
+    return [writer.bytes[...], content]
   }
 }

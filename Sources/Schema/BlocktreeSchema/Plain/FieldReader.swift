@@ -9,7 +9,7 @@ struct UnsupportedEncoding: Error {}
 /// SwiftProtobuf. Bytes that this reader accepts have the same meaning to both.
 struct FieldReader {
   private let bytes: [UInt8]
-  private var index: Int
+  private(set) var index: Int
   private let end: Int
 
   init(_ bytes: [UInt8]) { self.init(bytes, 0..<bytes.count) }
@@ -68,7 +68,7 @@ struct FieldReader {
     FieldReader(self.bytes, try self.lengthDelimitedRange())
   }
 
-  private mutating func lengthDelimitedRange() throws(UnsupportedEncoding) -> Range<Int> {
+  mutating func lengthDelimitedRange() throws(UnsupportedEncoding) -> Range<Int> {
     let byteCount = try self.uint64()
     guard byteCount <= UInt64(self.end - self.index) else { throw UnsupportedEncoding() }
     let start = self.index

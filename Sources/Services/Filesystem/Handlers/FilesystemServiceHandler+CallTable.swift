@@ -52,9 +52,20 @@ extension FilesystemServiceHandler: CallTable {
   package var serverStreamingCalls: [SingleRequestMethod] {
     [
       SingleRequestMethod(serializing: Method.Read.descriptor) { request, write, context in
-        try await self.read(request, context) { try await write($0.serializedBytes()) }
+        try await self.read(request, context) { try await write($0.serializedParts()) }
       },
       SingleRequestMethod(Method.Watch.descriptor) { try await self.watch(request: $0, response: $1, context: $2) },
+    ]
+  }
+
+  package var clientStreamingCalls: [StreamedRequestMethod] {
+    [
+      StreamedRequestMethod(Method.Write.descriptor, decode: Blocktree_V1_WriteRequest.init(sharing:)) {
+        try await self.write(request: $0, context: $1)
+      },
+      StreamedRequestMethod(Method.Upload.descriptor, decode: Blocktree_V1_UploadRequest.init(sharing:)) {
+        try await self.upload(request: $0, response: $1, context: $2)
+      },
     ]
   }
 

@@ -71,7 +71,7 @@ extension Node {
     var interceptors: [any ServerInterceptor] = [FailureInterceptor(logger: self.logger)]
     if components.clients != nil {
       interceptors = self.traceInterceptors + interceptors
-      self.serveSingleRequestsDirectly(handlers, transport)
+      self.serveWithoutRuntime(handlers, transport)
     }
     return NodeServer(
       context: context, components: components, transport: transport,
@@ -136,11 +136,12 @@ extension Node {
     ]
   }
 
-  /// Lets the transport serve the methods that take one message, without the gRPC runtime. Does nothing if requests are
+  /// Lets the transport serve the calls in the services' tables without the gRPC runtime. Does nothing if requests are
   /// traced, because only the runtime runs the interceptors for that.
-  private func serveSingleRequestsDirectly(_ services: [any RegistrableRPCService], _ transport: NodeServerTransport) {
+  private func serveWithoutRuntime(_ services: [any RegistrableRPCService], _ transport: NodeServerTransport) {
     guard self.traces == nil else { return }
-    transport.setSingleRequestMethods(
-      services.flatMap { ($0 as? any SingleRequestMethodProvider)?.singleRequestMethods ?? [] })
+    transport.serveWithoutRuntime(
+      services.flatMap { ($0 as? any SingleRequestMethodProvider)?.singleRequestMethods ?? [] },
+      services.flatMap { ($0 as? any CallTable)?.clientStreamingCalls ?? [] })
   }
 }

@@ -42,7 +42,7 @@ final class IncomingMemberStream: StreamReceiver {
 
   func received(_ message: [UInt8]) {
     guard !self.isOver else { return }
-    guard let request = try? Blocktree_V1_DeliverRequest(serializedBytes: message) else {
+    guard let request = try? Blocktree_V1_DeliverRequest(sharing: message) else {
       return self.finish(MemberError.invalid(field: "message"))
     }
     do throws(MemberError) { try self.handle(request) } catch { self.finish(error) }

@@ -1,10 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import BlocktreeSchema
-internal import Foundation
 
 /// Converts queued messages to requests of the stream, each with up to ``MemberLimits/requestByteCount`` bytes of
-/// payloads. Creates one request at a time, so that an append of many MiB is not copied as a whole.
+/// payloads, which are not copied.
 package struct MemberRequestBuilder: Sendable {
   private var messages: ArraySlice<MemberMessage>
   /// The rest of the last message's payloads, which did not fit into the last request.
@@ -14,11 +13,12 @@ package struct MemberRequestBuilder: Sendable {
 
   package init(_ messages: [MemberMessage]) { self.messages = messages[...] }
 
-  /// The next request, or nil when all messages are sent.
-  package mutating func next() -> Blocktree_V1_DeliverRequest? {
+  /// The next request and its payload, or nil when all messages are sent.
+  package mutating func next() -> (request: Blocktree_V1_DeliverRequest, payload: PayloadParts)? {
+    var payload: PayloadParts = []
     var request = Blocktree_V1_DeliverRequest()
     var room = MemberLimits.requestByteCount
-    self.movePayload(to: &request, &room)
+    self.movePayload(to: &payload, &room)
     while self.remainingPayload.isEmpty, room > 0, request.messages.count < MemberLimits.messagesPerRequestMax,
       let message = self.messages.popFirst()
     {
@@ -31,19 +31,16 @@ package struct MemberRequestBuilder: Sendable {
       }
       room -= 64 + 32 * message.payloads.count
       self.remainingPayload = parts[...]
-      self.movePayload(to: &request, &room)
+      self.movePayload(to: &payload, &room)
     }
-    return request.messages.isEmpty && request.payload.isEmpty ? nil : request
+    return request.messages.isEmpty && payload.isEmpty ? nil : (request, payload)
   }
 
   /// Moves as many payload bytes as fit into the request, and skips empty parts.
-  private mutating func movePayload(to request: inout Blocktree_V1_DeliverRequest, _ room: inout Int) {
-    let byteCount = min(self.remainingPayload.reduce(0) { $0 + $1.count }, max(0, room))
-    // Reserve only once: reserving the exact size again for each part would copy all previous bytes each time.
-    if request.payload.isEmpty { request.payload.reserveCapacity(byteCount) }
+  private mutating func movePayload(to payload: inout PayloadParts, _ room: inout Int) {
     while let part = self.remainingPayload.first, part.isEmpty || room > 0 {
       let piece = part.prefix(max(0, room))
-      piece.withUnsafeBytes { request.payload.append(contentsOf: $0) }
+      if !piece.isEmpty { payload.append(piece) }
       room -= piece.count
       if piece.count == part.count {
         self.remainingPayload.removeFirst()

@@ -32,8 +32,8 @@ final class MemberSender: StreamReceiver {
   /// ones.
   func send() {
     while self.port.isWritable {
-      if let request = self.requests?.next() {
-        guard self.writeOrEndStream(request) else { return }
+      if let (request, payload) = self.requests?.next() {
+        guard self.writeOrEndStream(request, payload) else { return }
         continue
       }
       if let refused = self.requests?.encodingErrors, !refused.isEmpty { self.link.reportUnsendable(refused) }
@@ -44,9 +44,9 @@ final class MemberSender: StreamReceiver {
     }
   }
 
-  private func writeOrEndStream(_ request: Blocktree_V1_DeliverRequest) -> Bool {
+  private func writeOrEndStream(_ request: Blocktree_V1_DeliverRequest, _ payload: PayloadParts = []) -> Bool {
     do {
-      self.port.write(try request.serializedBytes())
+      self.port.write(parts: try request.serializedParts(bulk: payload))
       return true
     } catch {
       self.port.finishReceiver(throwing: error)

@@ -9,6 +9,14 @@ import SwiftProtobuf
 import TestSupport
 import Testing
 
+extension MemberRequestBuilder {
+  fileprivate mutating func nextDecoded() throws -> Blocktree_V1_DeliverRequest? {
+    try self.next().map {
+      try .init(sharing: $0.request.serializedParts(bulk: $0.payload).reduce(into: []) { $0 += $1 })
+    }
+  }
+}
+
 @Suite("Raft messages between members")
 struct MemberMessageTests {
   /// Encodes messages into requests as they are sent, and decodes them again.
@@ -16,7 +24,7 @@ struct MemberMessageTests {
     var requests = MemberRequestBuilder(messages)
     var assembly = MemberMessageAssembler(MessageMaker.store, budget: AppendAssemblyBudget())
     var arrived: [MemberMessage] = []
-    while let request = requests.next() {
+    while let request = try requests.nextDecoded() {
       #expect(request.payload.count <= MemberLimits.requestByteCount, note)
       let copy = try Blocktree_V1_DeliverRequest(serializedBytes: request.serializedBytes() as [UInt8])
       try assembly.receive(copy) { arrived.append(MemberMessage(message: $0, payloads: $1)) }
@@ -91,7 +99,7 @@ struct MemberMessageTests {
     for bad in [missing, other, absent, extra, huge] {
       var requests = MemberRequestBuilder([good, bad, largest])
       var count = 0
-      while let request = requests.next() { count += request.messages.count }
+      while let request = try requests.nextDecoded() { count += request.messages.count }
       #expect(count == 2)
       #expect(requests.encodingErrors.count == 1)
     }
@@ -220,11 +228,11 @@ struct MalformedRequestTests {
   }
 
   @Test("Requests that interrupt an incomplete message are refused")
-  func outOfPlace() {
+  func outOfPlace() throws {
     var maker = MessageMaker(seed: 1)
     var requests = MemberRequestBuilder([maker.append(blockCount: 100)])
     var parts: [Request] = []
-    while let request = requests.next() { parts.append(request) }
+    while let request = try requests.nextDecoded() { parts.append(request) }
     #expect(parts.count > 3)
     #expect(Self.refusal(parts) == nil)
     let heartbeat = Message.with { $0.heartbeat = .init() }
@@ -246,7 +254,7 @@ struct MalformedRequestTests {
     var maker = MessageMaker(seed: 1)
     var requests = MemberRequestBuilder([maker.append(blockCount: 100)])
     let budget = AppendAssemblyBudget(500_000)
-    let next = requests.next()
+    let next = try requests.nextDecoded()
     let first = try #require(next)
     do {
       var holding = MemberMessageAssembler(MessageMaker.store, budget: budget)
@@ -269,7 +277,7 @@ struct MalformedRequestTests {
       let messages = (0..<4).map { _ in maker.message(kind: maker.generator.chance(40) ? 6 : maker.number(0...14)) }
       var requests = MemberRequestBuilder(messages)
       var parts: [Request] = []
-      while let request = requests.next() {
+      while let request = try requests.nextDecoded() {
         var bytes: [UInt8] = try request.serializedBytes()
         for _ in 0..<maker.number(1...4) where !bytes.isEmpty {
           // Most bytes are block contents, so damage the others.
