@@ -223,8 +223,8 @@ package.targets += folder(
     module(
       "Node",
       [
-        "Actors", "BlocktreeClient", "BlocktreeSchema", "Discovery", "Filesystem", "Inodes", "JSONSyntax", "Links",
-        "Pacing", "Raft", "Relay", "Replication", "Resolver", "Routes", "SectorStore", "Sectors", "Signals",
+        "Actors", "BlocktreeClient", "BlocktreeSchema", "CLinux", "Discovery", "Filesystem", "Inodes", "JSONSyntax",
+        "Links", "Pacing", "Raft", "Relay", "Replication", "Resolver", "Routes", "SectorStore", "Sectors", "Signals",
         "SnapshotItems", "Support", "Telemetry", "Traces", "Transport", "Trust", .grpcCore, .grpcProtobuf, .lifecycle,
         .logging, .nioCore, .nioHTTP1, .nioPosix, .nioSSL, .protobuf,
       ], settings: directing),

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+private import CLinux
 private import Glibc
 internal import Inodes
 package import Logging
@@ -33,8 +34,9 @@ package struct Node: Sendable {
     package let addresses: [NetworkAddress]
   }
 
-  /// The number of threads for work that blocks or takes long: access to files, and encryption of large pieces.
-  private static let workerThreadCount = 2
+  /// The number of threads that seal and open large pieces, and of those that read the store: one for each core that
+  /// this process may use. Some of their work blocks, so even one core needs two.
+  static let workerThreadCount: Int = min(max(Int(blocktree_usable_core_count()), 2), 16)
 
   package init(
     _ directory: NodeDirectory, _ configuration: NodeConfiguration, logger: Logger, files: any FileLayer = HostFiles(),

@@ -21,6 +21,11 @@ int blocktree_enter_mount_namespace(int file) {
   return unshare(CLONE_FS) == 0 ? setns(file, CLONE_NEWNS) : -1;
 }
 
+int blocktree_usable_core_count(void) {
+  cpu_set_t cores;
+  return sched_getaffinity(0, sizeof cores, &cores) == 0 ? CPU_COUNT(&cores) : 0;
+}
+
 int blocktree_is_ignored(int number) {
   struct sigaction action;
   return sigaction(number, NULL, &action) == 0 && !(action.sa_flags & SA_SIGINFO) && action.sa_handler == SIG_IGN;

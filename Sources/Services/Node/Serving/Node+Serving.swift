@@ -39,6 +39,7 @@ extension Node {
     let place = self.directory.store(generation: generation.rawValue)
     var configuration = StoreConfiguration(generation: generation.rawValue)
     configuration.checkpointThresholdBytes = self.configuration.checkpointBytes
+    configuration.readerThreadCount = Self.workerThreadCount
     let (opening, files) = (configuration, self.files)
     let result = try await pool.runIfActive {
       Result { () throws(StoreError) in try SectorStore.open(at: place, opening, files: files, appliesLog: appliesLog) }

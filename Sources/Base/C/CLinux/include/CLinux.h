@@ -16,6 +16,9 @@ int blocktree_serve_filesystem(void);
 /* Moves this thread alone into a mount namespace, by an open file that stands for it. */
 int blocktree_enter_mount_namespace(int file);
 
+/* The number of cores on which this thread may run; 0 if it is unknown. */
+int blocktree_usable_core_count(void);
+
 /* Whether a signal is ignored. */
 int blocktree_is_ignored(int number);
 
