@@ -152,6 +152,19 @@ public enum Blocktree_V1_FilesystemService: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "Copy" metadata.
+        public enum Copy: Sendable {
+            /// Request type for "Copy".
+            public typealias Input = Blocktree_V1_CopyRequest
+            /// Response type for "Copy".
+            public typealias Output = Blocktree_V1_CopyResponse
+            /// Descriptor for "Copy".
+            public static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.FilesystemService"),
+                method: "Copy",
+                type: .serverStreaming
+            )
+        }
         /// Namespace for "Truncate" metadata.
         public enum Truncate: Sendable {
             /// Request type for "Truncate".
@@ -515,6 +528,7 @@ public enum Blocktree_V1_FilesystemService: Sendable {
             Write.descriptor,
             Upload.descriptor,
             CancelUpload.descriptor,
+            Copy.descriptor,
             Truncate.descriptor,
             Rename.descriptor,
             Remove.descriptor,
@@ -827,6 +841,33 @@ extension Blocktree_V1_FilesystemService {
             request: GRPCCore.StreamingServerRequest<Blocktree_V1_CancelUploadRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_CancelUploadResponse>
+
+        /// Handle the "Copy" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Writes a whole file as Write does, with the content of another file, which does not pass through the client. Needs
+        /// > the permissions of Read for the source, and those of Write for the copy. All bytes come from one version of the
+        /// > source. The copy gets its name in one atomic step, and its attributes from the header. Holes stay holes.
+        /// > 
+        /// > Earlier releases answer UNIMPLEMENTED. Use Read and Write then, and after CROSS_GENERATION.
+        /// > 
+        /// > Errors: those of Read and Write; CROSS_GENERATION if the source and the copy belong to different clusters;
+        /// > FILE_CHANGED if the source does not have `source_token`.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Blocktree_V1_CopyRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Blocktree_V1_CopyResponse` messages.
+        func copy(
+            request: GRPCCore.StreamingServerRequest<Blocktree_V1_CopyRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_CopyResponse>
 
         /// Handle the "Truncate" method.
         ///
@@ -1758,6 +1799,33 @@ extension Blocktree_V1_FilesystemService {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_CancelUploadResponse>
 
+        /// Handle the "Copy" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Writes a whole file as Write does, with the content of another file, which does not pass through the client. Needs
+        /// > the permissions of Read for the source, and those of Write for the copy. All bytes come from one version of the
+        /// > source. The copy gets its name in one atomic step, and its attributes from the header. Holes stay holes.
+        /// > 
+        /// > Earlier releases answer UNIMPLEMENTED. Use Read and Write then, and after CROSS_GENERATION.
+        /// > 
+        /// > Errors: those of Read and Write; CROSS_GENERATION if the source and the copy belong to different clusters;
+        /// > FILE_CHANGED if the source does not have `source_token`.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_CopyRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Blocktree_V1_CopyResponse` messages.
+        func copy(
+            request: GRPCCore.ServerRequest<Blocktree_V1_CopyRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_CopyResponse>
+
         /// Handle the "Truncate" method.
         ///
         /// > Source IDL Documentation:
@@ -2688,6 +2756,34 @@ extension Blocktree_V1_FilesystemService {
             context: GRPCCore.ServerContext
         ) async throws -> Blocktree_V1_CancelUploadResponse
 
+        /// Handle the "Copy" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Writes a whole file as Write does, with the content of another file, which does not pass through the client. Needs
+        /// > the permissions of Read for the source, and those of Write for the copy. All bytes come from one version of the
+        /// > source. The copy gets its name in one atomic step, and its attributes from the header. Holes stay holes.
+        /// > 
+        /// > Earlier releases answer UNIMPLEMENTED. Use Read and Write then, and after CROSS_GENERATION.
+        /// > 
+        /// > Errors: those of Read and Write; CROSS_GENERATION if the source and the copy belong to different clusters;
+        /// > FILE_CHANGED if the source does not have `source_token`.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A `Blocktree_V1_CopyRequest` message.
+        ///   - response: A response stream of `Blocktree_V1_CopyResponse` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        func copy(
+            request: Blocktree_V1_CopyRequest,
+            response: GRPCCore.RPCWriter<Blocktree_V1_CopyResponse>,
+            context: GRPCCore.ServerContext
+        ) async throws
+
         /// Handle the "Truncate" method.
         ///
         /// > Source IDL Documentation:
@@ -3469,6 +3565,17 @@ extension Blocktree_V1_FilesystemService.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
+            forMethod: Blocktree_V1_FilesystemService.Method.Copy.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_CopyRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_CopyResponse>(),
+            handler: { request, context in
+                try await self.copy(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
             forMethod: Blocktree_V1_FilesystemService.Method.Truncate.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_TruncateRequest>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_TruncateResponse>(),
@@ -3868,6 +3975,17 @@ extension Blocktree_V1_FilesystemService.ServiceProtocol {
             context: context
         )
         return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    public func copy(
+        request: GRPCCore.StreamingServerRequest<Blocktree_V1_CopyRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_CopyResponse> {
+        let response = try await self.copy(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return response
     }
 
     public func truncate(
@@ -4284,6 +4402,23 @@ extension Blocktree_V1_FilesystemService.SimpleServiceProtocol {
                 context: context
             ),
             metadata: [:]
+        )
+    }
+
+    public func copy(
+        request: GRPCCore.ServerRequest<Blocktree_V1_CopyRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_CopyResponse> {
+        return GRPCCore.StreamingServerResponse<Blocktree_V1_CopyResponse>(
+            metadata: [:],
+            producer: { writer in
+                try await self.copy(
+                    request: request.message,
+                    response: writer,
+                    context: context
+                )
+                return [:]
+            }
         )
     }
 
@@ -4968,6 +5103,38 @@ extension Blocktree_V1_FilesystemService {
             deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_CancelUploadResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_CancelUploadResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Copy" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Writes a whole file as Write does, with the content of another file, which does not pass through the client. Needs
+        /// > the permissions of Read for the source, and those of Write for the copy. All bytes come from one version of the
+        /// > source. The copy gets its name in one atomic step, and its attributes from the header. Holes stay holes.
+        /// > 
+        /// > Earlier releases answer UNIMPLEMENTED. Use Read and Write then, and after CROSS_GENERATION.
+        /// > 
+        /// > Errors: those of Read and Write; CROSS_GENERATION if the source and the copy belong to different clusters;
+        /// > FILE_CHANGED if the source does not have `source_token`.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_CopyRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_CopyRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_CopyResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func copy<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_CopyRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_CopyRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_CopyResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_CopyResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
         /// Call the "Truncate" method.
@@ -6192,6 +6359,47 @@ extension Blocktree_V1_FilesystemService {
             try await self.client.unary(
                 request: request,
                 descriptor: Blocktree_V1_FilesystemService.Method.CancelUpload.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "Copy" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Writes a whole file as Write does, with the content of another file, which does not pass through the client. Needs
+        /// > the permissions of Read for the source, and those of Write for the copy. All bytes come from one version of the
+        /// > source. The copy gets its name in one atomic step, and its attributes from the header. Holes stay holes.
+        /// > 
+        /// > Earlier releases answer UNIMPLEMENTED. Use Read and Write then, and after CROSS_GENERATION.
+        /// > 
+        /// > Errors: those of Read and Write; CROSS_GENERATION if the source and the copy belong to different clusters;
+        /// > FILE_CHANGED if the source does not have `source_token`.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_CopyRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_CopyRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_CopyResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        public func copy<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_CopyRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_CopyRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_CopyResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_CopyResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.serverStreaming(
+                request: request,
+                descriptor: Blocktree_V1_FilesystemService.Method.Copy.descriptor,
                 serializer: serializer,
                 deserializer: deserializer,
                 options: options,
@@ -7626,6 +7834,42 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
         )
     }
 
+    /// Call the "Copy" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Writes a whole file as Write does, with the content of another file, which does not pass through the client. Needs
+    /// > the permissions of Read for the source, and those of Write for the copy. All bytes come from one version of the
+    /// > source. The copy gets its name in one atomic step, and its attributes from the header. Holes stay holes.
+    /// > 
+    /// > Earlier releases answer UNIMPLEMENTED. Use Read and Write then, and after CROSS_GENERATION.
+    /// > 
+    /// > Errors: those of Read and Write; CROSS_GENERATION if the source and the copy belong to different clusters;
+    /// > FILE_CHANGED if the source does not have `source_token`.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Blocktree_V1_CopyRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func copy<Result>(
+        request: GRPCCore.ClientRequest<Blocktree_V1_CopyRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_CopyResponse>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        try await self.copy(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_CopyRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_CopyResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
     /// Call the "Truncate" method.
     ///
     /// > Source IDL Documentation:
@@ -8953,6 +9197,46 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
             metadata: metadata
         )
         return try await self.cancelUpload(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Copy" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Writes a whole file as Write does, with the content of another file, which does not pass through the client. Needs
+    /// > the permissions of Read for the source, and those of Write for the copy. All bytes come from one version of the
+    /// > source. The copy gets its name in one atomic step, and its attributes from the header. Holes stay holes.
+    /// > 
+    /// > Earlier releases answer UNIMPLEMENTED. Use Read and Write then, and after CROSS_GENERATION.
+    /// > 
+    /// > Errors: those of Read and Write; CROSS_GENERATION if the source and the copy belong to different clusters;
+    /// > FILE_CHANGED if the source does not have `source_token`.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func copy<Result>(
+        _ message: Blocktree_V1_CopyRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_CopyResponse>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Blocktree_V1_CopyRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.copy(
             request: request,
             options: options,
             onResponse: handleResponse

@@ -1251,9 +1251,25 @@ public nonisolated struct Blocktree_V1_SectorServiceStatusRequest: Sendable {
   /// Whether to return `top_level`. Callers other than filesystem services of the whole cluster get PERMISSION_DENIED.
   public var withTopLevel: Bool = false
 
+  /// A directory for which to return `space`. Callers other than filesystem services that serve the directory get
+  /// PERMISSION_DENIED.
+  public var spaceBelow: Blocktree_V1_FileId {
+    get {_spaceBelow ?? Blocktree_V1_FileId()}
+    set {_spaceBelow = newValue}
+  }
+  /// Returns true if `spaceBelow` has been explicitly set.
+  public var hasSpaceBelow: Bool {self._spaceBelow != nil}
+  /// Clears the value of `spaceBelow`. Subsequent reads from it will return its default value.
+  public mutating func clearSpaceBelow() {self._spaceBelow = nil}
+
+  /// With `space_below`: the paths of at most two owners whose quotas to return, too.
+  public var spaceOwners: [String] = []
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
+
+  fileprivate var _spaceBelow: Blocktree_V1_FileId? = nil
 }
 
 /// The state of the sector service.
@@ -1376,7 +1392,34 @@ public nonisolated struct Blocktree_V1_SectorServiceStatusResponse: @unchecked S
     set {_uniqueStorage()._topLevel = newValue}
   }
 
+  /// The space that `space_below` has requested. Absent from earlier releases.
+  public var space: Blocktree_V1_SectorServiceStatusResponse.Space {
+    get {_storage._space ?? Blocktree_V1_SectorServiceStatusResponse.Space()}
+    set {_uniqueStorage()._space = newValue}
+  }
+  /// Returns true if `space` has been explicitly set.
+  public var hasSpace: Bool {_storage._space != nil}
+  /// Clears the value of `space`. Subsequent reads from it will return its default value.
+  public mutating func clearSpace() {_uniqueStorage()._space = nil}
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  /// The most space that a new file can get without displacing the trash. Unfinished uploads count as free space.
+  public nonisolated struct Space: Sendable {
+    // SwiftProtobuf.Message conformance is added in an extension below. See the
+    // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+    // methods supported on all messages.
+
+    /// The quotas of the directory, of those above it, and of the requested owners.
+    public var limits: [Blocktree_V1_SpaceLimit] = []
+
+    /// The bytes that unfinished uploads take on each member's disk.
+    public var unfinishedBytes: UInt64 = 0
+
+    public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+    public init() {}
+  }
 
   public init() {}
 
@@ -1419,6 +1462,9 @@ public nonisolated struct Blocktree_V1_FindSharesRequest: Sendable {
 
   /// The path of a manager or member. Empty for all shared folders.
   public var person: String = String()
+
+  /// Whether to return only the folders with `is_handing_over`. Earlier releases ignore this field.
+  public var onlyHandovers: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -3365,7 +3411,7 @@ nonisolated extension Blocktree_V1_Failure: SwiftProtobuf.Message, SwiftProtobuf
 
 nonisolated extension Blocktree_V1_SectorServiceStatusRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".SectorServiceStatusRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}with_limits\0\u{3}with_top_level\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}with_limits\0\u{3}with_top_level\0\u{3}space_below\0\u{3}space_owners\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -3375,17 +3421,29 @@ nonisolated extension Blocktree_V1_SectorServiceStatusRequest: SwiftProtobuf.Mes
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularBoolField(value: &self.withLimits) }()
       case 2: try { try decoder.decodeSingularBoolField(value: &self.withTopLevel) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._spaceBelow) }()
+      case 4: try { try decoder.decodeRepeatedStringField(value: &self.spaceOwners) }()
       default: break
       }
     }
   }
 
   public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
     if self.withLimits != false {
       try visitor.visitSingularBoolField(value: self.withLimits, fieldNumber: 1)
     }
     if self.withTopLevel != false {
       try visitor.visitSingularBoolField(value: self.withTopLevel, fieldNumber: 2)
+    }
+    try { if let v = self._spaceBelow {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
+    if !self.spaceOwners.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.spaceOwners, fieldNumber: 4)
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -3393,6 +3451,8 @@ nonisolated extension Blocktree_V1_SectorServiceStatusRequest: SwiftProtobuf.Mes
   public static func ==(lhs: Blocktree_V1_SectorServiceStatusRequest, rhs: Blocktree_V1_SectorServiceStatusRequest) -> Bool {
     if lhs.withLimits != rhs.withLimits {return false}
     if lhs.withTopLevel != rhs.withTopLevel {return false}
+    if lhs._spaceBelow != rhs._spaceBelow {return false}
+    if lhs.spaceOwners != rhs.spaceOwners {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -3400,7 +3460,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusRequest: SwiftProtobuf.Mes
 
 nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".SectorServiceStatusResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}superblock\0\u{3}applied_index\0\u{3}log_bytes\0\u{3}sector_bytes_used\0\u{3}sector_bytes_allocated\0\u{3}disk_bytes_free\0\u{1}inodes\0\u{1}member\0\u{1}role\0\u{1}freeze\0\u{3}format_level\0\u{1}limits\0\u{3}lists_limits\0\u{3}allows_sharing\0\u{1}incarnation\0\u{3}applied_term\0\u{3}top_level\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}superblock\0\u{3}applied_index\0\u{3}log_bytes\0\u{3}sector_bytes_used\0\u{3}sector_bytes_allocated\0\u{3}disk_bytes_free\0\u{1}inodes\0\u{1}member\0\u{1}role\0\u{1}freeze\0\u{3}format_level\0\u{1}limits\0\u{3}lists_limits\0\u{3}allows_sharing\0\u{1}incarnation\0\u{3}applied_term\0\u{3}top_level\0\u{1}space\0")
 
   fileprivate class _StorageClass {
     var _generation: UInt64 = 0
@@ -3421,6 +3481,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
     var _incarnation: UInt64 = 0
     var _appliedTerm: UInt64 = 0
     var _topLevel: [UInt64] = []
+    var _space: Blocktree_V1_SectorServiceStatusResponse.Space? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -3449,6 +3510,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
       _incarnation = source._incarnation
       _appliedTerm = source._appliedTerm
       _topLevel = source._topLevel
+      _space = source._space
     }
   }
 
@@ -3485,6 +3547,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
         case 16: try { try decoder.decodeSingularUInt64Field(value: &_storage._incarnation) }()
         case 17: try { try decoder.decodeSingularUInt64Field(value: &_storage._appliedTerm) }()
         case 18: try { try decoder.decodeRepeatedUInt64Field(value: &_storage._topLevel) }()
+        case 19: try { try decoder.decodeSingularMessageField(value: &_storage._space) }()
         default: break
         }
       }
@@ -3551,6 +3614,9 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
       if !_storage._topLevel.isEmpty {
         try visitor.visitPackedUInt64Field(value: _storage._topLevel, fieldNumber: 18)
       }
+      try { if let v = _storage._space {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 19)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -3578,10 +3644,46 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
         if _storage._incarnation != rhs_storage._incarnation {return false}
         if _storage._appliedTerm != rhs_storage._appliedTerm {return false}
         if _storage._topLevel != rhs_storage._topLevel {return false}
+        if _storage._space != rhs_storage._space {return false}
         return true
       }
       if !storagesAreEqual {return false}
     }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_SectorServiceStatusResponse.Space: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = Blocktree_V1_SectorServiceStatusResponse.protoMessageName + ".Space"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}limits\0\u{3}unfinished_bytes\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedMessageField(value: &self.limits) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.unfinishedBytes) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.limits.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.limits, fieldNumber: 1)
+    }
+    if self.unfinishedBytes != 0 {
+      try visitor.visitSingularUInt64Field(value: self.unfinishedBytes, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_SectorServiceStatusResponse.Space, rhs: Blocktree_V1_SectorServiceStatusResponse.Space) -> Bool {
+    if lhs.limits != rhs.limits {return false}
+    if lhs.unfinishedBytes != rhs.unfinishedBytes {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -3643,7 +3745,7 @@ nonisolated extension Blocktree_V1_PrepareSharingResponse: SwiftProtobuf.Message
 
 nonisolated extension Blocktree_V1_FindSharesRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".FindSharesRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}person\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}person\0\u{3}only_handovers\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -3652,6 +3754,7 @@ nonisolated extension Blocktree_V1_FindSharesRequest: SwiftProtobuf.Message, Swi
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularStringField(value: &self.person) }()
+      case 2: try { try decoder.decodeSingularBoolField(value: &self.onlyHandovers) }()
       default: break
       }
     }
@@ -3661,11 +3764,15 @@ nonisolated extension Blocktree_V1_FindSharesRequest: SwiftProtobuf.Message, Swi
     if !self.person.isEmpty {
       try visitor.visitSingularStringField(value: self.person, fieldNumber: 1)
     }
+    if self.onlyHandovers != false {
+      try visitor.visitSingularBoolField(value: self.onlyHandovers, fieldNumber: 2)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_FindSharesRequest, rhs: Blocktree_V1_FindSharesRequest) -> Bool {
     if lhs.person != rhs.person {return false}
+    if lhs.onlyHandovers != rhs.onlyHandovers {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -136,16 +136,16 @@ final class FeatureState: FilesystemHooks {
   func requireRoom(for request: RoomRequest, ownedBy owner: TreePath?, in core: Filesystem)
     async throws(FilesystemError)
   {
-    guard let member = core.member, let upload = request.upload, upload.file.generation == member.generation else {
-      return
+    guard let upload = request.upload else { return }
+    var maker: RoomMaker?
+    if let member = core.member, member.generation == upload.file.generation {
+      maker = RoomMaker(keeper: FilesystemParts(core: core, state: self).trashKeeper, member: member)
     }
-    let maker: RoomMaker = RoomMaker(keeper: FilesystemParts(core: core, state: self).trashKeeper, member: member)
+    let check: AnnouncedSizeCheck = AnnouncedSizeCheck(
+      core: core, volume: try await core.volumes.volume(of: upload.file), maker: maker, request: request,
+      upload: upload, owner: owner)
     // If the check itself fails, the upload's commits decide.
-    if let refusal = try? await AnnouncedSizeCheck(maker: maker, request: request, upload: upload, owner: owner)
-      .refusal()
-    {
-      throw refusal
-    }
+    if let refusal = try? await check.refusal() { throw refusal }
   }
 
   func reclaimableByteCount(in core: Filesystem) -> UInt64 {
@@ -154,5 +154,6 @@ final class FeatureState: FilesystemHooks {
 
   func didCommit(_ commit: Commit, sectorSize: Int, in core: Filesystem) {
     FilesystemParts(core: core, state: self).keys.rotateOverusedKeys(by: commit, sectorSize: sectorSize)
+    self.handovers.sites.note(commit, in: core)
   }
 }

@@ -77,6 +77,7 @@ package final class SectorCluster: Sendable {
   package let tasks: StoredTasks
   package let healing: ReadHealing
   package let storeReleases: DamagedStoreReleases
+  package let smallWrites: SmallWrites = SmallWrites()
   /// Returns the attributes of the directories from the root to the home, if known.
   let ancestorAttributes = Mutex<(@Sendable () async -> [AttributesPart]?)?>(nil)
   /// The inode numbers reserved for principals.

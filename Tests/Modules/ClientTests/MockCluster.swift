@@ -811,6 +811,10 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
     request: Requests<Blocktree_V1_UploadRequest>, response: Writer<Blocktree_V1_UploadResponse>, context: ServerContext
   ) async throws { throw self.unimplemented }
 
+  func copy(
+    request: Blocktree_V1_CopyRequest, response: Writer<Blocktree_V1_CopyResponse>, context: ServerContext
+  ) async throws { throw self.unimplemented }
+
   func cancelUpload(
     request: Blocktree_V1_CancelUploadRequest, context: ServerContext
   ) async throws -> Blocktree_V1_CancelUploadResponse { throw self.unimplemented }

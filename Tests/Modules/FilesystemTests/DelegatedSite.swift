@@ -306,9 +306,11 @@ struct GatedVolume: Volume {
     return try await self.base.holdsCredentials(atOrBelow: directory)
   }
   func usage() async throws(SectorError) -> VolumeUsage { try await self.base.usage() }
-  func shares(of person: TreePath?, for process: VerifiedCredential) async throws(SectorError) -> ShareIndex.Found {
+  func shares(of person: TreePath?, onlyHandovers: Bool, for process: VerifiedCredential) async throws(SectorError)
+    -> ShareIndex.Found
+  {
     try self.gate.reach()
-    return try await self.base.shares(of: person, for: self.caller)
+    return try await self.base.shares(of: person, onlyHandovers: onlyHandovers, for: self.caller)
   }
 
   func use(of key: Digest32?, for process: VerifiedCredential) async throws(SectorError) -> KeyUse {
@@ -319,6 +321,13 @@ struct GatedVolume: Volume {
   func report(_ removal: ReportedRemoval, by process: VerifiedCredential) async throws(SectorError) -> Bool {
     try self.gate.reach()
     return try await self.base.report(removal, by: self.caller)
+  }
+
+  func space(below directory: FileID, owners: [TreePath], for process: VerifiedCredential) async throws(SectorError)
+    -> UsableSpace?
+  {
+    try self.gate.reach()
+    return try await self.base.space(below: directory, owners: owners, for: self.caller)
   }
 
   func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]? {

@@ -67,6 +67,29 @@ struct HandoverTests: TeamSuite {
     }
   }
 
+  @Test("The leader above a storage-only site hands its folders over, also after a restart", arguments: [false, true])
+  func storageOnlySite(restarts: Bool) async throws {
+    try await DelegatedSite.with(services: [.sector]) { site in
+      for cluster in [site.root, site.site] { try await cluster.formatLevels.raiseAsOnlyMember(to: .shares) }
+      for name in ["/ann", "/bob"] { try await site.rootFilesystem.add(site.domain.principal(.user, name)) }
+      let (ann, bob) = (Person("/ann", site.rootFilesystem), Person("/bob", site.rootFilesystem))
+      try await Person("/owner", site.rootFilesystem).mkdir("/site/p")
+      try await ann.mkdir("/site/p/team")
+      try await ann.share("/site/p/team", "/bob")
+      try await bob.save("/site/p/team/f", 1)
+      try await ann.change("/site/p/team", .end)
+      let leader = restarts ? try await site.anotherRootFilesystem() : site.rootFilesystem
+      let schedule = leader.parts.tasks.handovers
+      if restarts { try await schedule.sites.survey(leader) }
+      for _ in 0..<2 {
+        await schedule.addDueSiteTasks(to: leader.tasks, in: leader)
+        #expect(await Person("/ann", leader).handOver() == [""])
+      }
+      #expect(try await ann.owner(of: "/site/p/team/f") == "/ann")
+      #expect(schedule.sites.folders.isEmpty)
+    }
+  }
+
   @Test("Hard links, nested shares and closed items keep their owners")
   func skipped() async throws {
     try await self.with { ann, bob, _, _ in

@@ -30,7 +30,7 @@ struct LargeWriteTests {
   @Test("Uploads share a bounded memory, continue without it, and return it when they stall")
   func memory() async throws {
     try await InProcessDomain.withFilesystem { (_: InProcessDomain, filesystem: Filesystem) async throws in
-      let memory: WriteMemory = filesystem.content.writeMemory
+      let memory: WriteMemory = filesystem.pacing.memory
       let data = Data(Self.bytes(7 << 20))
       var stalled: Upload = try await Self.begin("/stalled", filesystem)
       try await stalled.receive(data, zeros: 0)
@@ -103,7 +103,7 @@ struct LargeWriteTests {
       await upload.abandon()
       #expect(try site.markedCount == 0)
       #expect(try await Data(filesystem.get("/site/file")) == data)
-      try await eventually { filesystem.content.writeMemory.largeCommitCount == 0 }
+      try await eventually { filesystem.pacing.memory.largeCommitCount == 0 }
     }
   }
 
@@ -142,11 +142,79 @@ struct LargeWriteTests {
     }
   }
 
+  private static func plan(window: Int = 64 << 20, roundTrip: UInt64 = 1, uploads: Int = 1, yields: Bool = false)
+    -> BulkPlan
+  {
+    var trips = RoundTrips()
+    trips.record(sentAt: 0, at: roundTrip)
+    return BulkPlan(
+      link: LinkEstimate(trips), linkWindowByteCount: window, uploadCount: uploads, hasSmallWrites: yields)
+  }
+
+  @Test("Beside small writes, uploads share 1 MiB in flight, unless the link is long")
+  func yielding() {
+    let (alone, beside) = (Self.plan(), Self.plan(uploads: 2, yields: true))
+    #expect(alone.commitByteCount >= 4 * alone.pieceByteCount(after: 1 << 30))
+    #expect(alone.permitsInFlight(count: 2, byteCount: 15 << 20))
+    #expect(beside.commitByteCount == 512 << 10 && !beside.permitsInFlight(count: 2, byteCount: 513 << 10))
+    #expect(beside.pieceByteCount(after: nil) == 2 << 20, "A short file still takes one commit")
+    #expect(Self.plan(roundTrip: 100_000_000, yields: true).commitByteCount == alone.commitByteCount)
+  }
+
+  @Test("Only recent small writes of other clients count, and only if they have met a bulk commit")
+  func smallWrites() {
+    let (writes, now) = (SmallWrites(), ContinuousClock.now)
+    writes.note(by: "editor", at: now)
+    writes.beginBulkCommit()
+    writes.note(by: "put", at: now)
+    #expect(!writes.haveWaited(besides: "put", at: now))
+    for client in ["editor", "put", "put"] { writes.note(by: client, at: now) }
+    #expect(writes.haveWaited(besides: "put", at: now + .seconds(1)))
+    #expect(!writes.haveWaited(besides: "put", at: now + .seconds(2)))
+  }
+
+  @Test("An upload makes small commits after another client's write has waited behind it")
+  func besideSmallWrites() async throws {
+    try await DelegatedSite.with(services: [.sector]) { site in
+      let (filesystem, data) = (site.rootFilesystem, Self.bytes(20 << 20))
+      var upload = try await Self.begin("/site/file", filesystem)
+      let write: @Sendable () async -> Void = {
+        _ = try? await CommitPacing.working(for: "editor") { try await filesystem.put("/small", [1]) }
+      }
+      site.siteGate.beforeAnswer.withLock { $0 = write }
+      try await upload.append(data)
+      site.siteGate.beforeAnswer.withLock { $0 = nil }
+      #expect(try #require(upload.stored).version.rawValue >= 14)
+      _ = try await upload.finish(modified: nil)
+      #expect(try await Data(filesystem.get("/site/file")) == Data(data))
+    }
+  }
+
+  @Test("A size that exceeds a storage-only site's quota is refused before any commit")
+  func announcedAtSite() async throws {
+    try await DelegatedSite.with(services: [.sector]) { site in
+      _ = try await site.site.formatLevels.raiseFormatLevel(to: .quotas) { _, _ in .newest }
+      try await site.site.quotas.setQuota(ofOwner: path("/owner"), limit: 8 << 20)
+      while site.site.store.hasUncountedQuotas { try await site.site.quotas.countNextInodesForQuotas() }
+      func put(_ name: String) async throws {
+        var upload = try await Self.begin(name, site.rootFilesystem)
+        upload.announcedByteCount = 5 << 20
+        try await upload.append(Self.bytes(5 << 20))
+        _ = try await upload.finish(modified: nil)
+      }
+      try await put("/site/first")
+      let before = site.siteGate.passed
+      let error = await #expect(throws: FilesystemError.self) { try await put("/site/second") }
+      #expect(String(describing: error).contains("quotaExceeded") && site.siteGate.passed == before)
+    }
+  }
+
   @Test("A commit overlaps others only within the window, and if it will not overtake them")
   func overlap() {
     var overlap = CommitOverlap()
+    let (near, far) = (Self.plan(window: 800), Self.plan(window: 800, roundTrip: 100_000_000))
     func permitted() -> [Int] {
-      [10, 80, 900].filter { overlap.permits(byteCount: $0, windowByteCount: 800, isLongLink: true) }
+      [10, 80, 900].filter { overlap.permits(byteCount: $0, far) }
     }
     #expect(permitted() == [10, 80, 900])
     let first = overlap.begin(byteCount: 80)
@@ -154,7 +222,7 @@ struct LargeWriteTests {
     overlap.noteInLog(first)
     #expect(permitted() == [10, 80])
     let second = overlap.begin(byteCount: 80)
-    #expect(!overlap.permits(byteCount: 80, windowByteCount: 800, isLongLink: false))
+    #expect(!overlap.permits(byteCount: 80, near))
     overlap.endOldest()
     #expect(permitted() == [])
     overlap.noteInLog(second)

@@ -262,7 +262,7 @@ struct ResumedUploadTests {
   @Test("When pieces shrink, waiting data and large messages are split")
   func shrinkingPieces() async throws {
     try await Self.with { one, _ in
-      let (files, memory) = (one.filesystem, one.filesystem.content.writeMemory)
+      let (files, memory) = (one.filesystem, one.filesystem.pacing.memory)
       var upload = try await files.beginUpload(
         path("/f"), mode: Mode(truncating: 0o644), mustBeNew: true, files.asOwner)
       try await upload.receive(Self.content.prefix(1 << 20), zeros: 0)

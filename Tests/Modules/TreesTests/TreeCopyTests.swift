@@ -44,6 +44,20 @@ struct TreeCopyTests {
     }
   }
 
+  @Test("A node makes new and replacing copies, and sends no content")
+  func atNode() async throws {
+    try await EmbeddedCluster.with(metrics: true) { cluster in
+      try await cluster.withClient { client in
+        let bytes = [UInt8](repeating: 7, count: 100_000)
+        try await client.write(bytes, to: "/f")
+        try await client.write([1], to: "/old")
+        #expect(try await self.copy(client, ("/f", "/new"), ("/f", "/old"), isRecursive: false) == [])
+        #expect(try await cluster.metric("blocktree_plain_bytes_sent_total", of: 0) == 0)
+        for name in ["/new", "/old"] { #expect(try await client.readAll(name).bytes == bytes) }
+      }
+    }
+  }
+
   @Test("A copy survives a new mode of its original, unless the mode closes it")
   func changedMode() async throws {
     try await EmbeddedCluster.with { cluster in

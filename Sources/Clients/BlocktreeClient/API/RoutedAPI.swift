@@ -61,6 +61,7 @@ package struct RoutedAPI: ByteCallee {
       try await request.route(Blocktree_V1_ChangeExtendedAttributeRequest.self, handle: \.openFile)
     case "StatFilesystem": try await request.route(Blocktree_V1_StatFilesystemRequest.self)
     case "Read": try await request.read()
+    case "Copy": try await request.copy()
     case "Watch": try await request.watch()
     case "OpenFile":
       let creates: Bool = try request.decoded(Blocktree_V1_OpenFileRequest.self).creates

@@ -131,6 +131,13 @@ struct RoutedRequest: Sendable {
     }
   }
 
+  func copy() async throws {
+    let request: Blocktree_V1_CopyRequest = try self.decoded()
+    guard !request.header.hasOperation else { return try await self.pass(followsRedirects: false) }
+    let info: Blocktree_V1_FileInfo = try await self.client.performCopy(request) { try await self.answer($0) }
+    try await self.answer(Blocktree_V1_CopyResponse.with { $0.info = info })
+  }
+
   func watch() async throws {
     let request: Blocktree_V1_WatchRequest = try self.decoded()
     try await self.client.watch(request) { try await self.answer($0) }

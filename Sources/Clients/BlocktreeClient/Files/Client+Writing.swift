@@ -199,11 +199,15 @@ extension Client {
     var header = Blocktree_V1_WriteHeader(path, writeMode, mode: mode, modified: modified)
     apply(&header)
     if let byteCount { header.announcedByteCount = byteCount }
+    self.applyTrashOptions(to: &header)
+    return try await FileInfo(StreamedWrite(header, from: source, isWholeFile: writeMode.isRepeatable, self).run())
+  }
+
+  func applyTrashOptions(to header: inout Blocktree_V1_WriteHeader) {
     header.replacedToTrash = self.core.configuration.keepsReplacedFiles
     let keptSeconds = self.core.trashRetentionSeconds
     if keptSeconds > 0, header.writeMode != .append, header.writeMode != .atOffset {
       (header.replacedToTrash, header.keptSeconds) = (true, keptSeconds)
     }
-    return try await FileInfo(StreamedWrite(header, from: source, isWholeFile: writeMode.isRepeatable, self).run())
   }
 }

@@ -86,6 +86,17 @@ type FilesystemServiceClient interface {
 	//
 	// For applications; changes state. Local endpoint: routed.
 	CancelUpload(ctx context.Context, in *CancelUploadRequest, opts ...grpc.CallOption) (*CancelUploadResponse, error)
+	// Writes a whole file as Write does, with the content of another file, which does not pass through the client. Needs
+	// the permissions of Read for the source, and those of Write for the copy. All bytes come from one version of the
+	// source. The copy gets its name in one atomic step, and its attributes from the header. Holes stay holes.
+	//
+	// Earlier releases answer UNIMPLEMENTED. Use Read and Write then, and after CROSS_GENERATION.
+	//
+	// Errors: those of Read and Write; CROSS_GENERATION if the source and the copy belong to different clusters;
+	// FILE_CHANGED if the source does not have `source_token`.
+	//
+	// For applications; changes state. Local endpoint: routed.
+	Copy(ctx context.Context, in *CopyRequest, opts ...grpc.CallOption) (FilesystemService_CopyClient, error)
 	// Sets the size of a file, in one atomic step. Added bytes read as zeros. Needs permission to write the file.
 	//
 	// Errors: IS_DIRECTORY; WRONG_TYPE; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR and FENCED.
@@ -485,6 +496,38 @@ func (c *filesystemServiceClient) CancelUpload(ctx context.Context, in *CancelUp
 	return out, nil
 }
 
+func (c *filesystemServiceClient) Copy(ctx context.Context, in *CopyRequest, opts ...grpc.CallOption) (FilesystemService_CopyClient, error) {
+	stream, err := c.cc.NewStream(ctx, &_FilesystemService_serviceDesc.Streams[3], "/blocktree.v1.FilesystemService/Copy", opts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &filesystemServiceCopyClient{stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+type FilesystemService_CopyClient interface {
+	Recv() (*CopyResponse, error)
+	grpc.ClientStream
+}
+
+type filesystemServiceCopyClient struct {
+	grpc.ClientStream
+}
+
+func (x *filesystemServiceCopyClient) Recv() (*CopyResponse, error) {
+	m := new(CopyResponse)
+	if err := x.ClientStream.RecvMsg(m); err != nil {
+		return nil, err
+	}
+	return m, nil
+}
+
 func (c *filesystemServiceClient) Truncate(ctx context.Context, in *TruncateRequest, opts ...grpc.CallOption) (*TruncateResponse, error) {
 	out := new(TruncateResponse)
 	err := c.cc.Invoke(ctx, "/blocktree.v1.FilesystemService/Truncate", in, out, opts...)
@@ -594,7 +637,7 @@ func (c *filesystemServiceClient) StatFilesystem(ctx context.Context, in *StatFi
 }
 
 func (c *filesystemServiceClient) Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (FilesystemService_WatchClient, error) {
-	stream, err := c.cc.NewStream(ctx, &_FilesystemService_serviceDesc.Streams[3], "/blocktree.v1.FilesystemService/Watch", opts...)
+	stream, err := c.cc.NewStream(ctx, &_FilesystemService_serviceDesc.Streams[4], "/blocktree.v1.FilesystemService/Watch", opts...)
 	if err != nil {
 		return nil, err
 	}
@@ -626,7 +669,7 @@ func (x *filesystemServiceWatchClient) Recv() (*WatchResponse, error) {
 }
 
 func (c *filesystemServiceClient) HoldLeases(ctx context.Context, opts ...grpc.CallOption) (FilesystemService_HoldLeasesClient, error) {
-	stream, err := c.cc.NewStream(ctx, &_FilesystemService_serviceDesc.Streams[4], "/blocktree.v1.FilesystemService/HoldLeases", opts...)
+	stream, err := c.cc.NewStream(ctx, &_FilesystemService_serviceDesc.Streams[5], "/blocktree.v1.FilesystemService/HoldLeases", opts...)
 	if err != nil {
 		return nil, err
 	}
@@ -675,7 +718,7 @@ func (c *filesystemServiceClient) CancelOperation(ctx context.Context, in *Cance
 }
 
 func (c *filesystemServiceClient) Session(ctx context.Context, opts ...grpc.CallOption) (FilesystemService_SessionClient, error) {
-	stream, err := c.cc.NewStream(ctx, &_FilesystemService_serviceDesc.Streams[5], "/blocktree.v1.FilesystemService/Session", opts...)
+	stream, err := c.cc.NewStream(ctx, &_FilesystemService_serviceDesc.Streams[6], "/blocktree.v1.FilesystemService/Session", opts...)
 	if err != nil {
 		return nil, err
 	}
@@ -868,6 +911,17 @@ type FilesystemServiceServer interface {
 	//
 	// For applications; changes state. Local endpoint: routed.
 	CancelUpload(context.Context, *CancelUploadRequest) (*CancelUploadResponse, error)
+	// Writes a whole file as Write does, with the content of another file, which does not pass through the client. Needs
+	// the permissions of Read for the source, and those of Write for the copy. All bytes come from one version of the
+	// source. The copy gets its name in one atomic step, and its attributes from the header. Holes stay holes.
+	//
+	// Earlier releases answer UNIMPLEMENTED. Use Read and Write then, and after CROSS_GENERATION.
+	//
+	// Errors: those of Read and Write; CROSS_GENERATION if the source and the copy belong to different clusters;
+	// FILE_CHANGED if the source does not have `source_token`.
+	//
+	// For applications; changes state. Local endpoint: routed.
+	Copy(*CopyRequest, FilesystemService_CopyServer) error
 	// Sets the size of a file, in one atomic step. Added bytes read as zeros. Needs permission to write the file.
 	//
 	// Errors: IS_DIRECTORY; WRONG_TYPE; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR and FENCED.
@@ -1133,6 +1187,9 @@ func (UnimplementedFilesystemServiceServer) Upload(FilesystemService_UploadServe
 }
 func (UnimplementedFilesystemServiceServer) CancelUpload(context.Context, *CancelUploadRequest) (*CancelUploadResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method CancelUpload not implemented")
+}
+func (UnimplementedFilesystemServiceServer) Copy(*CopyRequest, FilesystemService_CopyServer) error {
+	return status.Errorf(codes.Unimplemented, "method Copy not implemented")
 }
 func (UnimplementedFilesystemServiceServer) Truncate(context.Context, *TruncateRequest) (*TruncateResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Truncate not implemented")
@@ -1425,6 +1482,27 @@ func _FilesystemService_CancelUpload_Handler(srv interface{}, ctx context.Contex
 		return srv.(FilesystemServiceServer).CancelUpload(ctx, req.(*CancelUploadRequest))
 	}
 	return interceptor(ctx, in, info, handler)
+}
+
+func _FilesystemService_Copy_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(CopyRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(FilesystemServiceServer).Copy(m, &filesystemServiceCopyServer{stream})
+}
+
+type FilesystemService_CopyServer interface {
+	Send(*CopyResponse) error
+	grpc.ServerStream
+}
+
+type filesystemServiceCopyServer struct {
+	grpc.ServerStream
+}
+
+func (x *filesystemServiceCopyServer) Send(m *CopyResponse) error {
+	return x.ServerStream.SendMsg(m)
 }
 
 func _FilesystemService_Truncate_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
@@ -2077,6 +2155,11 @@ var _FilesystemService_serviceDesc = grpc.ServiceDesc{
 			Handler:       _FilesystemService_Upload_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
+		},
+		{
+			StreamName:    "Copy",
+			Handler:       _FilesystemService_Copy_Handler,
+			ServerStreams: true,
 		},
 		{
 			StreamName:    "Watch",

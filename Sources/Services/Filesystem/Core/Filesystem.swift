@@ -40,7 +40,7 @@ package final class Filesystem: Sendable {
   let refusedOpenFileRemovals = RefusedOpenFileRemovals()
   let savesInProgress: SavesInProgress = SavesInProgress()
   private let combiner: CommitCombiner = CommitCombiner()
-  let pacing: CommitPacing = CommitPacing()
+  let pacing: CommitPacing
   let content: FileContentIO
   let signer: RecordSigner
   let agreementKey: AgreementPrivateKey
@@ -65,6 +65,7 @@ package final class Filesystem: Sendable {
     self.identity = identity
     self.sectors = sectors
     self.member = member
+    self.pacing = CommitPacing(member?.smallWrites ?? SmallWrites())
     self.volumes = VolumeTable(own: sectors, others: volumes, home: home?.fileID ?? .rootDirectory)
     self.remoteLookups = neighbours
     self.removedUsers = RemovedUsers(member: member, lookups: neighbours)
@@ -251,7 +252,7 @@ package final class Filesystem: Sendable {
 
   /// The size that a commit of a file's content should not exceed at present.
   func windowByteCount(for file: FileID) async throws(FilesystemError) -> Int {
-    self.pacing.windowByteCount(of: try await self.volumes.volume(of: file))
+    self.pacing.plan(for: try await self.volumes.volume(of: file)).windowByteCount
   }
 
   /// Refuses an upload whose remaining bytes certainly do not fit.

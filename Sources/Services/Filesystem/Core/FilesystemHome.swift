@@ -76,7 +76,7 @@ package struct RemoteLookups: Sendable {
   package var credential: @Sendable (TreePath) async -> CredentialFile?
   /// Whether the cluster that would store a credential confirms that it does not exist.
   package var confirmsAbsence: @Sendable (TreePath) async throws -> Bool
-  /// For members: the bytes that another member can still store; nil if it does not answer.
+  /// The bytes that another node can still store; nil if it does not answer.
   package var freeByteCount: @Sendable (KnownProcess) async -> UInt64?
   /// For gateways: the processes with services whose credentials lie directly in a directory of this process's cluster,
   /// or in the home; empty when no process that stores them can be reached.

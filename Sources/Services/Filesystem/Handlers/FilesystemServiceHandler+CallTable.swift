@@ -55,6 +55,7 @@ extension FilesystemServiceHandler: CallTable {
         try await self.read(request, context) { try await write($0.serializedParts()) }
       },
       SingleRequestMethod(Method.Watch.descriptor) { try await self.watch(request: $0, response: $1, context: $2) },
+      SingleRequestMethod(Method.Copy.descriptor) { try await self.copy(request: $0, response: $1, context: $2) },
     ]
   }
 

@@ -27,8 +27,10 @@ extension FilesystemServiceHandler {
   ) async throws(FilesystemError) -> Answer {
     _ = try self.caller(context)
     return try await self.forwardingCommitsToLeader(context) { () async throws(FilesystemError) in
-      try await self.filesystem.confirmingReads { () async throws(FilesystemError) in
-        try await body(request, self.recheckedCaller(context))
+      try await CommitPacing.working(for: context.remotePeer) { () async throws(FilesystemError) in
+        try await self.filesystem.confirmingReads { () async throws(FilesystemError) in
+          try await body(request, self.recheckedCaller(context))
+        }
       }
     }
   }
@@ -57,8 +59,13 @@ extension FilesystemServiceHandler {
   func performStreamedWrite<Answer>(
     _ context: ServerContext, _ body: (CallerIdentity) async throws -> Answer
   ) async throws -> Answer {
+    try await self.finishingHere(context) { try await body(self.callerRecheckedByFollower(context)) }
+  }
+
+  /// Runs a streamed write, which must check its caller itself.
+  func finishingHere<Answer>(_ context: ServerContext, _ body: () async throws -> Answer) async throws -> Answer {
     try await WriteForwardingVolume.withLeaderForwarding(waitsForLeader: !context.requiresLeader) { () async throws in
-      try await body(self.callerRecheckedByFollower(context))
+      try await CommitPacing.working(for: context.remotePeer, body)
     }
   }
 

@@ -21,7 +21,7 @@ extension FilesystemServiceHandler {
     var limits = SessionLimits()
     limits.operationCountMax = SectorLimits.sessionInFlightOperationsMax
     limits.inFlightByteCountMax = SectorLimits.sessionInFlightByteCountMax
-    let session = try FilesystemSession(self, context.caller)
+    let session = try FilesystemSession(self, context.caller, client: context.remotePeer)
     try await SessionStream(session, limits: limits).run(context.directStream) {
       try FilesystemSession.decodeRequest($0)
     } writing: {
@@ -38,10 +38,12 @@ struct FilesystemSession: SessionService {
   /// The caller, as authenticated by the connection.
   private let authenticatedCaller: Caller
   private let caller: CallerIdentity
+  private let client: String?
   /// Nil if tracing is off.
   private let traces: SessionTraces?
 
-  init(_ handler: FilesystemServiceHandler, _ connected: Caller) throws(FilesystemError) {
+  init(_ handler: FilesystemServiceHandler, _ connected: Caller, client: String? = nil) throws(FilesystemError) {
+    self.client = client
     self.handler = handler
     self.authenticatedCaller = connected
     self.caller = try handler.confirm(connected)
@@ -92,6 +94,10 @@ struct FilesystemSession: SessionService {
   func perform(
     _ operations: [Blocktree_V1_FilesystemOperation], _ answers: SessionAnswerSender<Blocktree_V1_FilesystemResult>
   ) async {
+    await CommitPacing.$client.withValue(self.client) { await self.performAll(operations, answers) }
+  }
+
+  private func performAll(_ operations: [Operation], _ answers: SessionAnswerSender<Answer>) async {
     // Most messages have one operation, which needs no additional task.
     if let operation = operations.first, operations.count == 1 {
       let result = self.traces == nil ? await self.perform(operation) : await self.performTraced(operation)

@@ -4,6 +4,7 @@ package import BlocktreeSchema
 internal import Foundation
 package import GRPCCore
 internal import Inodes
+internal import Sectors
 internal import SwiftProtobuf
 internal import Transport
 internal import Trust
@@ -64,11 +65,8 @@ extension FilesystemServiceHandler {
       throw FilesystemError.invalid(field: "header")
     }
     let header: Blocktree_V1_WriteHeader = first.header
-    guard [.replace, .create, .copy, .replaceUnchanged].contains(header.writeMode) else {
-      throw FilesystemError.invalid(field: "write_mode")
-    }
+    try header.requireWholeFile()
     guard header.hasOperation else { throw FilesystemError.invalid(field: "operation") }
-    guard !header.hasAttributes else { throw FilesystemError.invalid(field: "attributes") }
     let asked: OperationContext = try OperationContext(uploader.caller, header, content: nil)
     var call: UploadCall
     do throws(FilesystemError) {
@@ -97,6 +95,19 @@ extension FilesystemServiceHandler {
       await Task { [call] in await call.end(after: failure) }.value
       throw error
     }
+  }
+
+  package func copy(
+    request: Blocktree_V1_CopyRequest, response: RPCWriter<Blocktree_V1_CopyResponse>, context: ServerContext
+  ) async throws {
+    let info: FileInfo = try await self.performStreamedWrite(context) { caller in
+      try await CopyCall(self, request, by: caller).run(isForLeader: context.requiresLeader) { position in
+        // The deadline has passed, or this node is stopping.
+        if context.cancellation.isCancelled { throw FilesystemError.sector(.notServing) }
+        try await response.write(.with { $0.copiedByteCount = position })
+      }
+    }
+    try await response.write(.with { $0.info = info.message })
   }
 
   package func cancelUpload(

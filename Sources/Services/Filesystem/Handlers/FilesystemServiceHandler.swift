@@ -267,27 +267,22 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
         return try await reader.reading(offset: request.offset, count: Int(count))
       }
     }
-    var judged = self.filesystem.now()
+    let start: Int64 = self.filesystem.now()
     try await write(.info(reader.info.message))
     let end = request.offset + request.byteCount(in: reader.info)
     func count(from offset: UInt64) -> Int { Int(min(end - offset, UInt64(Self.readByteCount))) }
+    // Most files are small, and starting a task would take longer than sending their only piece.
+    guard request.offset + UInt64(bytes.count) < end else { return try await self.send(bytes, write) }
+    var permission: LongReadPermission = LongReadPermission(self, request, caller, checkedAt: start)
     var offset = request.offset
     while !bytes.isEmpty {
       offset += UInt64(bytes.count)
-      // Most files are small, and starting a task would take longer than sending this piece.
       guard offset < end else { return try await self.send(bytes, write) }
       // Read and decrypt the next piece while this one is being sent.
       let (present, start, wanted) = (reader, offset, count(from: offset))
       async let next = present.reading(offset: start, count: wanted)
       try await self.send(bytes, write)
-      // Check regularly that the caller may still read the file.
-      if self.filesystem.now() - judged >= Self.permissionCheckInterval {
-        try await self.filesystem.confirmingReads { () async throws(FilesystemError) in
-          try await self.requireReadable(request, as: present.info.fileID, caller)
-          try await present.requireSharePermission(in: self.filesystem)
-        }
-        judged = self.filesystem.now()
-      }
+      try await permission.checkIfDue(present)
       (reader, bytes) = try await next
     }
   }
@@ -303,33 +298,13 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
     }
   }
 
-  /// Nanoseconds between permission checks while a file is being sent.
-  private static let permissionCheckInterval: Int64 = 2_000_000_000
-
-  /// Requires that the caller may still read the file. Other errors do not stop the transfer: the version stays
-  /// available even if the file was removed or cannot be looked up now.
-  private func requireReadable(
-    _ request: Blocktree_V1_ReadRequest, as file: FileID, _ caller: CallerIdentity
-  ) async throws(FilesystemError) {
-    do throws(FilesystemError) {
-      if request.openFile.isEmpty {
-        let found = try await self.parts.handles.file(FileReference(request), for: caller)
-        guard found.inode.fileID != file || found.permitted.contains(.read) else { throw .permissionDenied }
-      } else {
-        _ = try await self.reader(request, caller)
-      }
-    } catch {
-      if case .permissionDenied = error { throw error }
-    }
-  }
-
   /// The most bytes to read from the store at once.
   private static let readByteCount = FileReads.readByteCountMax
 
   package func write(
     request: RPCAsyncSequence<Blocktree_V1_WriteRequest, any Error>, context: ServerContext
   ) async throws -> Blocktree_V1_WriteResponse {
-    try await WriteForwardingVolume.withLeaderForwarding(waitsForLeader: !context.requiresLeader) { () async throws in
+    try await self.finishingHere(context) {
       try await self.write(request, self.caller(context), isForLeader: context.requiresLeader) {
         _ = try await self.callerRecheckedByFollower(context)
       }

@@ -60,12 +60,23 @@ extension Uploads {
   }
 }
 
+extension Blocktree_V1_WriteHeader {
+  func requireWholeFile() throws(FilesystemError) {
+    guard [.replace, .create, .copy, .replaceUnchanged].contains(self.writeMode) else {
+      throw .invalid(field: "write_mode")
+    }
+    guard !self.hasAttributes else { throw .invalid(field: "attributes") }
+  }
+}
+
 extension Upload {
   /// Finishes the upload of a stream.
   mutating func finish(
     _ header: Blocktree_V1_WriteHeader, _ checksum: ContentChecksum, isForLeader: Bool
   ) async throws -> FileInfo {
+    let protectedFile: FileID? = self.request.protectedFile
     self.request = try OperationContext(self.request.caller, header, content: checksum)
+    self.request.protectedFile = protectedFile
     // After an election, the client sends a short file to the new leader. Commits from here would keep losing against
     // the writes that the leader performs in the same directory.
     let isSentAgain: Bool = isForLeader && header.hasOperation && !self.hasSealedPiece

@@ -77,7 +77,7 @@ struct OpenFileActor: ActorBehaviour {
   ) async throws(FilesystemError) -> FileInfo? {
     guard !self.needsSingleWrites, let window = try? await self.parts.core.windowByteCount(for: self.file.fileID),
       let joined = JoinedWrites(write, self.file.writes, windowByteCount: window),
-      let memory = await self.parts.core.content.writeMemory.reserveLargeCommit(at: self.parts.core.member)
+      let memory = await self.parts.core.pacing.memory.reserveLargeCommit(at: self.parts.core.member)
     else { return nil }
     defer { withExtendedLifetime(memory) {} }
     do throws(FilesystemError) {
@@ -98,6 +98,12 @@ struct OpenFileActor: ActorBehaviour {
   }
 
   private mutating func write(_ write: OpenFileWrite) async throws(FilesystemError) -> FileInfo {
+    try await CommitPacing.working(for: write.request.client) { () async throws(FilesystemError) in
+      try await self.store(write)
+    }
+  }
+
+  private mutating func store(_ write: OpenFileWrite) async throws(FilesystemError) -> FileInfo {
     try self.requireOpen()
     guard self.file.permitted.contains(.write) else { throw .permissionDenied }
     if let former = write.precedingOperation, !self.file.writes.permits(write.request.operation, after: former) {

@@ -77,7 +77,7 @@ struct ShareListing: Sendable {
 
   private func search(of person: TreePath?) async throws(FilesystemError) -> Search {
     let survey: ClusterSurvey<ShareIndex.Found> = try await ClusterSurvey(self.core) { volume throws(SectorError) in
-      let found: ShareIndex.Found = try await volume.shares(of: person, for: self.core.identity)
+      let found: ShareIndex.Found = try await volume.shares(of: person, onlyHandovers: false, for: self.core.identity)
       return (found, found.children)
     }
     return Search(

@@ -17,6 +17,7 @@ package struct TaskRunner: Sendable {
   package func runTasks(_ jobs: JobMonitor) async {
     await withDiscardingTaskGroup { group in
       group.addTask { await InheritedTrashRules(filesystem: self.core).run(jobs) }
+      group.addTask { await self.findSiteHandovers(jobs) }
       while !Task.isCancelled {
         let moment = self.core.member?.stateRevision
         let soonest = ContinuousClock.now + .milliseconds(400)
@@ -39,6 +40,20 @@ package struct TaskRunner: Sendable {
         }
       }
       self.tasks.table.dropUnfinishedTasks()
+    }
+  }
+
+  private func findSiteHandovers(_ jobs: JobMonitor) async {
+    var nextSurvey: ContinuousClock.Instant = .now
+    while !Task.isCancelled {
+      if self.core.member?.isLeading ?? false {
+        if .now >= nextSurvey {
+          await jobs.attempt("finding handovers at sites") { try await self.tasks.handovers.sites.survey(self.core) }
+          nextSurvey = .now + SiteHandovers.surveyInterval
+        }
+        await self.tasks.handovers.addDueSiteTasks(to: self.tasks.table, in: self.core)
+      }
+      try? await ProcessWideTimer.next(every: .seconds(4)) { false }
     }
   }
 

@@ -22,30 +22,40 @@ final class HandoverSchedule: Sendable {
   /// Files that the manager moves to the trash make room without freeing any space, so time counts, too.
   private static let pauseMax: Duration = .seconds(600)
 
+  let sites: SiteHandovers = SiteHandovers()
   private let attempts: Mutex<[FileID: Attempt]> = Mutex([:])
 
   /// A folder that cannot be read now, or whose manager has too many tasks, waits for the next call.
   func addDueTasks(to table: TaskTable, in core: Filesystem) async {
     guard let member = core.member, let folders = try? Set(ShareIndex(member).handovers()) else { return }
+    let marked: Set<FileID> = folders.union(self.sites.folders)
     self.attempts.withLock { attempts in
-      for (folder, attempt) in attempts where !folders.contains(folder) {
+      for (folder, attempt) in attempts where !marked.contains(folder) {
         if !attempt.task.figures.problem.isEmpty { table.forget(attempt.task) }
         attempts[folder] = nil
       }
     }
-    for folder in folders.sorted() { try? await self.addTaskIfDue(for: folder, to: table, in: core, member) }
+    for folder in folders.sorted() { try? await self.addTaskIfDue(for: folder, to: table, in: core) }
   }
 
-  private func addTaskIfDue(for folder: FileID, to table: TaskTable, in core: Filesystem, _ member: SectorCluster)
-    async throws
-  {
-    guard let record = try await member.possiblyStaleRecord(folder), let share = record.attributes.part.share,
+  /// Adds the tasks for storage-only sites. This can wait long for a site.
+  func addDueSiteTasks(to table: TaskTable, in core: Filesystem) async {
+    for folder in self.sites.folders.sorted() {
+      // The next survey finds the folder again.
+      do { try await self.addTaskIfDue(for: folder, to: table, in: core) } catch { self.sites.remove(folder) }
+    }
+  }
+
+  private func addTaskIfDue(for folder: FileID, to table: TaskTable, in core: Filesystem) async throws {
+    let volume: any Volume = try await core.volumes.volume(of: folder)
+    guard let record = try await volume.possiblyStaleRecord(folder), let share = record.attributes.part.share,
       share.isHandingOver, let parent = record.links.part.parents.first
-    else { return }
+    else { return self.sites.remove(folder) }
     let version: Version = record.attributes.part.version
-    let quota: Quota? = try await member.quotas.possiblyStaleQuotas(covering: folder, owner: share.manager).first(
-      where: \.isForOwner)
-    let free: UInt64 = quota.map { $0.limit - min($0.used, $0.limit) } ?? .max
+    let space: UsableSpace? = try await volume.space(below: folder, owners: [share.manager], for: core.identity)
+    let free: UInt64 =
+      space?.limits.first(where: \.quota.isForOwner).map { $0.quota.limit - min($0.usedByteCount, $0.quota.limit) }
+      ?? .max
     func isDue(_ attempts: inout [FileID: Attempt]) -> Bool {
       guard let last = attempts[folder] else { return true }
       attempts[folder]?.freeByteCount = min(free, last.freeByteCount)

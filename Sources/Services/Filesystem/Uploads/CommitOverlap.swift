@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/// Decides whether an upload may send a commit while earlier ones are in flight.
+/// Keeps the commits that an upload has in flight in order.
 ///
 /// The leader refuses a commit that overtakes its predecessor, so its data would be sent twice.
 struct CommitOverlap: Sendable {
@@ -8,11 +8,6 @@ struct CommitOverlap: Sendable {
     let byteCount: Int
     var isInLog: Bool = false
   }
-
-  /// One commit is validated while the disks write the other.
-  private static let nearCountMax: Int = 2
-  /// On a long link, one more commit waits for its answer.
-  private static let farCountMax: Int = 3
 
   /// Oldest first.
   private var sent: [SentCommit] = []
@@ -22,10 +17,10 @@ struct CommitOverlap: Sendable {
   /// Set from a failure until no commit is in flight. Otherwise each new commit would overtake a retry.
   private var isDraining: Bool = false
 
-  func permits(byteCount: Int, windowByteCount: Int, isLongLink: Bool) -> Bool {
+  func permits(byteCount: Int, _ plan: BulkPlan) -> Bool {
     guard let last = self.sent.last else { return true }
-    guard !self.isDraining, self.sent.count < (isLongLink ? Self.farCountMax : Self.nearCountMax) else { return false }
-    if isLongLink, self.sent.reduce(byteCount, { $0 + $1.byteCount }) > windowByteCount { return false }
+    let total: Int = self.sent.reduce(byteCount) { $0 + $1.byteCount }
+    guard !self.isDraining, plan.permitsInFlight(count: self.sent.count + 1, byteCount: total) else { return false }
     // Commits to another process share a connection, so a smaller one would arrive first.
     return last.isInLog || !self.seesLog && byteCount >= last.byteCount / 8 * 7
   }

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-internal import Pacing
 internal import Sectors
 private import Synchronization
 internal import Trust
@@ -45,10 +44,7 @@ final class PieceCommits: Sendable {
     self.request = upload.request
   }
 
-  var link: LinkEstimate { LinkEstimate(self.volume.roundTrips) }
-
-  /// The bytes that the link allows in flight at present.
-  var windowByteCount: Int { self.filesystem.pacing.windowByteCount(of: self.volume) }
+  var plan: BulkPlan { self.filesystem.pacing.plan(for: self.volume) }
 
   /// Signs one commit for consecutive pieces.
   ///

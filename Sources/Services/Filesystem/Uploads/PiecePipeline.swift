@@ -1,15 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-internal import Pacing
 internal import Sectors
 
 /// Stores the sealed pieces of one upload in order, while the next ones arrive. A failed piece fails its successors.
 ///
-/// While commits are fast and memory is free, it joins pieces into large commits, and keeps several in flight. A commit
-/// is one log entry, so every member stores its pieces with the same syncs. On a long link, waiting for more pieces
-/// would leave the link idle, so they are joined only while no commit may be sent. If such a commit fails, its pieces
-/// are stored one by one; only these commits make room, and only their errors end the upload.
+/// As far as the `BulkPlan` and memory allow, it joins pieces into large commits, and keeps several in flight. A commit
+/// is one log entry, so every member stores its pieces with the same syncs. If such a commit fails, its pieces are
+/// stored one by one; only these commits make room, and only their errors end the upload.
 actor PiecePipeline {
   private typealias Outcome = Result<InodeRecord?, FilesystemError>
 
@@ -23,8 +21,6 @@ actor PiecePipeline {
     var byteCount: Int { self.pieces.reduce(0) { $0 + $1.change.blocks.byteCount } }
   }
 
-  private static let batchByteCountMax: Int = min(
-    SectorLimits.largeCommitByteCountMax, 4 * WriteMemory.pieceByteCountMax)
   /// After this time an incomplete batch is stored, so that a stalled upload returns its memory.
   private static let gatheringTimeMax: Duration = .seconds(2)
 
@@ -47,7 +43,7 @@ actor PiecePipeline {
   init(_ commits: PieceCommits, after stored: InodeRecord? = nil) {
     self.outcome = .success(stored)
     self.commits = commits
-    self.registration = commits.filesystem.content.writeMemory.registerUpload()
+    self.registration = commits.filesystem.pacing.memory.registerUpload()
   }
 
   /// Takes the next piece, and returns when another one may follow.
@@ -87,17 +83,15 @@ actor PiecePipeline {
     _ = try? await self.flush()
   }
 
-  private func fitsIntoBatch(_ byteCount: Int) -> Bool {
-    byteCount <= min(Self.batchByteCountMax, self.commits.link.transferByteCount(within: self.commits.windowByteCount))
-  }
+  private func fitsIntoBatch(_ byteCount: Int) -> Bool { byteCount <= self.commits.plan.commitByteCount }
 
   /// Waits for this upload's own commits if that can help: they return memory, and show how fast the cluster is.
   private func reserveMemory(forPiecesOf byteCount: Int) async -> WriteMemory.Reservation? {
     let filesystem: Filesystem = self.commits.filesystem
     while true {
       // The first piece goes alone, so that a refusal or a slow link shows early.
-      if case .success(_?) = self.outcome, 2 * byteCount <= self.commits.windowByteCount, !self.needsSinglePieces,
-        let memory = await filesystem.content.writeMemory.reserveLargeCommit(at: filesystem.member)
+      if case .success(_?) = self.outcome, self.commits.plan.combinesPieces(of: byteCount), !self.needsSinglePieces,
+        let memory = await filesystem.pacing.memory.reserveLargeCommit(at: filesystem.member)
       {
         return memory
       }
@@ -131,17 +125,16 @@ actor PiecePipeline {
   }
 
   private func startCommitIfReady() {
-    let (batch, isLongLink): (Batch, Bool) = (self.gathered, self.commits.link.isLong)
-    guard !batch.pieces.isEmpty, batch.isDue || isLongLink,
+    let (batch, plan): (Batch, BulkPlan) = (self.gathered, self.commits.plan)
+    guard !batch.pieces.isEmpty, batch.isDue || !plan.gathersPieces,
       self.inFlight.isEmpty || batch.memory != nil && self.expected != nil,
-      self.overlap.permits(
-        byteCount: batch.byteCount, windowByteCount: self.commits.windowByteCount, isLongLink: isLongLink)
+      self.overlap.permits(byteCount: batch.byteCount, plan)
     else { return }
     self.timer.take()?.cancel()
     self.gathered = Batch()
     guard case .success(let stored) = self.outcome else { return }
     let (pieces, previous): ([PieceCommits.Piece], Task<Void, Never>?) = (batch.pieces, self.inFlight.last?.task)
-    let mayOverlap: Bool = pieces.count > 1 || previous != nil || isLongLink && batch.memory != nil
+    let mayOverlap: Bool = pieces.count > 1 || previous != nil || !plan.gathersPieces && batch.memory != nil
     let joined: PieceCommits.SignedCommit? =
       mayOverlap ? try? self.commits.sign(pieces, after: previous == nil ? stored : self.expected) : nil
     self.expected = joined?.record

@@ -2,7 +2,6 @@
 
 internal import Foundation
 package import Inodes
-internal import Pacing
 internal import SectorStore
 internal import Sectors
 internal import Trust
@@ -73,7 +72,7 @@ package struct Upload: Sendable {
   var lastSealTime: Int64 = 0
 
   /// The largest size of a piece, in bytes.
-  package static let bufferByteCount = WriteMemory.usualPieceByteCount
+  package static let bufferByteCount = BulkPlan.usualPieceByteCount
   /// Nanoseconds after which an incomplete piece is sealed. Cleanup treats an upload as abandoned after a minute
   /// without a stored piece, and a piece is stored when the next one is sealed.
   package static let incompletePieceAgeMax: Int64 = 15_000_000_000
@@ -91,10 +90,15 @@ package struct Upload: Sendable {
   /// Appends bytes. When this returns, at most `bufferByteCount` bytes are not sealed yet, and all sealed pieces but
   /// the last are durable.
   package mutating func append(_ data: [UInt8]) async throws(FilesystemError) {
+    try await self.receive(data)
+    self.stored = try await self.pipeline?.flush()
+  }
+
+  /// Appends bytes, without waiting until they are durable. A later call reports a failure.
+  mutating func receive(_ data: [UInt8]) async throws(FilesystemError) {
     try await self.receive(byteCount: data.count) { range, buffer in
       if buffer.isEmpty, range.count == data.count { buffer = data } else { buffer += data[range] }
     }
-    self.stored = try await self.pipeline?.flush()
   }
 
   /// Appends bytes and then zeros, without waiting until they are durable. A later call reports a failure.
@@ -123,26 +127,12 @@ package struct Upload: Sendable {
     return self.replacedContent
   }
 
-  /// The size that memory and the link allow for a piece.
-  private var allowedPieceByteCount: Int {
-    let window: Int = self.filesystem.pacing.windowByteCount(of: self.volume)
-    // A file that fits into the window takes one commit.
-    let limit: Int =
-      self.hasSealedPiece ? LinkEstimate(self.volume.roundTrips).transferByteCount(within: window) : window
-    return self.filesystem.content.writeMemory.pieceByteCount(within: limit)
-  }
-
-  /// The size of a piece that has a commit of its own. At full size, it needs to leave no room for a large commit.
-  private var singlePieceByteCount: Int {
-    if self.needsFullFirstPiece == true, self.pipeline == nil { return WriteMemory.pieceByteCountMax }
-    let wanted: Int = self.allowedPieceByteCount
-    return wanted >= WriteMemory.pieceByteCountMax / 16 * 15 ? WriteMemory.pieceByteCountMax : wanted
-  }
-
   /// The size of the next piece, in whole sectors. It can change at any time.
   private var pieceByteCount: Int {
-    let isLong: Bool = self.change.content.size >= 2 * WriteMemory.pieceByteCountMax
-    let wanted: Int = isLong ? self.allowedPieceByteCount : self.singlePieceByteCount
+    let isFull: Bool = self.needsFullFirstPiece == true && self.pipeline == nil
+    let sealed: UInt64? = self.hasSealedPiece ? self.change.content.size - self.change.content.holesByteCount : nil
+    let wanted: Int =
+      isFull ? BulkPlan.pieceByteCountMax : self.filesystem.pacing.plan(for: self.volume).pieceByteCount(after: sealed)
     return Int(self.sectorCount(of: max(wanted, 1))) * self.change.content.sectorSize
   }
 
@@ -158,7 +148,7 @@ package struct Upload: Sendable {
       offset = end
       // Keep the last piece in memory, so that it can be committed together with the name.
       if offset == byteCount, self.buffer.count <= size { break }
-      if self.needsFullFirstPiece == nil, size < WriteMemory.pieceByteCountMax {
+      if self.needsFullFirstPiece == nil, size < BulkPlan.pieceByteCountMax {
         self.needsFullFirstPiece = await self.mayFitOnlyInOneCommit()
         continue
       }
@@ -180,7 +170,7 @@ package struct Upload: Sendable {
   /// Whether this may be a short file near a quota. Stored in pieces, it would need room beside the file that it
   /// replaces.
   private func mayFitOnlyInOneCommit() async -> Bool {
-    let full: UInt64 = UInt64(WriteMemory.pieceByteCountMax)
+    let full: UInt64 = UInt64(BulkPlan.pieceByteCountMax)
     guard !self.mustBeNew, self.announcedByteCount ?? 0 <= full else { return false }
     guard let member = self.filesystem.member, member.generation == self.volume.generation else {
       return (try? await self.volume.quotaSettings(for: self.filesystem.identity))?.isEmpty != true
@@ -230,7 +220,7 @@ package struct Upload: Sendable {
   /// Whether the commit of the sealed piece has room for `byteCount` more bytes. Between holes, each sector may need
   /// a tree node of its own.
   private func hasCommitRoom(for byteCount: Int) -> Bool {
-    self.change.blocks.byteCount + 2 * byteCount <= self.singlePieceByteCount
+    self.change.blocks.byteCount + 2 * byteCount <= self.pieceByteCount
   }
 
   /// Seals a piece while the previous ones are being committed.

@@ -86,6 +86,18 @@ final class RemoteVolume: Volume {
     return level
   }
 
+  func space(below directory: FileID, owners: [TreePath], for process: VerifiedCredential) async throws(SectorError)
+    -> UsableSpace?
+  {
+    let status: Blocktree_V1_SectorServiceStatusResponse = try await self.cluster.call(.read) { call in
+      var request: Blocktree_V1_SectorServiceStatusRequest = .init()
+      (request.spaceBelow, request.spaceOwners) = (directory.message, owners.map(\.description))
+      return try await call.sectors.status(request, options: call.options)
+    }
+    guard status.generation == self.generation.rawValue else { throw .malformedAnswer("generation") }
+    return status.hasSpace ? try UsableSpace(status.space) : nil
+  }
+
   func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]? {
     let status = try await self.cluster.call(.read) { call in
       var request = Blocktree_V1_SectorServiceStatusRequest()
@@ -99,12 +111,15 @@ final class RemoteVolume: Volume {
     return try status.limits.map { limit throws(SectorError) in try QuotaSetting(limit) }
   }
 
-  func shares(of person: TreePath?, for process: VerifiedCredential) async throws(SectorError) -> ShareIndex.Found {
+  func shares(of person: TreePath?, onlyHandovers: Bool, for process: VerifiedCredential) async throws(SectorError)
+    -> ShareIndex.Found
+  {
     // Below this level, the cluster has no shares, and may not know the call.
     guard try await self.appliedFormatLevel() >= .shares else { return ShareIndex.Found() }
     let answer = try await self.cluster.call(.read) { call in
       var request = Blocktree_V1_FindSharesRequest()
       request.person = person?.description ?? ""
+      request.onlyHandovers = onlyHandovers
       return try await call.sectors.findShares(request, options: call.options)
     }
     // Commits in flight can exceed the limit a little.

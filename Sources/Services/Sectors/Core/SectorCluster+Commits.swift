@@ -61,6 +61,9 @@ extension SectorCluster {
   ) async -> ProposedBatch {
     var begun = ProposedBatch(
       proposals: .success([]), commits: commits, committer: committer, span: RecordedSpan.begin("commit"))
+    if committer.keyID != self.member.credential.keyID, commits.contains(where: \.isSmall) {
+      self.smallWrites.note(by: committer.path.description, at: .now)
+    }
     await self.hooks.admit(commits, by: committer.path)
     let term: UInt64
     do throws(SectorError) {

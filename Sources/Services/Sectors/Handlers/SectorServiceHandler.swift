@@ -271,8 +271,10 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
       throw SectorError.permissionDenied
     }
     let topLevel: [UInt64] = request.withTopLevel ? try await cluster.topLevelInodes() : []
+    let space: UsableSpace? = request.hasSpaceBelow ? try await self.space(request, for: caller) : nil
     let status = cluster.status()
     return .with {
+      if let space { $0.space = space.message }
       $0.generation = cluster.generation.rawValue
       $0.superblock = .init(cluster, status)
       $0.appliedIndex = status.appliedIndex
@@ -292,6 +294,16 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
       $0.allowsSharing = cluster.sharing.allowsSharing
       $0.incarnation = cluster.incarnation.number.rawValue
     }
+  }
+
+  private func space(_ request: Blocktree_V1_SectorServiceStatusRequest, for caller: VerifiedCredential)
+    async throws(SectorError) -> UsableSpace
+  {
+    guard let directory = try? FileID(request.spaceBelow) else { throw .invalid(field: "space_below") }
+    guard request.spaceOwners.count <= UsableSpace.ownerCountMax,
+      let owners = try? request.spaceOwners.map({ try TreePath(parsing: $0) })
+    else { throw .invalid(field: "space_owners") }
+    return try await UsableSpace(below: directory, owners: owners, for: caller, in: self.cluster)
   }
 
   private func reader(_ context: ServerContext) throws(SectorError) -> SectorReader {

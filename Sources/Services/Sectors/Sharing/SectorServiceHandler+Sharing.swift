@@ -25,7 +25,8 @@ extension SectorServiceHandler {
     let caller: VerifiedCredential = try self.cluster.roles.caller(context)
     let person: TreePath? = try? TreePath(parsing: request.person)
     guard person != nil || request.person.isEmpty else { throw SectorError.invalid(field: "person") }
-    let found: ShareIndex.Found = try await ShareIndex(self.cluster).find(of: person, for: caller)
+    let found: ShareIndex.Found = try await ShareIndex(self.cluster).find(
+      of: person, onlyHandovers: request.onlyHandovers, for: caller)
     return .with { ($0.folders, $0.children) = (found.folders.map(\.message), found.children.map(\.message)) }
   }
 

@@ -72,18 +72,22 @@ package struct ShareIndex: Sendable {
   /// The shared folders at or below the directory of a filesystem service, including those in the trash.
   ///
   /// - Parameter person: a manager or member; nil for all shared folders.
-  package func find(of person: TreePath?, for service: VerifiedCredential) async throws(SectorError) -> Found {
+  package func find(of person: TreePath?, onlyHandovers: Bool, for service: VerifiedCredential)
+    async throws(SectorError) -> Found
+  {
     let cluster: SectorCluster = self.cluster
     try await cluster.log.waitUntilCurrent()
     guard let served = cluster.roles.filesystemServiceDirectory(of: service) else { throw .permissionDenied }
     let (tag, view) = (person.map(Self.tag), SectorCluster.ValidationContext(term: 0))
     var found = Found()
+    let handovers: Set<FileID>? = onlyHandovers ? Set(try self.handovers()) : nil
     for (key, tags) in try cluster.log.facts(prefix: Self.prefix) {
       let offsets = stride(from: 0, to: tags.count, by: Self.tagByteCount)
       guard offsets.contains(where: { tags[$0...].starts(with: tag ?? []) }),
         let inode = UInt64(key.dropFirst(Self.prefix.count))
       else { continue }
       let folder = FileID(generation: cluster.generation, inode: InodeNumber(inode))
+      guard handovers?.contains(folder) ?? true else { continue }
       if try await cluster.isAtOrAbove(served, [folder], view) { found.folders.append(folder) }
     }
     found.folders.sort()

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
+private import Synchronization
 internal import Trust
 
 /// Copies one file, symbolic link or directory's attributes within the domain, for copies and moves of trees.
@@ -14,9 +15,13 @@ struct EntryCopier: Sendable {
   var countBytes: @Sendable (UInt64) -> Void = { _ in }
   /// Whether a process has refused to let the caller give files away.
   private let isOwnerChangeRefused: LatchingFlag = LatchingFlag()
+  /// Whether a node has answered that it cannot copy.
+  private let isNodeCopyRefused: LatchingFlag = LatchingFlag()
 
   /// Smaller files are copied in one piece, so that the client can resend them.
   private static let singleRequestByteCountMax: UInt64 = 1 << 20
+  /// For smaller files, a `Copy` call would save too little.
+  private static let nodeCopyByteCountMin: UInt64 = 16 << 10
   private static let readDepths: ClosedRange<Int> = 1...8
 
   /// Fails if the destination exists.
@@ -29,7 +34,8 @@ struct EntryCopier: Sendable {
   /// Replaces only the content and time of an existing file.
   func overwrite(_ destination: RemotePath, with source: RemotePath, _ info: FileInfo) async throws -> FileInfo {
     try await withErrorPath(destination.text) {
-      try await self.client.write(
+      if let copy = try await self.copyAtNode(source, info, to: destination, .replace) { return copy }
+      return try await self.client.write(
         to: destination.text, .replace, mode: info.initialCopyMode, modified: info.modified,
         expectedByteCount: info.size
       ) { try await self.send(source, info, to: $0, keepsHoles: false) }
@@ -111,6 +117,8 @@ struct EntryCopier: Sendable {
       // A FIFO, socket or device has no contents, and gets its type only when it is made.
       _ = try await client.makeFile(path, mode: info.initialCopyMode, unix: unix)
       copy = try await client.setAttributes(path, AttributeChanges(modified: info.modified), followsLink: false)
+    } else if let made = try await self.copyAtNode(source, info, to: destination, mode) {
+      copy = made
     } else if info.size <= Self.singleRequestByteCountMax, info.holeByteCount == 0 {
       let file = try await withErrorPath(source.text) {
         try await client.readBytes(source.text, count: Int(Self.singleRequestByteCountMax))
@@ -123,6 +131,39 @@ struct EntryCopier: Sendable {
     }
     return try await self.setMissingAttributes(
       try await self.copyExtendedAttributes(of: source, to: copy, at: destination), at: destination, like: info)
+  }
+
+  /// Copies content without transferring it; nil if this client must transfer it.
+  private func copyAtNode(
+    _ source: RemotePath, _ info: FileInfo, to destination: RemotePath, _ writeMode: WriteMode
+  ) async throws -> FileInfo? {
+    guard info.size >= Self.nodeCopyByteCountMin, !self.isNodeCopyRefused.isSet else { return nil }
+    let present: FileInfo = try await withErrorPath(source.text) { try await self.client.stat(source.text) }
+    try self.requireUnchanged(present, at: source, since: info)
+    guard let token = present.contentToken else { return nil }
+    let counted: Atomic<UInt64> = Atomic(0)
+    do {
+      return try await self.client.copyContent(
+        of: source.text, token: token, to: destination.text, writeMode, mode: info.initialCopyMode,
+        modified: info.modified
+      ) { position in
+        let (before, after): (UInt64, UInt64) = counted.max(position, ordering: .relaxed)
+        self.countBytes(after - before)
+      }
+    } catch let error as BlocktreeError where !error.mayBeDone {
+      if error.isUnknownCall || error.reason == .crossGeneration {
+        // Unlike a move, a copy can have further files within one cluster.
+        if error.isUnknownCall || self.isMove { self.isNodeCopyRefused.set() }
+        return nil
+      }
+      if error.reason == .fileChanged || error.reason == .versionGone { throw self.changedError(source) }
+      if error.code == .dataLoss, counted.load(ordering: .relaxed) > 0 {
+        throw PathFailure(path: source.text, error: error)
+      }
+      // The error can concern either file.
+      _ = try await self.reader(of: 0..<min(info.size, Self.singleRequestByteCountMax), in: source, info)()
+      throw error
+    }
   }
 
   /// Creates a file with the content of another one, and fails if it exists.

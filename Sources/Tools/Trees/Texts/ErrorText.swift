@@ -118,7 +118,7 @@ package enum ErrorText {
     case .isDirectory: "this is a directory"
     case .notEmpty: "the directory is not empty"
     case .loop: "too many symbolic links, or the directory would end up inside itself"
-    case .crossGeneration: "the two paths belong to different clusters; copy with 'btrpc get' and 'btrpc put' instead"
+    case .crossGeneration: "the two paths belong to different clusters; copy with 'btrpc cp' instead"
     case .redirected where error.metadata["rule"] == nil:
       "the processes of \(error.metadata["directory"] ?? "another directory") answer for this "
         + "(\(error.metadata["processes"] ?? "")); choose one with --address"

@@ -361,6 +361,19 @@ enum Files {
     return try await attempt(visit)
   }
 
+  static func copy(_ source: String) -> Attempt {
+    { visit in
+      let name = visit.domain.newName(in: "/drop")
+      return try await visit.ask(
+        Blocktree_V1_CopyRequest.with { ($0.source, $0.header.path, $0.header.writeMode) = (source, name, .create) }
+      ).changing { try await Self.isThere(name, visit) }
+    }
+  }
+
+  static let copyOver: Attempt = changing { file in
+    Blocktree_V1_CopyRequest.with { ($0.source, $0.header.path, $0.header.writeMode) = ("/shop/list", file, .replace) }
+  }
+
   static let cancelUpload: Attempt = { visit in
     let path = try await visit.file()
     let file = try await visit.domain.fileID(of: path)

@@ -71,6 +71,12 @@ extension Table {
       Row("over a file of another person",               no,  yes, no,  no,   no,  no,  no,  no,   no,  no,
           try: Files.upload, why: "As for Write."),
     ]),
+    CallRows("blocktree.v1.FilesystemService/Copy", [
+      Row("a file for its owner alone, to /drop",        yes, yes, no,  no,   yes, no,  yes, no,   no,  no,
+          try: Files.copy("/shop/diary"), why: "As for Read."),
+      Row("over a file of another person",               no,  yes, no,  no,   no,  no,  no,  no,   no,  no,
+          try: Files.copyOver, why: "As for Write."),
+    ]),
     CallRows("blocktree.v1.FilesystemService/CancelUpload", [
       Row("with a token that names a complete file",     yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
           try: Files.cancelUpload, why: "It does nothing, so the answer reveals nothing."),

@@ -17,7 +17,8 @@ struct Cp: ClientCommand {
         btrpc cp -r /home/ann/photos /family
 
       The copies belong to you, and keep the mode, group, ACL and extended attributes. An existing file is replaced \
-      when its copy is complete. The data passes through this machine.
+      when its copy is complete. A node copies the data. Only tiny files, and copies between clusters, pass through \
+      this machine.
 
       -r copies directories, with modification times and symbolic links, and merges them into existing directories. At \
       a terminal, it shows the progress and a summary. Write the source as DIR/. to copy a directory's contents. If \

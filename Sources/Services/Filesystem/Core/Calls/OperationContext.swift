@@ -32,6 +32,8 @@ package struct OperationContext: Sendable {
   package var protectedFile: FileID?
   /// The id and attributes of the file that the request creates.
   var preparedFile: PreparedFile?
+  /// For work that another task does for this operation; see `CommitPacing.client`.
+  let client: String? = CommitPacing.client
 
   package init(caller: CallerIdentity, operation: OperationID? = nil) {
     self.caller = caller

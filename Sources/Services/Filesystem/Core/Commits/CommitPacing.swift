@@ -7,21 +7,45 @@ private import Synchronization
 
 /// Keeps the bulk commits of this process within the window of each cluster, so that small commits pass between them.
 final class CommitPacing: Sendable {
+  /// The address of the connection that the present task works for; nil for background work.
+  @TaskLocal static var client: String?
+
   /// A commit with at most this many bytes of blocks never waits.
-  private static let smallByteCountMax: Int = LinkEstimate.windowByteCountMin / 2
+  private static let unpacedByteCountMax: Int = LinkEstimate.windowByteCountMin / 2
   private static let clustersMax: Int = 256
 
+  let memory: WriteMemory = WriteMemory()
+  private let smallWrites: SmallWrites
   private let pacers: Mutex<[Generation: Pacer]> = Mutex([:])
 
-  /// The size that a commit to this volume should not exceed at present.
-  func windowByteCount(of volume: any Volume) -> Int { self.pacer(of: volume).windowByteCount }
+  init(_ smallWrites: SmallWrites) { self.smallWrites = smallWrites }
+
+  static func working<Value, Failure: Error>(for client: String?, _ body: () async throws(Failure) -> Value)
+    async throws(Failure) -> Value
+  {
+    func runBody() async -> Result<Value, Failure> {
+      do throws(Failure) { return .success(try await body()) } catch { return .failure(error) }
+    }
+    return try await Self.$client.withValue(client) { await runBody() }.get()
+  }
+
+  /// The plan for the present task's writes to a volume. It can change at any time.
+  func plan(for volume: any Volume) -> BulkPlan {
+    BulkPlan(
+      link: LinkEstimate(volume.roundTrips), linkWindowByteCount: self.pacer(of: volume).windowByteCount,
+      uploadCount: self.memory.uploadCount, hasSmallWrites: self.smallWrites.haveWaited(besides: Self.client, at: .now))
+  }
 
   /// Sends a commit in its turn, and measures it.
   func pace(
     _ prepared: Edit.PreparedCommit, in volume: any Volume, send: () async throws(SectorError) -> CommitSuccess
   ) async throws(SectorError) -> CommitSuccess {
-    let byteCount: Int = prepared.commit.blocks.values.reduce(0) { $0 + $1.byteCount }
-    guard byteCount > Self.smallByteCountMax else { return try await send() }
+    let byteCount: Int = prepared.commit.blockByteCount
+    let isSmall: Bool = prepared.commit.isSmall
+    func noteSmallWrite() { if let client = Self.client { self.smallWrites.note(by: client, at: .now) } }
+    if isSmall { noteSmallWrite() } else { self.smallWrites.beginBulkCommit() }
+    defer { if isSmall { noteSmallWrite() } else { self.smallWrites.endBulkCommit() } }
+    guard byteCount > Self.unpacedByteCountMax else { return try await send() }
     let pacer: Pacer = self.pacer(of: volume)
     // Small changes of the same directory would wait behind this commit.
     let transfer: Pacer.Transfer =

@@ -23,6 +23,13 @@ struct RoomRequest: Sendable {
     let remainingByteCount: UInt64
     /// Whether the upload fails if the replaced file cannot be kept.
     let mustKeepReplacedFile: Bool
+
+    func replacedFile(in core: Filesystem) async throws(FilesystemError) -> InodeRecord? {
+      guard let entry = try await core.newestEntry(self.name, in: self.directory)?.entry, entry.type == .file else {
+        return nil
+      }
+      return try await core.newestRecord(entry.fileID)
+    }
   }
 
   /// The principal whose items go first.

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import SectorStore
 internal import Sectors
 private import Synchronization
 
@@ -16,24 +15,15 @@ final class WriteMemory: Sendable {
     deinit { self.release() }
   }
 
-  /// The most large commits that are being gathered or stored. This also limits the wait of a small write in the log.
+  /// The most large commits that are being gathered or stored.
   static let largeCommitsMax: Int = 4
-  static let usualPieceByteCount: Int = 2 << 20
-  static let pieceByteCountMax: Int = InjectedLimit.uploadPieceBytes.value ?? WriteMemory.usualPieceByteCount
-  /// More uploads than this get smaller pieces.
-  private static let fullSizeUploadsMax: Int = 8
   /// On a fuller disk, a large commit could be refused although its parts fit, and cause a change of leaders.
-  private static let freeDiskByteCountMin: UInt64 = 64 * UInt64(WriteMemory.pieceByteCountMax)
+  private static let freeDiskByteCountMin: UInt64 = 64 * UInt64(BulkPlan.pieceByteCountMax)
 
   private let counts: Mutex<(uploads: Int, largeCommits: Int)> = Mutex((0, 0))
 
   var largeCommitCount: Int { self.counts.withLock { $0.largeCommits } }
-
-  /// The size of the further pieces of a long upload. Four of them fit into a large commit with their tree nodes.
-  func pieceByteCount(within windowByteCount: Int) -> Int {
-    let share: Int = 15 * Self.fullSizeUploadsMax / max(self.counts.withLock { $0.uploads }, Self.fullSizeUploadsMax)
-    return min(Self.pieceByteCountMax / 16 * max(share, 1), windowByteCount)
-  }
+  var uploadCount: Int { self.counts.withLock { $0.uploads } }
 
   func registerUpload() -> Reservation {
     self.counts.withLock { $0.uploads += 1 }

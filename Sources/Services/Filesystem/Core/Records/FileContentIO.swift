@@ -11,7 +11,6 @@ internal import Trust
 final class FileContentIO: Sendable {
   let volumes: VolumeTable
   let workers: CryptoThreadPool
-  let writeMemory: WriteMemory = WriteMemory()
   private let directorySectorsRead = Atomic<UInt64>(0)
 
   /// The most bytes in one read, and in one write to a path.

@@ -85,8 +85,12 @@ package protocol Volume: Sendable {
   /// The limits on space that this process takes over; see ``SectorCluster/quotaSettings(for:)``. Nil if the cluster
   /// may have limits, but runs a release that does not list them.
   func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]?
-  /// The shared folders of a person, or all; see `ShareIndex.find(of:for:)`.
-  func shares(of person: TreePath?, for process: VerifiedCredential) async throws(SectorError) -> ShareIndex.Found
+  /// The space for a new file; nil if the cluster runs a release that cannot tell.
+  func space(below directory: FileID, owners: [TreePath], for process: VerifiedCredential) async throws(SectorError)
+    -> UsableSpace?
+  /// The shared folders of a person, or all; see `ShareIndex.find(of:onlyHandovers:for:)`.
+  func shares(of person: TreePath?, onlyHandovers: Bool, for process: VerifiedCredential) async throws(SectorError)
+    -> ShareIndex.Found
   /// Whether a key may open files of this generation, or may have; see `KeyUse`.
   ///
   /// - Parameter key: nil to get only the child clusters.
@@ -166,14 +170,21 @@ extension SectorCluster: Volume {
     try await self.openFiles.filesNotOpen(among: files)
   }
 
+  package func space(below directory: FileID, owners: [TreePath], for process: VerifiedCredential)
+    async throws(SectorError) -> UsableSpace?
+  {
+    try await UsableSpace(below: directory, owners: owners, for: process, in: self)
+  }
+
   package func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]? {
     try await self.quotas.quotaSettings(for: process)
   }
 
-  package func shares(of person: TreePath?, for process: VerifiedCredential) async throws(SectorError)
+  package func shares(of person: TreePath?, onlyHandovers: Bool, for process: VerifiedCredential)
+    async throws(SectorError)
     -> ShareIndex.Found
   {
-    try await ShareIndex(self).find(of: person, for: process)
+    try await ShareIndex(self).find(of: person, onlyHandovers: onlyHandovers, for: process)
   }
 
   package func use(of key: Digest32?, for process: VerifiedCredential) async throws(SectorError) -> KeyUse {

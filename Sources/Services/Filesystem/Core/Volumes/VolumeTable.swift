@@ -12,7 +12,7 @@ final class VolumeTable: Sendable {
     /// The directory that each generation serves.
     var directories: [Generation: (path: TreePath, id: FileID)] = [:]
     /// The volume of this process's own cluster, for changes that are forwarded to the leader.
-    var forwardingVolume: WriteForwardingVolume?
+    var forwardingVolume: (any Volume)?
     /// Sessions that were registered at other clusters.
     var registeredSessions: Set<RegisteredSession> = []
   }
@@ -52,6 +52,11 @@ final class VolumeTable: Sendable {
       }
       state.directories[generation] = (path, id)
     }
+  }
+
+  /// The directory that another generation serves, if it is known.
+  func directory(of generation: Generation) -> (path: TreePath, id: FileID)? {
+    self.state.withLock { $0.directories[generation] }
   }
 
   /// Allows changes to this process's own cluster to be forwarded to its leader.

@@ -229,14 +229,21 @@ struct WriteForwardingVolume: Volume {
     }
   }
   func usage() async throws(SectorError) -> VolumeUsage { try await self.own.usage() }
-  func shares(of person: TreePath?, for process: VerifiedCredential) async throws(SectorError) -> ShareIndex.Found {
-    try await self.own.shares(of: person, for: process)
+  func shares(of person: TreePath?, onlyHandovers: Bool, for process: VerifiedCredential) async throws(SectorError)
+    -> ShareIndex.Found
+  {
+    try await self.own.shares(of: person, onlyHandovers: onlyHandovers, for: process)
   }
   func use(of key: Digest32?, for process: VerifiedCredential) async throws(SectorError) -> KeyUse {
     try await self.own.use(of: key, for: process)
   }
   func report(_ removal: ReportedRemoval, by process: VerifiedCredential) async throws(SectorError) -> Bool {
     try await self.own.report(removal, by: process)
+  }
+  func space(below directory: FileID, owners: [TreePath], for process: VerifiedCredential) async throws(SectorError)
+    -> UsableSpace?
+  {
+    try await self.own.space(below: directory, owners: owners, for: process)
   }
   func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]? {
     try await self.own.quotaSettings(for: process)

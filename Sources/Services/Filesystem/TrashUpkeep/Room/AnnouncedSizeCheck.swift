@@ -10,19 +10,19 @@ internal import Trust
 ///
 /// Every estimate favours the upload, because its commits are checked exactly. Nothing is deleted or reserved here.
 struct AnnouncedSizeCheck: Sendable {
-  let maker: RoomMaker
+  let core: Filesystem
+  let volume: any Volume
+  /// Nil unless this node stores the file. Only then can the upload displace the trash.
+  let maker: RoomMaker?
   let request: RoomRequest
   let upload: RoomRequest.UploadPart
   /// The owner of the stored pieces.
   let owner: TreePath?
 
-  private static let namelessInodesMax: Int = 4_096
   private static let freeingPause: Duration = .milliseconds(500)
 
-  private var member: SectorCluster { self.maker.member }
-
   /// The error that the upload would get in the end; nil if it may fit.
-  func refusal() async throws(FilesystemError) -> FilesystemError? {
+  func refusal() async throws -> FilesystemError? {
     // Space that is being freed can be missed: the store frees large files in the background, and another write can
     // delete items while the trash is searched. So refuse only if the shortage lasts.
     guard let (first, _) = try await self.shortage(), try await !self.trashCovers(first) else { return nil }
@@ -33,83 +33,68 @@ struct AnnouncedSizeCheck: Sendable {
   }
 
   /// The space that is missing unless the trash is displaced, and the error for that; nil if none is.
-  private func shortage() async throws(FilesystemError) -> (Shortage, FilesystemError)? {
-    let free: UInt64 = try await self.freeDiskByteCount()
-    guard self.member.store.hasQuotas || free < self.upload.remainingByteCount else { return nil }
-    let (demand, quotas): (SpaceDemand, [Quota]) = try await self.demand()
-    var shortage: Shortage = demand.shortage(quotas: quotas, freeDiskByteCount: free)
-    if !shortage.isEmpty { try await self.subtractNamelessInodes(from: &shortage) }
+  private func shortage() async throws -> (Shortage, FilesystemError)? {
+    let (free, size): (UInt64, UInt64) = (try await self.freeDiskByteCount(), self.upload.remainingByteCount)
+    guard self.maker?.member.store.hasQuotas ?? true || free < size else { return nil }
+    let replaced: InodeRecord? = try await self.upload.replacedFile(in: self.core)
+    let former: TreePath? = replaced?.attributes.part.rules.owner
+    let heir: TreePath? = self.upload.inheritsOwner && former != self.owner ? former : nil
+    guard let space = try await self.space(owners: [self.owner, heir].compactMap(\.self)) else { return nil }
+    let shortage: Shortage = self.shortage(in: space, freeDiskByteCount: free, replacing: replaced, heir: heir)
     if shortage.isEmpty { return nil }
-    if let quota = quotas.first(where: { shortage.missing[.quota($0.scope)] != nil }) {
-      let growth: UInt64 = self.upload.remainingByteCount
-      return (
-        shortage, .sector(.quotaExceeded(ExceededQuota(quota, growth: growth, generation: self.member.generation)))
-      )
+    if let quota = space.limits.map(\.quota).first(where: { shortage.missing[.quota($0.scope)] != nil }) {
+      return (shortage, .sector(.quotaExceeded(ExceededQuota(quota, growth: size, generation: self.volume.generation))))
     }
-    let trash: UInt64 = self.maker.keeper.ledger.usage.byteCount
+    let trash: UInt64 = self.maker?.keeper.ledger.usage.byteCount ?? 0
     return (shortage, trash > 0 ? .diskFull(freeBytes: free, trashBytes: trash) : .sector(.diskFull(freeBytes: free)))
   }
 
-  /// The least space that the upload needs, and the quotas that it concerns.
-  private func demand() async throws(FilesystemError) -> (SpaceDemand, [Quota]) {
-    let replaced: InodeRecord? = try await self.maker.fileReplaced(by: self.upload)
-    let size: Int64 = Int64(clamping: self.upload.remainingByteCount)
-    let freed: Int64 = Int64(clamping: replaced?.countedByteCount ?? 0)
-    var quotas: [Quota] = try await self.quotas(of: self.owner)
-    var demand: SpaceDemand = SpaceDemand(diskByteCount: self.upload.remainingByteCount)
+  /// - Parameter heir: the owner that the file gets with its name, if that is not the owner of its pieces.
+  private func shortage(
+    in space: UsableSpace, freeDiskByteCount: UInt64, replacing replaced: InodeRecord?, heir: TreePath?
+  ) -> Shortage {
+    let size: UInt64 = self.upload.remainingByteCount
     // The last piece shares its commit with the replacement, so only the others must fit beside the replaced file.
-    let lastPiece: Int64 = replaced == nil ? 0 : Int64(WriteMemory.pieceByteCountMax)
-    for quota in quotas { demand.growth[quota.scope] = size - lastPiece }
-    if self.upload.inheritsOwner, let heir = replaced?.attributes.part.rules.owner, heir != self.owner {
-      quotas += try await self.quotas(of: heir).filter(\.isForOwner)
-      demand.growth[.owner(heir.bytes)] = size - freed
+    let lastPiece: UInt64 = replaced == nil ? 0 : UInt64(BulkPlan.pieceByteCountMax)
+    var shortage: Shortage = Shortage()
+    shortage.set(.disk, missing: Int128(size) - Int128(freeDiskByteCount) - Int128(space.unfinishedByteCount))
+    for (quota, used) in space.limits {
+      let saved: UInt64 = quota.scope == heir.map { .owner($0.bytes) } ? replaced?.countedByteCount ?? 0 : lastPiece
+      guard size > saved else { continue }
+      shortage.set(.quota(quota.scope), missing: Int128(used) + Int128(size - saved) - Int128(quota.limit))
     }
-    return (demand, quotas)
+    return shortage
   }
 
-  private func quotas(of owner: TreePath?) async throws(FilesystemError) -> [Quota] {
-    try await self.maker.askMember { member throws(SectorError) in
-      try await member.quotas.possiblyStaleQuotas(covering: self.upload.directory.fileID, owner: owner)
+  private func space(owners: [TreePath]) async throws -> UsableSpace? {
+    let directory: FileID = self.upload.directory.fileID
+    guard let member = self.maker?.member else {
+      return try await self.volume.space(below: directory, owners: owners, for: self.core.identity)
     }
+    return try await UsableSpace(below: directory, owners: owners, except: self.upload.file, in: member)
   }
 
-  /// The free space that a majority of the members may have. Other members are asked only if this one has too little.
-  private func freeDiskByteCount() async throws(FilesystemError) -> UInt64 {
-    let own: UInt64 = try await self.maker.askMember { member throws(SectorError) in try await member.usage().freeBytes
-    }
-    if own >= self.upload.remainingByteCount { return own }
-    let core: Filesystem = self.maker.filesystem
-    let others: [KnownProcess] = self.member.credentials.processes(in: core.home.path).map(\.process)
-      .filter { $0.hosts(.sector) && $0.path != core.identity.path }
+  /// The free space that a majority of the members may have. All are asked only if the first has too little.
+  private func freeDiskByteCount() async throws -> UInt64 {
+    let (core, first): (Filesystem, UInt64) = (self.core, try await self.volume.usage().freeBytes)
+    if first >= self.upload.remainingByteCount { return first }
+    let members: [KnownProcess] = await core.members(of: self.volume.generation)
+    let others: [KnownProcess] = members.filter { $0.path != core.identity.path }
+    if self.maker == nil, members.count <= 1 { return members.isEmpty ? .max : first }
     let all: [UInt64] = await withTaskGroup(of: UInt64.self) { group in
       for other in others { group.addTask { await core.remoteLookups.freeByteCount(other) ?? .max } }
-      return await group.reduce(into: [own]) { $0.append($1) }
+      return await group.reduce(into: [first]) { $0.append($1) }
     }
     // Some members may be learners, whose disks do not count.
-    let voterCount: Int = self.member.members.voterCount
-    return all.sorted(by: >).dropFirst(voterCount / 2).first ?? .max
-  }
-
-  /// Counts other unfinished uploads as free space, because they may be abandoned.
-  private func subtractNamelessInodes(from shortage: inout Shortage) async throws(FilesystemError) {
-    try await self.maker.askMember { member throws(SectorError) in
-      for file in try await member.openFiles.markedInodesNotOpen().prefix(Self.namelessInodesMax)
-      where file != self.upload.file {
-        guard let record = try await member.possiblyStaleRecord(file), record.links.part.count == 0 else { continue }
-        let inode: DeletableInode = DeletableInode(record)
-        shortage.subtract([.disk: inode.diskByteCount])
-        for (scope, growth) in try await member.quotas.quotaGrowth(of: inode, keepingNamesIn: []) where growth < 0 {
-          shortage.subtract([.quota(scope): growth.magnitude])
-        }
-      }
-    }
+    return all.sorted(by: >).dropFirst((self.maker?.member.members.voterCount ?? 1) / 2).first ?? .max
   }
 
   private func trashCovers(_ shortage: Shortage) async throws(FilesystemError) -> Bool {
-    let searches: RoomSearches = self.maker.keeper.state.roomSearches
-    guard self.maker.keeper.ledger.record != nil, !searches.hasFailed(self.request, shortage) else { return false }
+    guard let maker else { return false }
+    let searches: RoomSearches = maker.keeper.state.roomSearches
+    guard maker.keeper.ledger.record != nil, !searches.hasFailed(self.request, shortage) else { return false }
     let start: ContinuousClock.Instant = .now
-    var planner: EvictionPlanner = EvictionPlanner(self.maker, self.request, shortage)
+    var planner: EvictionPlanner = EvictionPlanner(maker, self.request, shortage)
     planner.ignoresOpenings = true
     if try await planner.plan() != nil { return true }
     if !planner.hasSkippedProtectedItem { searches.noteFailure(self.request, shortage, after: .now - start) }

@@ -79,18 +79,12 @@ struct RoomMaker: Sendable {
       piece.links.part.count == 0
     {
       whole.addRest(
-        of: upload, after: piece, replacing: upload.inheritsOwner ? try await self.fileReplaced(by: upload) : nil)
+        of: upload, after: piece,
+        replacing: upload.inheritsOwner ? try await upload.replacedFile(in: self.filesystem) : nil)
       // Each refusal by the disk can cause a change of leaders, so make room for as much again as has arrived.
       if quota == nil { demand.diskByteCount += min(upload.remainingByteCount, piece.countedByteCount) }
     }
     return try await self.evict(for: demand, of: whole, request, exceeding: quota)
-  }
-
-  func fileReplaced(by upload: RoomRequest.UploadPart) async throws(FilesystemError) -> InodeRecord? {
-    guard let entry = try await self.filesystem.newestEntry(upload.name, in: upload.directory)?.entry,
-      entry.type == .file
-    else { return nil }
-    return try await self.filesystem.newestRecord(entry.fileID)
   }
 
   /// The free disk space at which the store accepts a commit of this size.
