@@ -14,7 +14,7 @@ struct RequestTracingInterceptor: ServerInterceptor {
     Blocktree_V1_FilesystemService.Method.Read.descriptor, Blocktree_V1_FilesystemService.Method.Write.descriptor,
     Blocktree_V1_FilesystemService.Method.Upload.descriptor, Blocktree_V1_SectorService.Method.ReadSectors.descriptor,
     Blocktree_V1_BackupService.Method.Backup.descriptor, Blocktree_V1_BackupService.Method.BackupPieces.descriptor,
-    Blocktree_V1_SnapshotService.Method.Install.descriptor,
+    Blocktree_V1_SnapshotService.Method.Install.descriptor, Blocktree_V1_FilesystemService.Method.Copy.descriptor,
   ]
 
   /// The full names of the streaming methods that are not transfers.
