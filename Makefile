@@ -26,7 +26,7 @@ EFFICIENCY_BENCH_PACKAGES := gcc golang-go golang-google-grpc-dev iproute2 opens
 UPKEEP_BENCH_PACKAGES := iproute2 python3 util-linux-extra
 MESSAGE_BENCH_PACKAGES := golang-github-nats-io-go-nats-dev golang-go openssl
 
-FORMATTED := Package.swift Sources Tests scripts/benchmarks
+FORMATTED := Package.swift Sources Tests scripts/benchmarks scripts/compiler
 
 # Must have the same value as in `scripts/compiler/prepare`, which explains it.
 export SWIFT_DETERMINISTIC_HASHING := 1
@@ -276,7 +276,7 @@ lint: ## Checks all that needs no tests.
 	@scripts/install-python
 	@$(MAKE) --no-print-directory --jobs=$$(nproc) --output-sync check-schema check-format check-go check-python \
 		check-browser check-defects check-english check-imports check-int128 check-lines check-links check-paths \
-		check-promises
+		check-optimizer check-promises
 	scripts/generate-reference --check
 	scripts/check-generated
 
@@ -347,6 +347,10 @@ check-lines: ## Checks that comments and pages keep to 120 characters in a line.
 check-links: ## Checks that links between the files of the project lead somewhere.
 	@scripts/install-packages $(LINT_PACKAGES)
 	scripts/check-links
+
+.PHONY: check-optimizer
+check-optimizer: ## Checks that our workaround for dropped stores works with this compiler.
+	scripts/check-optimizer
 
 .PHONY: check-paths
 check-paths: ## Checks that no file names a place of one machine.
