@@ -59,6 +59,16 @@ struct NestedShareMoveTests {
       exec 4<notes 3>&-; grep -ao 'changed during the move' <&4
       refused wait $!; refused btrpc stat /site/open/busy; btrpc cat /busy/inner/file
     done
+
+    # Files in a share may pass to the mover meanwhile, as in a handover. Any further change keeps the original.
+    btrpc share add /busy /bob; bob mkdir /busy/a
+    for name in x y; do echo one | bob put - /busy/a/$name; done
+    exec 3<>notes; refused dd if=/dev/zero of=notes bs=4096 oflag=nonblock
+    btrpc mv /busy /site/open 2>notes &
+    until btrpc stat /site/open/busy/inner; do kill -0 $!; sleep 0.05; done
+    btrpc chown -R /owner /busy/a; btrpc chmod 0700 /busy/a/y
+    exec 4<notes 3>&-; grep -ao '/busy/a/y: the file changed' <&4
+    refused wait $!; test "$(btrpc ls /busy/a)" = y; btrpc cat /site/open/busy/a/x
     """
 
   @Test("A share keeps its people, or its files stay where they are")

@@ -17,9 +17,25 @@ struct CopiedOriginal: Sendable {
     let new: FileInfo = try await withErrorPath(self.path.text) {
       try await client.stat(self.path.text, followsLink: false)
     }
-    guard new.share == old.share, new.mode == old.mode, new.access == old.access, new.owner == old.owner,
-      new.group == old.group, new.isCutOff == old.isCutOff
+    let hasSameRules: Bool =
+      new.owner == old.owner
+      ? new.mode == old.mode && new.access == old.access : new.isHandedOver(since: old, to: client)
+    guard hasSameRules, new.share == old.share, new.group == old.group, new.isCutOff == old.isCutOff
     else { throw CommandFailure("\(self.path): its permissions changed during the move; \(advice)") }
+  }
+
+  /// Removes an original that is not a directory. Throws `fileChanged` if the copy lacks a change.
+  ///
+  /// - Parameter version: the version that the original has if only the move has changed it.
+  func removeFile(_ client: Client, version: UInt64) async throws {
+    let (path, old): (String, FileInfo) = (self.path.text, self.info)
+    do {
+      try await client.remove(path, ifStill: old.id, version: version, token: old.contentToken)
+    } catch let error as BlocktreeError where error.reason == .fileChanged {
+      let new: FileInfo = try await client.stat(path, followsLink: false)
+      guard new.owner != old.owner, new.isHandedOver(since: old, to: client) else { throw error }
+      try await client.remove(path, ifStill: old.id, version: version &+ 1, token: old.contentToken)
+    }
   }
 
   /// Takes the copy of a directory back from its owner and its people, so that the caller can empty it.

@@ -275,8 +275,7 @@ package struct CrossClusterMove: Sendable {
         if original.info.type == .directory { return try await self.client.remove(path.text, .directory) }
         let version = original.info.version + removedNameCounts[original.info.id, default: 0]
         do {
-          try await self.client.remove(
-            path.text, ifStill: original.info.id, version: version, token: original.info.contentToken)
+          try await original.removeFile(self.client, version: version)
         } catch let error as BlocktreeError where error.reason == .fileChanged {
           throw self.copier.changedError(path)
         }

@@ -104,6 +104,7 @@ struct EntryCopier: Sendable {
   /// A copy survives new attributes, unless they close the original. A move would lose them.
   private func requireUnchanged(_ present: FileInfo, at path: RemotePath, since info: FileInfo) throws {
     if present.isSameVersion(as: info) { return }
+    if present.hasSameBytes(as: info), present.isHandedOver(since: info, to: self.client) { return }
     guard !self.isMove, present.hasSameBytes(as: info), info.mode.rawValue & ~present.mode.rawValue & 0o7077 == 0,
       present.effectiveAccessList == info.access, present.group.utf8.elementsEqual(info.group.utf8),
       present.owner.utf8.elementsEqual(info.owner.utf8)

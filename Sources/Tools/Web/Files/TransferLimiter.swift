@@ -95,7 +95,7 @@ struct FileBody: Sendable {
   private func copy(_ range: Range<UInt64>, to responseWriter: ResponseWriter) async throws {
     let info = self.info
     try await self.client.read(self.path, from: range.lowerBound, count: range.upperBound - range.lowerBound) { file in
-      guard file.info.isSameVersion(as: info) else { throw FileVersionChanged() }
+      guard file.info.hasSameBytes(as: info) else { throw FileVersionChanged() }
       for try await bytes in file { try await responseWriter.write(bytes) }
     }
     try await responseWriter.flush()

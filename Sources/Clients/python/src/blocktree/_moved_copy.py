@@ -67,10 +67,21 @@ class MovedCopy:
         if not entry.is_directory:
             return
         present: fs.FileInfo = self._domain.stat(entry.path, follow=False)
-        fields: tuple[str, ...] = ("mode", "owner", "group", "access", "share", "is_cut_off")
+        fields: tuple[str, ...] = ("group", "share", "is_cut_off")
+        if not self._is_handed_over(former, present):
+            fields += ("mode", "owner", "access")
         if any(getattr(present, field) != getattr(former, field) for field in fields):
             message: str = f"{entry.path}: its permissions changed during the move; {advice}"
             raise make_error(message, grpc.StatusCode.FAILED_PRECONDITION, "FILE_CHANGED")
+
+    def _is_handed_over(self, former: fs.FileInfo, present: fs.FileInfo) -> bool:
+        """A background task gives the caller the files of a folder that has left a share. Access stays the same."""
+        return (
+            former.HasField("share_permission")
+            and present.HasField("share_permission")
+            and former.owner != present.owner == self._domain.profile.path
+            and former.access == present.access
+        )
 
     def _leaves_shares(self, original: fs.FileInfo) -> bool:
         return original.HasField("share_permission") and not self._is_in_share
@@ -128,5 +139,13 @@ class MovedCopy:
                 request.kind = fs.REMOVE_KIND_UNCHANGED
                 request.expected.CopyFrom(fs.RemovedFile(file_id=info.file_id, content_token=info.content_token))
                 request.expected.version = info.version + removed[entry.id]
-            self._files.Remove(request)
+            try:
+                self._files.Remove(request)
+            except Error as error:
+                if error.reason != "FILE_CHANGED" or not self._is_handed_over(
+                    info, self._domain.stat(entry.path, follow=False)
+                ):
+                    raise
+                request.expected.version += 1
+                self._files.Remove(request)
             removed[entry.id] += 1

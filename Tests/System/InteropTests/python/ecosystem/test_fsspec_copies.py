@@ -5,8 +5,10 @@ import contextlib
 from unittest import mock
 
 import blocktree
+import grpc
 import pytest
 from blocktree._copied_access import copy_mode, require_no_more_members
+from blocktree._errors import make_error
 from blocktree._moved_copy import MovedCopy
 from blocktree.v1 import filesystem_pb2 as fs
 from blocktree.v1.types_pb2 import FILE_TYPE_DIRECTORY, Share
@@ -67,3 +69,25 @@ def test_a_move_undoes_no_change_of_permissions() -> None:
     for step in (copy.store, lambda: copy.remove_originals(permanent=False)):
         with pytest.raises(blocktree.Error, match="permissions changed"):
             step()
+
+
+def test_a_move_continues_after_a_handover():
+    domain = mock.Mock()
+    domain.profile.path = "/ann"
+    domain.stat.return_value = fs.FileInfo(owner="/bob", mode=0o755, share_permission=7, version=3)
+    entries = [mock.Mock(path="/pay", is_directory=True), mock.Mock(path="/pay/file", is_directory=False)]
+    copy = MovedCopy(domain, entries, "/site")
+    domain.stat.return_value = present = fs.FileInfo(owner="/ann", mode=0o700, share_permission=7, version=4)
+    removed = []
+
+    def remove(request):
+        if request.HasField("expected") and request.expected.version != present.version:
+            raise make_error("changed", grpc.StatusCode.FAILED_PRECONDITION, "FILE_CHANGED")
+        removed.append(request.path)
+
+    domain.stub.return_value.Remove = remove
+    copy.remove_originals(permanent=False)
+    assert removed == ["/pay/file", "/pay"]
+    present.version += 1
+    with pytest.raises(blocktree.Error, match="changed"):
+        copy.remove_originals(permanent=False)
