@@ -116,7 +116,7 @@ package struct OpenFileRegistry: Sendable {
   }
 
   /// Inodes that are not open, and whose records have a mark for unfinished work.
-  package func markedInodesNotOpen() async throws(SectorError) -> [FileID] {
+  func markedInodesNotOpen() async throws(SectorError) -> [FileID] {
     let marked = try await self.log.readFromDisk { store throws(StoreError) in try store.inodes(flag: .pendingMark) }
     let now = self.log.monotonicNow()
     return self.state.withLock { inodes, _ in
