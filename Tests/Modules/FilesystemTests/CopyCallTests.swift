@@ -60,6 +60,25 @@ struct CopyCallTests {
     }
   }
 
+  @Test("A retry deletes the pieces of its failed attempt, and no others")
+  func failedAttempt() async throws {
+    try await RequestSender.with { _, one, other in
+      try await one.filesystem.put("/f", Self.content)
+      var inodes: [UInt64] = []
+      for sequence: UInt64 in [1, 2] {
+        let request = OperationContext(
+          caller: InProcessDomain.owner, operation: OperationID(session: one.session, sequence: sequence))
+        var upload = try await other.filesystem.parts.uploads.beginUpload(
+          path("/copy"), mode: Mode(truncating: 0o644), mustBeNew: true, request)
+        try await upload.append(Self.content)
+        inodes.append(upload.fileID.inode.rawValue)
+      }
+      try await self.copy("/f", one)
+      let marked = try one.filesystem.member?.store.inodes(flag: .pendingMark)
+      #expect(marked == [inodes[1]])
+    }
+  }
+
   @Test("Holes stay holes")
   func sparse() async throws {
     try await RequestSender.with { _, one, _ in

@@ -48,6 +48,10 @@ struct CopyCall: Sendable {
     upload.announcedByteCount = reader.info.size - min(reader.info.holeBytes, reader.info.size)
     // The source can be an item in the trash.
     upload.request.protectedFile = reader.info.fileID
+    // A retry begins anew. The pieces of a failed node would fill its quota, or make it displace the trash.
+    if reader.info.size > UInt64(BulkPlan.pieceByteCountMax) {
+      await PendingCollector(core: self.core).removeEarlierAttempts(of: self.operation)
+    }
     do {
       try await self.transfer(reader, to: &upload, report)
       let info: FileInfo = try await upload.finish(header, self.checksum, isForLeader: isForLeader)

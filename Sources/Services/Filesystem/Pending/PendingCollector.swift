@@ -58,6 +58,8 @@ package struct PendingCollector: Sendable {
 
   /// Nanoseconds for which a resumable upload waits for its client.
   private static let resumableUploadLifetime: Int64 = 3_600_000_000_000
+  private static let examinedInodesMax: Int = 4_096
+  private static let removalTriesMax: Int = 3
 
   /// Deletes pending inodes of abandoned uploads, and files without a name that no process has open.
   ///
@@ -136,6 +138,28 @@ package struct PendingCollector: Sendable {
     // Uploads in progress change their inode with each piece.
     return mark.isRemovedWhileOpen
       || max(mark.since, record.content.part.modified.nanoseconds) <= self.core.now() - age
+  }
+
+  /// Deletes the pieces that earlier attempts of an operation have left in this node's cluster. An attempt that is
+  /// still running fails then. Cleanup deletes the pieces that this misses.
+  func removeEarlierAttempts(of request: OperationContext) async {
+    guard let member = self.core.member, let operation = request.operation,
+      let inodes = try? member.store.inodes(flag: .pendingMark)
+    else { return }
+    func isAttempt(_ record: InodeRecord) -> Bool {
+      guard let mark = record.links.part.pending, mark.isUploading, mark.operation == operation else { return false }
+      return record.links.part.count == 0 && record.attributes.part.rules.owner == request.caller.path
+    }
+    for inode in inodes.suffix(Self.examinedInodesMax) {
+      let file: FileID = FileID(generation: member.generation, inode: InodeNumber(inode))
+      guard let known = try? await member.possiblyStaleRecord(file), isAttempt(known) else { continue }
+      // A running attempt changes its inode with each piece.
+      for _ in 0..<Self.removalTriesMax {
+        guard let record = try? await self.core.newestRecord(file), isAttempt(record),
+          let isRemoved = try? await self.removeNameless(record), !isRemoved
+        else { break }
+      }
+    }
   }
 
   /// Deletes an inode without a name; false when a process has it open, or when it was changed meanwhile.
