@@ -8,6 +8,7 @@ import Synchronization
 import TestDomains
 import TestSupport
 import Testing
+import Trust
 
 @Suite("Failover of a client", .timeLimit(.minutes(15)))
 struct FailoverTests {
@@ -67,6 +68,19 @@ struct FailoverTests {
         // Each process declines once or twice, not until the timeout.
         let declinations = cluster.state.withLock { $0.declinations }
         #expect(declinations.allSatisfy { $0 <= 2 }, "\(declinations)")
+      }
+    }
+  }
+
+  @Test("A search falls back to listing at an earlier release, whichever node is down", arguments: 0..<3)
+  func fallbackWithDeadNode(dead: Int) async throws {
+    try await MockCluster.run { cluster in
+      cluster.state.withLock { $0.leader = (dead + 1) % 3 }
+      cluster.members[dead].kill()
+      try await cluster.withClient { client in
+        let found = try await TreeSearch(client, for: .trash).run(from: [TreePath.root])
+        #expect(found.failures.isEmpty, "\(found.failures)")
+        #expect(found.trashDirectories == [TreePath.root])
       }
     }
   }

@@ -59,7 +59,10 @@ struct ClientCallPolicy: CallPolicy {
       // A transfer has no time limit of its own, but the client has given up this connection.
       if call.schedule.deadline == nil, asked.wasUnresponsive { throw self.cluster.timeoutErrorWithAddress }
       if error.isUnknownCall {
-        self.unknownCallErrors[asked.peer.path] = ((self.unknownCallErrors[asked.peer.path]?.count ?? 0) + 1, error)
+        let count: Int = (self.unknownCallErrors[asked.peer.path]?.count ?? 0) + 1
+        self.unknownCallErrors[asked.peer.path] = (count, error)
+        // The call has come back to this node, so the others are down or do not know it either.
+        if count > 1, self.state.hasFallback, !self.state.mayHaveTakenEffect { throw error }
       }
     }
     // The leader runs an earlier release that does not know the call. The leader must say so twice, because other

@@ -221,6 +221,8 @@ struct ClusterCallState {
   var sendsEarly: Bool = false
   /// Whether the call continues a transfer that has lost its process, which may be restarting.
   var resumesTransfer: Bool = false
+  /// Whether the caller has another way for earlier releases. Then the call does not wait for a node that may know it.
+  var hasFallback: Bool = false
   /// Whether the call changes something.
   var isMutation = false
   /// Whether the call may have been carried out although it failed.

@@ -29,6 +29,7 @@ extension Client {
       let cluster: ClusterCaller = attempt.cluster
       var request: Blocktree_V1_CopyRequest = request
       request.header.path = attempt.path
+      attempt.clusterCallState.hasFallback = true
       return try await cluster.withOperationID(timeout: self.timeout, &attempt.clusterCallState, for: .transfer) {
         id, state, wasRepeated in
         if let id { request.header.operation = id }

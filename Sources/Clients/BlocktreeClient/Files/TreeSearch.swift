@@ -125,6 +125,7 @@ package struct TreeSearch: Sendable {
       (request.path, request.cursor) = (attempt.path, cursor)
       request.subject = self.subject == .trash ? .trash : .credentials
       request.checksKeys = self.subject == .credentialsAndLostKeys
+      attempt.clusterCallState.hasFallback = true
       return try await attempt.call { [request] in try await $0.filesystem.findEntries(request, options: $1) }
     }
   }
