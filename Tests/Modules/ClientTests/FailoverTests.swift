@@ -85,6 +85,22 @@ struct FailoverTests {
     }
   }
 
+  @Test("A cluster counts as unreachable if its only running node lacks the service")
+  func deadGateway() async throws {
+    try await MockCluster.run(2) { cluster in
+      cluster.state.withLock { $0.leader = 1 }
+      cluster.members[0].kill()
+      try await eventually("the client has failed to connect to the dead node") {
+        var directory: String?
+        try await cluster.withClient(knowing: [0, 1]) { client in
+          let error = await #expect(throws: BlocktreeError.self) { try await client.extendedAttributes("/file") }
+          directory = error?.metadata["directory"]
+        }
+        return directory == "/"
+      }
+    }
+  }
+
   @Test("Without a named leader, the client asks all processes until one leads")
   func election() async throws {
     try await MockCluster.run { cluster in

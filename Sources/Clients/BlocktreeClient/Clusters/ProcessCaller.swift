@@ -73,6 +73,7 @@ package final class ProcessCaller: Sendable {
     isReplayable: () -> Bool = { true }, _ body: (NodeConnection, CallOptions) async throws -> Result
   ) async throws -> Result {
     var random = SystemRandomNumberGenerator()
+    var hasFailedToConnect: Bool = false
     while true {
       var failure: BlocktreeError
       let former = (policy: policy, schedule: call.schedule)
@@ -97,6 +98,7 @@ package final class ProcessCaller: Sendable {
         failure = try policy.failure(from: error, call)
       }
       let wasSent = call.attempt.wasSent
+      if !wasSent { hasFailedToConnect = true }
       let pause = self.record(failure, of: call.attempt, &call.search)
       let isOutage = !wasSent && pause == .outage
       let hasFound = isOutage ? await policy.findProcesses(after: &failure, &call) : false
@@ -106,8 +108,10 @@ package final class ProcessCaller: Sendable {
         let delay = call.schedule.delay(
           after: failure, wasSent: wasSent, isRepeatable: isRepeatable(), pause: pause, now: .now, using: &random)
         guard let delay else {
+          // A node without the service, such as a storage-only node beside a dead gateway, does not count as reached.
+          let isUnserved: Bool = !wasSent || failure.isUnknownCall && hasFailedToConnect
           // The deadline can come in the middle of a round.
-          call.isUnreachable = !wasSent && !call.search.anyDeclined && failure.code != .deadlineExceeded
+          call.isUnreachable = isUnserved && !call.search.anyDeclined && failure.code != .deadlineExceeded
           throw failure
         }
         if delay > .zero { try await Task.sleep(for: delay) }
