@@ -214,7 +214,7 @@ struct GatewayTests {
         // Without the gateway, processes above serve the directory again. Clients skip processes that they cannot
         // reach.
         await cluster.kill(gateway)
-        _ = try await client.remove("/vault/nas\(gateway)")
+        try await cluster.btrpc("process", "remove", cluster.path(of: gateway))
         try await eventually("those above serve the directory") {
           (try? await client.readAll("/vault/file").bytes) == Self.bytes
         }

@@ -54,6 +54,20 @@ extension Client {
     return try? file?.verifyAsOfIssue(with: ChainVerifier(root: self.profile.root))
   }
 
+  /// Reads a credential that must be removed while its site is down. The parent cluster stores the credentials in the
+  /// site's top directory.
+  ///
+  /// - Throws: `error` unless it means an outage and the parent has the credential. Also for a node that stores data,
+  ///   because the site may need that node for its quorum.
+  package func removableCredential(at path: String, after error: BlocktreeError) async throws -> VerifiedCredential {
+    guard error.canTryOtherProcess || error.code == .deadlineExceeded, try self.parsedPath(path).depth > 1,
+      let bytes = try? await self.readCredential(path, levels: 2),
+      let file = try? CredentialFile(bytes: bytes).verifyAsOfIssue(with: ChainVerifier(root: self.profile.root)),
+      !file.services.contains(.sector)
+    else { throw error }
+    return file.credential
+  }
+
   package func credentialHolder(_ id: FileID, at path: String) async -> CredentialHolder {
     CredentialHolder(try? await self.storedCredential(id, at: path), at: path)
   }

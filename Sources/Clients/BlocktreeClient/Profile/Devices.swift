@@ -100,6 +100,8 @@ package struct Devices: Sendable {
     } catch let error as BlocktreeError where error.code == .permissionDenied {
       // People can remove their own devices even from a directory that is closed to them.
       guard try self.client.treePath(person) == self.client.profile.person else { throw error }
+    } catch let error as BlocktreeError {
+      guard try await self.client.removableCredential(at: path, after: error).device != nil else { throw error }
     }
     try await self.client.removeCredential(path)
     return path

@@ -261,15 +261,17 @@ extension Client {
 
   /// Reads the credential file at a path from the cluster that stores it, in the encoding of the Trust module; nil if
   /// the file does not exist.
-  package func readCredential(_ path: String) async throws -> [UInt8]? {
-    let credential: [UInt8] = Array(try await self.credentialAnswer(at: path).credential)
+  ///
+  /// - Parameter levels: how far above the path to begin asking.
+  package func readCredential(_ path: String, levels: Int = 0) async throws -> [UInt8]? {
+    let credential: [UInt8] = Array(try await self.credentialAnswer(at: path, levels: levels).credential)
     return credential.isEmpty ? nil : credential
   }
 
-  func credentialAnswer(at path: String) async throws -> Blocktree_V1_CredentialAnswer {
+  func credentialAnswer(at path: String, levels: Int = 0) async throws -> Blocktree_V1_CredentialAnswer {
     let path = try self.treePath(path)
     guard let parsed = try? TreePath(parsing: path) else { throw BlocktreeError.invalidPath("malformed", path: path) }
-    var search = RouteSearch(parsed)
+    var search = RouteSearch(parsed, levels: levels)
     return try await self.core.performRouted(&search, .queries, timeout: self.timeout, isMutation: false) { attempt in
       let response = try await attempt.call { connection, options in
         try await connection.discovery.readCredential(.with { $0.path = path }, options: options)

@@ -56,12 +56,19 @@ struct CredentialRemoval {
   }
 
   func requireKind(of path: RemotePath) async throws {
-    let info = try await self.client.stat(path.text, followsLink: false)
-    guard info.type == .credential,
-      try await self.client.principalKind(of: info.id, at: path) == self.kind
-    else {
+    guard try await self.storedKind(at: path) == self.kind else {
       throw CommandFailure(
         "\(path): this is not the credential of a \(self.kind.rawValue); see 'btrpc \(self.kind.rawValue) list'")
+    }
+  }
+
+  private func storedKind(at path: RemotePath) async throws -> VerifiedCredential.PrincipalKind? {
+    do {
+      let info: FileInfo = try await self.client.stat(path.text, followsLink: false)
+      guard info.type == .credential else { return nil }
+      return try await self.client.principalKind(of: info.id, at: path)
+    } catch let error as BlocktreeError {
+      return try await self.client.removableCredential(at: path.text, after: error).kind
     }
   }
 
