@@ -196,6 +196,8 @@ struct GatewayTests {
         #expect(try await Self.sent(cluster, by: gateway).plain - before.own.plain == Double(Self.bytes.count))
         #expect(try await Self.sent(cluster, by: 0).plain == before.root.plain)
         try await Self.useFiles(in: "/vault", client)
+        let refusal = await #expect(throws: TestError.self) { _ = try await cluster.addUser("/vault/work/bea") }
+        #expect(refusal?.description.contains("storage-only site") == true)
         // No process in `/vault` has both services, so the gateway redirects these commands to a process above.
         try await client.grant("/vault/work", to: "/ann", permission: 5, withKey: true)
         let (_, task) = try await client.revoke("/vault/work", from: "/ann")

@@ -51,6 +51,8 @@ package enum FilesystemError: Error, Hashable, Sendable {
   /// A credential that does not verify, or that its issuer was not allowed to issue. Contains the reason.
   case badCredential(String)
   case deviceRefused(DeviceRefusal)
+  /// The credential's directory is stored by a cluster that has only storage-only nodes.
+  case credentialAtStorageOnlySite
   /// A credential that is not newer than the present one at its path. Contains the serial of that one.
   case credentialNotNewer(than: UInt64)
   /// A removed principal had this path until `removed`, in nanoseconds since 1970 UTC.
@@ -208,6 +210,10 @@ extension FilesystemError: StatusConvertible {
       .init(.invalidArgument, refusal.sentence, reason: "INVALID_REQUEST", ["detail": refusal.rawValue])
     case .badCredential(let why):
       .init(.invalidArgument, "The credential is refused: \(why).", reason: "BAD_SIGNATURE", ["detail": why])
+    case .credentialAtStorageOnlySite:
+      .init(
+        .invalidArgument, "A subdirectory of a storage-only site cannot contain users or nodes; choose another path.",
+        reason: "INVALID_REQUEST", ["field": "credential"])
     case .credentialNotNewer(let present):
       .init(
         .invalidArgument, "The credential is refused: it is not newer than the present one.", reason: "BAD_SIGNATURE",

@@ -142,6 +142,8 @@ package struct CredentialFiles: Sendable {
         for directory in place.directories.dropFirst() {
           // The directory was removed after the path was resolved, and its contents were moved.
           guard try await edit.originalRecord(directory) != nil else { throw .keyOutdated(directory) }
+          // One commit cannot change the directories of two clusters.
+          guard directory.generation == parent.fileID.generation else { throw .credentialAtStorageOnlySite }
           try await edit.advanceVersion(directory)
         }
         // Do not replace compromised keys here: that would wait for the queues of other directories, and could
