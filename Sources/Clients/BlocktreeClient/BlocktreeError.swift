@@ -139,7 +139,7 @@ public struct BlocktreeError: Error, Hashable, Sendable, CustomStringConvertible
   /// Time to wait before the next attempt, if the process gave one.
   public let retryDelay: Duration?
   /// Whether an earlier attempt of the change had no answer, and its outcome is still unknown.
-  var followsLostAnswer: Bool = false
+  package var followsLostAnswer: Bool = false
 
   /// Whether the change may have been made, or the message handled, despite this error. Then check the result before
   /// you repeat the call. For a write in several steps, this concerns the last step. It has no meaning for reads.
@@ -201,7 +201,7 @@ extension BlocktreeError {
   /// This error, for a change that an earlier attempt may have made.
   var afterLostAnswer: BlocktreeError {
     var error: BlocktreeError = self
-    if !self.mayBeDone { error.followsLostAnswer = true }
+    error.followsLostAnswer = true
     return error
   }
 

@@ -324,6 +324,10 @@ struct OutputTests {
   func errors() {
     let denied = BlocktreeError(code: .permissionDenied, reason: .permissionDenied, message: "You may not do this.")
     #expect(ErrorText.line(for: denied).contains("ask the owner"))
+    var retried = denied
+    retried.followsLostAnswer = true
+    #expect(ErrorText.line(for: PathFailure(path: "/a", error: retried)).contains("may have been carried out"))
+    #expect(!ErrorText.line(for: denied).contains("may have been"))
     let newlines = BlocktreeError(code: .unavailable, message: "a\nb")
     #expect(!ErrorText.line(for: newlines).contains("\n"))
     let damaged = BlocktreeError(

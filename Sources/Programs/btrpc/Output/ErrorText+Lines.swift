@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import Trees
+internal import BlocktreeClient
 internal import FUSE
 internal import Glibc
 
@@ -9,7 +10,12 @@ extension ErrorText {
   package static func line(for error: any Error) -> String { Terminal.escaped("btrpc: \(self.message(for: error))") }
 
   static func message(for error: any Error) -> String {
-    (error as? FUSEMountError).map(self.mountText) ?? self.text(for: error)
+    let text: String = (error as? FUSEMountError).map(self.mountText) ?? self.text(for: error)
+    // The text of a timeout has this warning already.
+    guard let status = PathFailure.cause(of: error) as? BlocktreeError, status.followsLostAnswer,
+      status.code != .deadlineExceeded
+    else { return text }
+    return "\(text) (the request may have been carried out; check before you repeat it)"
   }
 
   private static func mountText(for error: FUSEMountError) -> String {
