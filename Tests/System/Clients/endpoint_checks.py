@@ -7,7 +7,7 @@ from typing import Any
 
 import grpc
 from blocktree.v1 import filesystem_pb2 as fs
-from domains import Domain
+from domains import Domain, ReplicatedDomain
 from expectations import eventually, expect, expect_equal
 
 MIB = 1 << 20
@@ -26,6 +26,25 @@ def handles_of_two_nodes(files: Any) -> None:
     handles[1] = files.OpenFile(requests[1]).open_file
     files.CloseFiles(fs.CloseFilesRequest(open_files=handles))
     expect_equal(open_states(), [False, False])
+
+    # Nodes that cannot be reached fail the call, but the other nodes still get their part.
+    handles = [files.OpenFile(request).open_file for request in requests]
+    lost = [f"/gone{number}@{handles[0].split('@')[1]}" for number in range(8)]
+    expect(files.CloseFiles.future(fs.CloseFilesRequest(open_files=lost + handles)).exception(), "the call succeeded")
+    expect_equal(open_states(), [False, False])
+
+
+def new_session_follows_the_leader(domain: ReplicatedDomain, files: Any) -> None:
+    operation = fs.FilesystemOperation(id=1, make_directory=fs.MakeDirectoryRequest(path="/session/made"))
+
+    def reaches_leader() -> bool:
+        (response,) = files.Session(iter([fs.FilesystemServiceSessionRequest(operations=[operation])]))
+        return response.results[0].failure.reason != "NOT_LEADER"
+
+    leader = domain.leader()
+    files.MakeDirectory(fs.MakeDirectoryRequest(path="/session"))
+    domain.btrpc("cluster", "transfer", "--to", next(member for member in domain.MEMBERS if member != leader))
+    eventually("a new session reaches the leader", reaches_leader)
 
 
 def refused_append_says_whether_a_part_may_be_stored(domain: Domain, files: Any) -> None:

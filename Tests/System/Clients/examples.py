@@ -51,6 +51,8 @@ def check_examples(domain: HiddenDomain, address: str) -> None:
 
 
 def check_failures(domain: ReplicatedDomain, address: str) -> None:
+    with grpc.insecure_channel(address) as channel:
+        endpoint_checks.new_session_follows_the_leader(domain, FilesystemServiceStub(channel))
     count = int(sys.argv[2])
     domain.btrpc("mkdir", "/once")
     with running("ruby", Path(__file__).with_name("once.rb"), address, "/once", count) as client:

@@ -1,7 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import BlocktreeSchema
 internal import GRPCCore
+internal import SwiftProtobuf
 internal import Transport
+internal import Trust
 
 /// Passes a call to one node unchanged. It is never sent again once a node may have begun it.
 struct NodeCall: Sendable {
@@ -29,11 +32,33 @@ struct NodeCall: Sendable {
 
   /// Passes a stream of requests to the profile's cluster.
   func passStream(_ call: ByteCall) async throws {
-    try await self.client.core.defaultCluster.call(
-      timeout: call.timeout, isRepeatable: { false }, isReplayable: { false }
-    ) {
-      try await call.send(self.method, over: $0.client, $1)
+    let cluster: ClusterCaller = self.client.core.defaultCluster
+    try await cluster.call(timeout: call.timeout, isRepeatable: { false }, isReplayable: { false }) {
+      connection, options in
+      var watched: ByteCall = call
+      watched.answered = { response in
+        // The caller cannot choose a node, so its next stream must go to the leader.
+        if let leader = self.leader(namedIn: response) {
+          cluster.processes.followLeaderChange(from: connection, to: leader)
+        }
+        try await call.answered(response)
+      }
+      try await watched.send(self.method, over: connection.client, options)
     }
+  }
+
+  /// The leader that a follower names in a session. A session reports NOT_LEADER in its results, not in its status.
+  private func leader(namedIn response: [UInt8]) -> KnownProcess? {
+    var failures: [Blocktree_V1_Failure]?
+    if self.method == Blocktree_V1_FilesystemService.Method.Session.descriptor {
+      failures = try? Blocktree_V1_FilesystemServiceSessionResponse(serializedBytes: response).results.map(\.failure)
+    } else if self.method == Blocktree_V1_SectorService.Method.Session.descriptor {
+      failures = try? Blocktree_V1_SectorServiceSessionResponse(serializedBytes: response).results.map(\.failure)
+    }
+    for failure in failures ?? [] where !failure.reason.isEmpty {
+      if let leader = KnownProcess(leaderIn: BlocktreeError(failure)) { return leader }
+    }
+    return nil
   }
 
   /// Passes a call to the node of an open file or another actor. Returns false if the address names no node.

@@ -35,12 +35,14 @@ struct RoutedRequest: Sendable {
     let files: [String] = try self.decoded(Blocktree_V1_KeepFilesRequest.self).openFiles
     let groups: [[Int]] = Self.indicesByNode(files)
     guard groups.count > 1 else { return try await self.pass(toNodeOf: files.first) }
-    var response: Blocktree_V1_KeepFilesResponse = .with { $0.files = files.map { _ in .init() } }
-    for group in groups {
+    let states: Mutex<[Blocktree_V1_KeptFile]> = Mutex(Array(repeating: Blocktree_V1_KeptFile(), count: files.count))
+    try await Self.forEachNode(groups) { group in
       let request: Blocktree_V1_KeepFilesRequest = .with { $0.openFiles = group.map { files[$0] } }
       let kept: Blocktree_V1_KeepFilesResponse = try .init(serializedBytes: await self.ask(request, request.openFiles))
-      for (index, file) in zip(group, kept.files) { response.files[index] = file }
+      for (index, file) in zip(group, kept.files) { states.withLock { $0[index] = file } }
     }
+    var response: Blocktree_V1_KeepFilesResponse = Blocktree_V1_KeepFilesResponse()
+    response.files = states.withLock { $0 }
     try await self.answer(response)
   }
 
@@ -48,7 +50,7 @@ struct RoutedRequest: Sendable {
     let files: [String] = try self.decoded(Blocktree_V1_CloseFilesRequest.self).openFiles
     let groups: [[Int]] = Self.indicesByNode(files)
     guard groups.count > 1 else { return try await self.pass(toNodeOf: files.first) }
-    for group in groups {
+    try await Self.forEachNode(groups) { group in
       let request: Blocktree_V1_CloseFilesRequest = .with { $0.openFiles = group.map { files[$0] } }
       _ = try await self.ask(request, request.openFiles)
     }
@@ -66,6 +68,17 @@ struct RoutedRequest: Sendable {
 
   private static func indicesByNode(_ addresses: [String]) -> [[Int]] {
     Array(Dictionary(grouping: addresses.indices) { try? ActorAddressParser.process(of: addresses[$0]) }.values)
+  }
+
+  /// Runs `body` for all groups concurrently, so that a failed or slow node does not affect the files of another node.
+  /// Throws the first error after all have finished.
+  private static func forEachNode(
+    _ groups: [[Int]], _ body: @escaping @Sendable ([Int]) async throws -> Void
+  ) async throws {
+    try await withThrowingTaskGroup(of: Void.self) { tasks in
+      for group in groups { tasks.addTask { try await body(group) } }
+      try await tasks.waitForAll()
+    }
   }
 
   /// Sends another request of this call to the node of some handles, and returns its answer.
