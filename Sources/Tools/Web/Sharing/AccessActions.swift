@@ -71,7 +71,10 @@ struct AccessActions: Sendable {
       }
       return await advice.afterModeChange(path)
     case .grant:
-      let principal: String = try self.principal()
+      let typed: Substring = self.typedName("principal")
+      guard !typed.isEmpty, let principal = WebPath(tree: "/\(typed)")?.text else {
+        throw InvalidForm(sentence: "Type a name such as /bob.")
+      }
       let isDirectory: Bool = try await client.stat(path).type == .directory
       let permission: UInt8 = (self.form["permission"].flatMap(UInt8.init) ?? 4) & 6 | (isDirectory ? 1 : 0)
       _ = try await client.grant(
@@ -120,11 +123,16 @@ struct AccessActions: Sendable {
     return principal
   }
 
+  private func typedName(_ field: String) -> Substring {
+    // Phone keyboards add a space after a word.
+    var typed: Substring = (self.form[field] ?? "").drop(while: \.isWhitespace)
+    while typed.last?.isWhitespace == true { typed.removeLast() }
+    return typed
+  }
+
   /// The people chosen from the list, and the typed one.
   private func people(mayBeEmpty: Bool = false) throws -> [String] {
-    // Phone keyboards add a space after a word.
-    var typed: Substring = (self.form["other"] ?? "").drop(while: \.isWhitespace)
-    while typed.last?.isWhitespace == true { typed.removeLast() }
+    let typed: Substring = self.typedName("other")
     guard let chosen = self.form.paths("person"), let other = WebPath(tree: "/\(typed)"),
       mayBeEmpty || !chosen.isEmpty || other != .root
     else { throw InvalidForm(sentence: "Choose a user, or type a name such as /bob.") }

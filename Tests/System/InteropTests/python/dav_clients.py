@@ -351,6 +351,14 @@ SEQUENCES = {
         bob GET a 403
         bob PUT a 403 | body bob
     """,
+    "unshared-grant-from-a-phone": """
+        PUT a 201 | body one
+        $ chmod 600 {dir}/a
+        page POST /do/grant 400 | body place={dir}/a&principal=+&group=1
+        bob GET a 403
+        page POST /do/grant 303 | body place={dir}/a&principal=bob+
+        bob GET a 200
+    """,
     "moves-to-a-removed-name": """
         PUT a 201 | body one
         PUT b 201 | body two
