@@ -9,8 +9,13 @@ private import Synchronization
 ///
 /// A site can read it once, and may stop at any point. ``HTTPListener`` disposes of the rest.
 final class RequestContent: Sendable {
-  struct Incomplete: Error {}
-  struct TooLong: Error {}
+  struct Incomplete: Error, CustomStringConvertible {
+    var description: String { "the server did not receive all of the data; try again" }
+  }
+
+  struct TooLong: Error, CustomStringConvertible {
+    var description: String { "the request is too large" }
+  }
 
   private enum Progress { case unread, begun, complete }
 

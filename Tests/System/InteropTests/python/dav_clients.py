@@ -60,7 +60,7 @@ SEQUENCES = {
         PUT ._a.jpg 201 | body attributes
         GET ._a.jpg 200 | has application/octet-stream
         PUT a 204 | If: ({0}) | Transfer-Encoding: chunked | X-Expected-Entity-Length: 3 | body one
-        PUT a 400 | If: ({0}) | X-Expected-Entity-Length: 3
+        PUT a 400 | If: ({0}) | X-Expected-Entity-Length: 3 | has did not receive all
         UNLOCK a 204 | Lock-Token: {0}
         GET a 200 | has one$
     """,
