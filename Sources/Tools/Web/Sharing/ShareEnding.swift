@@ -33,7 +33,9 @@ struct ShareEnding: Sendable {
     if let outer, !outer.isAutomatic {
       self.outcome = "It becomes a part of the shared folder \(outer.path)."
     } else if outer != nil || above?.isShared == false {
-      self.outcome = "It becomes a private folder of \(outer?.manager ?? share.manager)."
+      self.outcome =
+        "It becomes a private folder of \(outer?.manager ?? share.manager)."
+        + (outer == nil ? " Earlier grants on its subfolders may apply again." : "")
     } else {
       self.outcome = "You may not see whether the folder around it is shared."
       warnings.append("If the folder around it is shared, only its members have access afterwards. You may lose yours.")
