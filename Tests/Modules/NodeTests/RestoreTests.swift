@@ -75,6 +75,8 @@ struct RestoreTests {
     try await process.stop()
     try FileManager.default.moveItem(atPath: node.directory + "/root-key.pem", toPath: key)
     try FileManager.default.removeItem(atPath: node.directory)
+    // A store has this name, too.
+    try Data().write(to: URL(filePath: target + "/log"))
     var restoration = ClusterRestoration(NodeDirectory(node.directory), rootKey: key)
     _ = try await restoration.run(from: RestoreSource(path: target))
     await #expect(throws: NodeError.self) { try await restoration.run(from: RestoreSource(path: target)) }
@@ -100,6 +102,26 @@ struct RestoreTests {
       let refusal = await #expect(throws: NodeError.self) { try await undoing.run(from: former) }
       #expect(refusal?.description.contains("may be older than this node's last restore") == true)
     }
+  }
+
+  @Test("a backup from the future is skipped only if it has no later changes")
+  func wrongClock() throws {
+    func backup(time: Int64, index: UInt64) throws -> (id: String, summary: BackupSummary) {
+      var header = Blocktree_V1_BackupHeader()
+      (header.domain, header.timeNs, header.index) = (Data(repeating: 1, count: 32), time, index)
+      let summary: BackupSummary? = BackupSummary(header, Blocktree_V1_BackupTrailer())
+      return ("\(time)", try #require(summary))
+    }
+    let wasAhead = try [backup(time: 9, index: 5), backup(time: 1, index: 5)]
+    let isBehind = try [backup(time: 9, index: 6), backup(time: 1, index: 5)]
+    #expect(try RestoreSource.newest(of: wasAhead) == "1")
+    #expect(throws: NodeError.self) { try RestoreSource.newest(of: isBehind) }
+  }
+
+  @Test("a source that is not a regular file is not read in advance")
+  func stream() async throws {
+    let generation = try await RestoreSource.backup("/dev/null").generation()
+    #expect(generation == nil)
   }
 
   @Test("a member that still answers is named, and prevents a salvage")

@@ -43,7 +43,7 @@ package struct BackupStore: Sendable {
   }
 
   /// The file that marks a location as a backup store. Its first line names the format.
-  static let markerFileName = "blocktree-backups"
+  package static let markerFileName: String = "blocktree-backups"
   private static let formatPrefix: String = "blocktree backups "
   private static let formatNumber: UInt = 1
   private static let suffix = ".backup"

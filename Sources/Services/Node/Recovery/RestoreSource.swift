@@ -28,7 +28,8 @@ package enum RestoreSource: Hashable, Sendable {
       throw .restoreFailed("\(path) is a node's directory; name the store in it, such as \(path)/generation-1")
     }
     let isStore: Bool = ["index.sqlite", "log"].contains { OwnerOnlyFiles.exists("\(path)/\($0)") }
-    self = isStore ? .store(path) : .target(path)
+    let isTarget: Bool = OwnerOnlyFiles.exists("\(path)/\(BackupStore.markerFileName)")
+    self = isStore && !isTarget ? .store(path) : .target(path)
   }
 
   package var path: String {
@@ -54,7 +55,7 @@ package enum RestoreSource: Hashable, Sendable {
       }
       if summary.domain == domain.description, fits(summary) { backups.append((entry.id, summary)) }
     }
-    let newest: String? = BackupCoverage.withoutOutdated(backups) { BackupCoverage($0.summary) }.last?.id
+    let newest: String? = try Self.newest(of: backups)
     // Ids are times. Never go back further than the operator expects.
     if let skipped = unreadable.max(), skipped > newest ?? "" {
       throw NodeError.restoreFailed(
@@ -66,12 +67,28 @@ package enum RestoreSource: Hashable, Sendable {
     return .backup("\(folder)/\(newest).backup")
   }
 
+  /// The id of the backup to restore. A target lists backups from the future first, but a new machine's own clock may be
+  /// behind. So such a backup is skipped only if it has no later changes.
+  static func newest(of backups: [(id: String, summary: BackupSummary)]) throws(NodeError) -> String? {
+    guard let last = BackupCoverage.withoutOutdated(backups, coverage: { BackupCoverage($0.summary) }).last else {
+      return nil
+    }
+    for other in backups.reversed() where other.summary.nanoseconds > last.summary.nanoseconds {
+      guard BackupCoverage(other.summary).isAhead(of: BackupCoverage(last.summary)) else { continue }
+      throw .restoreFailed(
+        "the backup \(other.id) has later changes than \(last.id), but is dated in the future; check this machine's "
+          + "clock, or name a file ID.backup instead")
+    }
+    return last.id
+  }
+
   /// Nil if it cannot be read in advance.
   func generation() async throws -> UInt64? {
-    try await LocalFile.onThread {
+    try await LocalFile.onThread { () throws -> UInt64? in
       if case .store(let path) = self { return try StoreSalvage.generation(ofStoreAt: path) }
-      // Standard input can be read only once.
-      return self.path == "-" ? nil : try BackupFileReader(self.path).header.generation
+      // Standard input and pipes can be read only once.
+      guard self.path != "-", try LocalFile.describe(self.path, followsLink: true).kind != .other else { return nil }
+      return try BackupFileReader(self.path).header.generation
     }
   }
 }
