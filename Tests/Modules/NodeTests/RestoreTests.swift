@@ -86,10 +86,12 @@ struct RestoreTests {
         try Data().write(to: URL(filePath: node.directory + "/credential"))
         var settings = ClusterRestoration.RecreatedProcessSettings()
         settings.ownerProfile = node.directory + "/profile"
+        settings.listen = try ListenAddress(parsing: "127.0.0.1:0")
         restoration = ClusterRestoration(NodeDirectory(node.directory), rootKey: key, place: settings)
         restoration.setsStoreAside = true
       }
       let result = try await restoration.run(from: RestoreSource(path: target))
+      #expect(result.warnings.joined().contains("--listen") == damagesCredential)
       // A named profile keeps working, although the backup has older keys.
       #expect((result.recreatedOwner == nil) == damagesCredential)
       #expect(result.storeSetAside.map { SectorStore.exists(at: $0) } == true && result.recreatedProcess != nil)
@@ -102,6 +104,9 @@ struct RestoreTests {
       let refusal = await #expect(throws: NodeError.self) { try await undoing.run(from: former) }
       #expect(refusal?.description.contains("may be older than this node's last restore") == true)
     }
+    try FileManager.default.removeItem(atPath: node.directory + "/key.pem")
+    let failure = await #expect(throws: NodeError.self) { try await restoration.run(from: RestoreSource(path: target)) }
+    #expect(failure?.description.contains("restore into an empty directory") == true)
   }
 
   @Test("a backup from the future is skipped only if it has no later changes")

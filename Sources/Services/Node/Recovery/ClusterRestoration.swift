@@ -114,7 +114,7 @@ package struct ClusterRestoration: Sendable {
     package var losses: RestoreLosses?
     /// For people: the losses of a salvaged store that cannot be named by file.
     package var storeWarnings: [String] = []
-    /// For people: the files whose keys the process did not get, and the remedies.
+    /// For people: unfinished work, such as keys that the process did not get, and the remedies.
     package var warnings: [String] = []
     /// The former members that still run.
     package var answeringMembers: [TreePath] = []
@@ -169,7 +169,20 @@ package struct ClusterRestoration: Sendable {
     try OwnerOnlyFiles.requirePrivate(directory: self.directory.path)
     let lock = try OwnerOnlyFiles.lock(directory: self.directory.path)
     defer { close(lock) }
-    return try await self.restore(source, in: self.directory)
+    do {
+      return try await self.restore(source, in: self.directory)
+    } catch let error as NodeError where self.isLossOfNodeFile(error) {
+      throw NodeError.restoreFailed("\(error); repair this file, or restore into an empty directory with --root-key")
+    }
+  }
+
+  /// Whether the node's directory has lost a file that a restore creates only in a new directory.
+  private func isLossOfNodeFile(_ error: NodeError) -> Bool {
+    switch error {
+    case .missing(let path), .malformed(let path, _), .keyFile(let path, .notFound), .keyFile(let path, .malformed):
+      return [self.directory.key, self.directory.stateFile, self.directory.rootCertificate].contains(path)
+    default: return false
+    }
   }
 
   private func restore(_ given: RestoreSource, in directory: NodeDirectory) async throws -> Result {
@@ -302,6 +315,11 @@ package struct ClusterRestoration: Sendable {
       source: source, backup: imported.summary, process: identity.credential.path, hasFormerCredentialList: hasList,
       principals: made.principals, incarnation: made.warrant?.incarnation, storeWarnings: imported.storeWarnings,
       warnings: made.keyWarnings + review.warnings, answeringMembers: answering)
+    let hasAddresses: Bool = self.processSettings.listen != nil || self.processSettings.advertise != nil
+    if hasAddresses, OwnerOnlyFiles.exists(node.directory.credential) {
+      result.warnings.append(
+        "--listen and --advertise apply only to a new directory; set the addresses in \(node.directory.stateFile)")
+    }
     result.recreatedProcess = reissued?.process.map {
       .init(listen: $0.addresses.listen, address: $0.addresses.advertised)
     }
