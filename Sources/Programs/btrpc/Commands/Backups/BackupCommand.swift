@@ -419,6 +419,7 @@ struct BackupExport: AsyncParsableCommand {
       return (id, skipsUnreadable)
     }
     if file != "-" { try CommandOutput.printLine(Terminal.escaped("wrote \(id) to \(file)")) }
+    BackupTarget.warnIfMeantForOtherMachine(file: file)
     if skipsUnreadable { throw ExitCode.failure }
   }
 }

@@ -39,6 +39,13 @@ package enum BackupTarget: Hashable, Sendable, ExpressibleByArgument {
     return start.hasSuffix(":") && start.count < spelling.count || start.prefix { $0 != ":" }.contains("@")
   }
 
+  /// Warns if a backup file is named like a file on another machine. Refusing it would break scripts that use names such
+  /// as `home@02:00`.
+  static func warnIfMeantForOtherMachine(file: String) {
+    guard let target = BackupTarget(argument: file), target.namesOtherMachine else { return }
+    CommandOutput.printError(Terminal.escaped("btrpc: warning: the backup is a file on this machine: \(target.text)"))
+  }
+
   /// Makes a local path absolute, so that a scheduled run can use it from any working directory.
   package static func absolute(_ path: String) -> String {
     path.hasPrefix("/") ? path : "\(FileManager.default.currentDirectoryPath)/\(path)"

@@ -62,6 +62,7 @@ struct ClusterBackup: ClientCommand {
     if !self.quiet, !self.options.json {
       CommandOutput.printError(Terminal.escaped("btrpc: \(Self.restoreAdvice(summary))"))
     }
+    BackupTarget.warnIfMeantForOtherMachine(file: self.file)
     StaleBackupReport.printWarning("the backup", summary)
     if !self.options.json { try await DamagedFilesReport.printWarning(summary, client) }
   }
