@@ -67,8 +67,8 @@ package enum RestoreSource: Hashable, Sendable {
     return .backup("\(folder)/\(newest).backup")
   }
 
-  /// The id of the backup to restore. A target lists backups from the future first, but a new machine's own clock may be
-  /// behind. So such a backup is skipped only if it has no later changes.
+  /// The id of the backup to restore. A target lists backups from the future first, but a new machine's own clock may
+  /// be behind. So such a backup is skipped only if it has no later changes.
   static func newest(of backups: [(id: String, summary: BackupSummary)]) throws(NodeError) -> String? {
     guard let last = BackupCoverage.withoutOutdated(backups, coverage: { BackupCoverage($0.summary) }).last else {
       return nil

@@ -39,8 +39,8 @@ package enum BackupTarget: Hashable, Sendable, ExpressibleByArgument {
     return start.hasSuffix(":") && start.count < spelling.count || start.prefix { $0 != ":" }.contains("@")
   }
 
-  /// Warns if a backup file is named like a file on another machine. Refusing it would break scripts that use names such
-  /// as `home@02:00`.
+  /// Warns if a backup file is named like a file on another machine. Refusing it would break scripts that use names
+  /// such as `home@02:00`.
   static func warnIfMeantForOtherMachine(file: String) {
     guard let target = BackupTarget(argument: file), target.namesOtherMachine else { return }
     CommandOutput.printError(Terminal.escaped("btrpc: warning: the backup is a file on this machine: \(target.text)"))
