@@ -90,7 +90,7 @@ struct BackupSalvageTests {
     let end = SnapshotItem.end((items + [Self.blocks(5)]).reduce(into: SnapshotCounts()) { $0.count($1) })
     for _ in 0..<2 {
       var salvage = BackupSalvage()
-      items = try salvage.add(items.map(SnapshotItemScanner.Found.item) + [.gap, .item(end)])
+      items = try salvage.add(items + [end])
       #expect(items.removeLast() == end)
       #expect(salvage.damagedInodes == [5] && items.compactMap(\.groupWithLostBlocks?.inode) == [5])
     }

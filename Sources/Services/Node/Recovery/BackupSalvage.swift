@@ -63,9 +63,8 @@ struct BackupSalvage: Sendable {
   /// Returns the next items of the snapshot.
   ///
   /// - Throws: if certificates or facts are lost. Facts keep removed people out, and inode numbers unique.
-  mutating func add(_ found: [SnapshotItemScanner.Found]) throws -> [SnapshotItem] {
-    try found.flatMap { found -> [SnapshotItem] in
-      guard case .item(let item) = found else { return [] }
+  mutating func add(_ found: [SnapshotItem]) throws -> [SnapshotItem] {
+    try found.flatMap { item -> [SnapshotItem] in
       let placeholders: [SnapshotItem] = self.advance(to: item)
       return try placeholders + self.add(item)
     }

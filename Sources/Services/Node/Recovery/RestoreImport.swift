@@ -145,14 +145,14 @@ struct RestoreImport: Sendable {
       } else if item.cursor.kind != .blocks {
         return state.add(item)
       }
-      try builder.add(try salvage.add([.item(item)]))
+      try builder.add(try salvage.add([item]))
     }
     guard !isRoot || salvage.hasRootDirectory else { throw self.refusal("it has lost the root directory") }
     let summary: BackupSummary? = BackupSummary(header, .with { $0.recordCount = counts.records })
     let rest: [SnapshotItem] = state.items(after: store.losses, level: store.formatLevel)
     for item in rest { counts.countRow(item.cursor.kind) }
     if store.losses.mayLackRecords { counts.records += state.missingRecordCount }
-    try builder.add(try salvage.add((rest + [.end(counts)]).map { .item($0) }))
+    try builder.add(try salvage.add(rest + [.end(counts)]))
     if isRoot, salvage.damagedInodes.contains(Inodes.FileID.rootDirectory.inode.rawValue) {
       throw self.refusal("it has lost the entries of the root directory")
     }

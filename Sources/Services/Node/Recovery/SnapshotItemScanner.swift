@@ -6,12 +6,6 @@ internal import SnapshotItems
 
 /// Finds items in damaged bytes by the checksums of their fields. Does not verify blocks.
 struct SnapshotItemScanner {
-  enum Found: Equatable {
-    case item(SnapshotItem)
-    /// Items may be missing here.
-    case gap
-  }
-
   private let sectorSize: Int
   private let prefixByteCount: Int
   private var buffer: [UInt8] = []
@@ -29,27 +23,26 @@ struct SnapshotItemScanner {
   }
 
   /// Takes the next stretch. The last items are returned only after a gap.
-  mutating func add(_ stretch: BackupRemains.Stretch) -> [Found] {
+  mutating func add(_ stretch: BackupRemains.Stretch) -> [SnapshotItem] {
     guard case .bytes(let bytes) = stretch else {
       defer { self.isSearching = false }
-      return self.scan(leaving: 0) + [.gap]
+      return self.scan(leaving: 0)
     }
     self.buffer += bytes
     return self.scan(leaving: SnapshotItem.encodedBytesMax + self.prefixByteCount)
   }
 
-  private mutating func scan(leaving restByteCount: Int) -> [Found] {
-    var found: [Found] = []
+  private mutating func scan(leaving restByteCount: Int) -> [SnapshotItem] {
+    var found: [SnapshotItem] = []
     var index: Int = 0
     while self.buffer.count - index > restByteCount {
       let rest: ArraySlice<UInt8> = self.buffer[index...].dropFirst(self.isSearching ? 0 : self.prefixByteCount)
       if let fields = Self.verifiedFields(of: rest) ?? (self.isSearching ? nil : Self.correctedFields(of: rest)),
         let encoded = self.addingBlocks(to: fields, from: rest), let item = SnapshotItem(encoded: encoded)
       {
-        found.append(.item(item))
+        found.append(item)
         (index, self.isSearching) = (min(rest.startIndex + encoded.count, self.buffer.count), false)
       } else {
-        if !self.isSearching { found.append(.gap) }
         (index, self.isSearching) = (index + 1, true)
       }
     }
