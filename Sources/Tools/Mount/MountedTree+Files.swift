@@ -260,7 +260,7 @@ extension MountedTree {
         _ = try await self.storePendingWrite(bytes, in: file, as: change, after: former)
         return
       }
-      try await formerContent.recordingResult {
+      try await formerContent.recordingResult(of: bytes) {
         try await self.storePendingWrite(bytes, in: file, as: change, after: former)
       }
     }

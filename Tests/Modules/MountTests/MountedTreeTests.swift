@@ -362,19 +362,31 @@ struct MountedTreeTests {
       #expect(try await close(slow) == .done)
       #expect(try mount.tree.content("/f") == Array("saved".utf8))
 
-      // The first part of this save fits.
+      // The first part of this save fits, and so would the byte that the program flushes when it gives up.
       let partial = try await mount.open(first.node, O_WRONLY | O_TRUNC)
       try await mount.write(partial, "a new ", at: 0)
       #expect(await mount.ask(.fsync(partial.handle, dataOnly: false), in: partial.node) == .done)
       mount.tree.fail("file.write", refusal)
       #expect(await write(partial, "and longer text", at: 6) == .failed(EDQUOT))
+      #expect(await write(partial, "\n", at: 6) == .failed(EDQUOT))
       #expect(try await close(partial) == .done)
       #expect(try mount.tree.content("/f") == Array("saved".utf8))
 
-      // This program writes something shorter after the error.
+      // This program retries when there is space again.
+      let retried = try await mount.open(first.node, O_WRONLY | O_TRUNC)
+      mount.tree.fail("file.write", refusal)
+      #expect(await write(retried, "again", at: 0) == .failed(EDQUOT))
+      try await mount.write(retried, "again", at: 0)
+      try await mount.write(retried, ".", at: 5)
+      #expect(try await close(retried) == .done)
+      #expect(try mount.tree.content("/f") == Array("again.".utf8))
+
+      // This program starts again with something shorter.
       let continued = try await mount.open(first.node, O_WRONLY | O_TRUNC)
       mount.tree.fail("file.write", refusal)
       #expect(await write(continued, "a new and longer text", at: 0) == .failed(EDQUOT))
+      emptying.handle = continued.handle
+      _ = try await mount.attributes(.setattr(emptying), of: continued.node)
       try await mount.write(continued, "new", at: 0)
       #expect(try await close(continued) == .done)
 

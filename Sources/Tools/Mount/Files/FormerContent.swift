@@ -15,6 +15,8 @@ final class FormerContent: Sendable {
     var content: Content?
     /// Nil unless there was no space for bytes that the program has written, or the file could not be emptied.
     var refusal: (any Error)?
+    /// The length of the first awaited write for which there was no space, since the file was last emptied.
+    var refusedByteCount: Int?
     /// Nil if no content was kept.
     var emptiedAt: ContinuousClock.Instant?
     /// The file after the latest change through this opening.
@@ -55,15 +57,19 @@ final class FormerContent: Sendable {
   }
 
   /// Stores new content with the given function, and notes whether there was space for it.
-  func recordingResult(_ store: () async throws -> FileInfo) async throws {
+  func recordingResult(of write: PendingWrite, _ store: () async throws -> FileInfo) async throws {
     let wasRefused: Bool = self.state.withLock { state in
       state.hasWrites = true
       return state.refusal != nil
     }
     try self.requireWritable()
+    if write.isAwaited { try self.requireRetry(byteCount: write.bytes.count) }
     do { self.recordChange(try await store()) } catch {
       if let error = error as? BlocktreeError, [.limitReached, .noSpace].contains(error.reason) {
-        self.state.withLock { $0.refusal = error }
+        self.state.withLock { state in
+          state.refusal = error
+          if write.isAwaited, state.refusedByteCount == nil { state.refusedByteCount = write.bytes.count }
+        }
       }
       throw error
     }
@@ -71,7 +77,18 @@ final class FormerContent: Sendable {
     if wasRefused { _ = self.take() }
   }
 
+  /// Throws if a write is too short to be a retry of a refused one. A program that gives up often still flushes a few
+  /// bytes. These may fit, and must not make the failed save count.
+  private func requireRetry(byteCount: Int) throws {
+    let refusal: (any Error)? = self.state.withLock { state -> (any Error)? in
+      guard state.content != nil, let refused = state.refusedByteCount, byteCount < refused else { return nil }
+      return state.refusal
+    }
+    if let refusal { throw refusal }
+  }
+
   func recordChange(_ info: FileInfo) {
+    if info.size == 0 { self.state.withLock { $0.refusedByteCount = nil } }
     // Answers can arrive out of order.
     self.state.withLock { if info.version >= $0.lastChange?.version ?? 0 { $0.lastChange = info } }
   }
