@@ -64,37 +64,7 @@ package struct UploadCopy: Sendable {
   /// A process refuses further names for a file.
   private static let linkCountMax: Int = 1000
 
-  /// A file or directory that is being copied.
-  private struct Item: Sendable {
-    let pair: Pair
-    let description: LocalFile.Description
-    var hasExtendedAttributes: Bool = false
-    /// Whether the destination has this file or link already.
-    var isUnchanged: Bool = false
-    /// The permissions of a local directory that its existing copy must not get.
-    var withheldPermissions: UInt16 = 0
-    /// The result of creating the directory together with its siblings; nil if that was not tried.
-    var creation: Result<(info: FileInfo, isNew: Bool), any Error>?
-
-    var isSmallFile: Bool {
-      self.description.kind == .file && !self.description.isSparse
-        && self.description.size <= CopyLimits.smallFileByteCountMax
-    }
-    var remote: RemotePath { self.pair.remote }
-    var local: String { self.pair.local }
-    var present: FileInfo? { self.pair.present?.info }
-    var hasPresentMode: Bool { self.present?.mode == self.description.mode }
-    var isPresentDirectory: Bool { self.description.kind == .directory && self.present?.type == .directory }
-
-    /// Whether copying the item changes its directory's entry.
-    var needsEntry: Bool { !self.isUnchanged && !self.isPresentDirectory && self.description.kind != .other }
-    var nameState: HardLinkPlan.Name<FileID> {
-      self.present.map { self.isUnchanged ? .matching($0.id) : .different } ?? .missing
-    }
-
-    /// Whether the file is read-only and has further names. Adding a name needs permission to write the file.
-    var isLinkedReadOnly: Bool { self.description.linkCount > 1 && self.description.mode.rawValue & 0o200 == 0 }
-  }
+  private typealias Item = UploadItem
 
   /// The content of an item that one request can copy.
   private enum SmallContent: Sendable {
@@ -142,6 +112,13 @@ package struct UploadCopy: Sendable {
     }
   }
 
+  private var scan: UploadScan {
+    UploadScan(
+      client: self.client, results: self.results, progress: self.progress, isRecursive: self.isRecursive,
+      keepsAttributes: self.keepsAttributes, selection: self.selection, modeMask: self.modeMask,
+      isMounted: self.isMounted, replacesByName: { self.replacesByName($0) })
+  }
+
   /// Copies the local path of each pair to its path in the domain.
   package func run(_ pairs: [Pair]) async throws {
     var copy: UploadCopy = self
@@ -154,8 +131,8 @@ package struct UploadCopy: Sendable {
       presentFiles: PresentFiles(self.client, outages: self.results.outages, requiresAll: self.selection.keepsNewer))
     if self.selection.isDryRun {
       for page in pairs.pages {
-        for item in try await self.describeTops(page, &deferredSteps.presentFiles) {
-          try await self.plan(item, &deferredSteps.presentFiles)
+        for item in try await self.scan.describeTops(page, &deferredSteps.presentFiles) {
+          try await self.scan.plan(item, &deferredSteps.presentFiles)
         }
       }
       return
@@ -164,7 +141,7 @@ package struct UploadCopy: Sendable {
     try await withThrowingTaskGroup(of: EndedBatch?.self) { group in
       var jobs = CopyJobs<Item>(isUpload: true) { try await self.copyBatch($0, sharesStream: $1) }
       for page in pairs.pages {
-        var items: [Item] = try await self.describeTops(page, &deferredSteps.presentFiles)
+        var items: [Item] = try await self.scan.describeTops(page, &deferredSteps.presentFiles)
         deferredSteps.markSplitLinks(in: &items)
         for item in items {
           try await self.copyTree(item, isTop: true, &deferredSteps, &jobs, &group)
@@ -210,152 +187,6 @@ package struct UploadCopy: Sendable {
     return await self.client.onEventLoop { [copy] in await elements.concurrentResults { try await body(copy, $0) } }
   }
 
-  /// Describes the pairs that the user has named, and their destinations if the copy compares them.
-  private func describeTops(_ pairs: [Pair], _ presentFiles: inout PresentFiles) async throws -> [Item] {
-    let items: [Item] = try await self.describe(pairs).filter { item in
-      guard LocalPath.name(of: item.local) != nil, self.isExcluded(item) else { return true }
-      self.results.note("\(item.local): skipped, because --exclude matches it")
-      return false
-    }
-    guard self.selection.skipsUnchanged else { return items }
-    let lookup: PresentFiles = presentFiles
-    async let found: [Result<Pair, any Error>] = items.concurrentResults { item in
-      var pair: Pair = item.pair
-      let follows: Bool = item.description.kind != .symbolicLink && !self.replacesByName(item)
-      pair.present = try await lookup.file(at: pair.remote, followsLink: follows)
-      return pair
-    }
-    try await presentFiles.begin(
-      with: items.filter { self.isRecursive && $0.description.kind == .directory }.map { ($0.local, $0.remote) })
-    for case .failure(let error) in await found { try self.results.reportError(error) }
-    let tops: [Item] = try await self.describe(found.compactMap { try? $0.get() })
-    if tops.count == 1, pairs.count == 1 { await self.warnOfNesting(tops[0]) }
-    return try await self.permitted(among: tops)
-  }
-
-  private func warnOfNesting(_ top: Item) async {
-    guard self.isRecursive, top.description.kind == .directory, top.present == nil, !top.pair.isDestinationExplicit,
-      let parent = top.remote.parent, parent.name != nil, let page = try? await self.client.listPage(parent.text),
-      let names = try? await LocalFile.onThread({ try LocalFile.list(top.local) })
-    else { return }
-    let warning: NestingWarning = NestingWarning(source: top.local, destination: parent.text)
-    if let text = warning.text(sourceNames: names, destinationNames: page.entries.map(\.name)) {
-      self.results.note(text)
-    }
-  }
-
-  /// Describes entries of a local directory, and leaves out those that must not be copied.
-  ///
-  /// - Parameter newDirectory: the directory's copy, if this command has created it.
-  private func entries(
-    _ names: [String], of directory: Item, present: [RemotePath: PresentFile], newDirectory: FileInfo?
-  ) async throws -> [Item] {
-    let pairs: [Pair] = names.map { name in
-      var pair: Pair = Pair(
-        local: LocalPath.join(directory.local, name), remote: directory.remote.appending(name),
-        isDestinationExplicit: false, directory: newDirectory)
-      (pair.present, pair.parent, pair.depth) = (present[pair.remote], directory.remote, directory.pair.depth + 1)
-      return pair
-    }
-    // An excluded name must not be examined: it may be a mount that hangs, or a file that the user cannot access.
-    let wanted: [Pair] = pairs.filter {
-      !self.selection.exclusions.contains($0.local, depth: $0.depth, isDirectory: false)
-    }
-    let items: [Item] = try await self.describe(wanted).filter { item in
-      if item.description.kind == .directory, self.isExcluded(item) { return false }
-      let identity: LocalFile.Identity = item.description.identity
-      guard identity.device != directory.description.identity.device, self.isMounted(identity) else { return true }
-      self.results.note("\(item.local): skipped, because it is a mount of this domain")
-      return false
-    }
-    return try await self.permitted(among: items)
-  }
-
-  private func isExcluded(_ item: Item) -> Bool {
-    self.selection.exclusions.contains(
-      item.local, depth: item.pair.depth, isDirectory: item.description.kind == .directory)
-  }
-
-  /// Leaves out the items whose destination is newer, and must stay.
-  private func permitted(among items: [Item]) async throws -> [Item] {
-    guard self.selection.skipsUnchanged else { return items }
-    var permitted: [Item] = []
-    for item in items {
-      let replaces: Bool =
-        [.file, .symbolicLink].contains(item.description.kind) && [.file, .symbolicLink].contains(item.present?.type)
-      if try await self.selection.permitsCopy(
-        modified: item.description.modified, to: item.remote.text, over: replaces ? item.present?.modified : nil,
-        self.results)
-      {
-        permitted.append(item)
-      } else {
-        self.recordSkipped(item)
-      }
-    }
-    return permitted
-  }
-
-  /// Records the files that a copy of the item would write.
-  private func plan(_ item: Item, _ presentFiles: inout PresentFiles) async throws {
-    do {
-      switch item.description.kind {
-      case .other where item.pair.depth > 0:
-        self.results.recordUncopied(.special(item.description.specialTypeName), of: item.local)
-      case .file, .symbolicLink, .other:
-        if !item.isUnchanged { self.results.addPlanned(local: item.local, remote: item.remote.text) }
-      case .directory:
-        guard self.isRecursive else { throw Self.isDirectory(item) }
-        let present: [RemotePath: PresentFile] =
-          item.isPresentDirectory ? try await presentFiles.files(in: item.remote, local: item.local) : [:]
-        for names in try await LocalFile.onThread({ try LocalFile.list(item.local) }).pages {
-          for inside in try await self.entries(names, of: item, present: present, newDirectory: nil) {
-            try await self.plan(inside, &presentFiles)
-          }
-        }
-      }
-    } catch {
-      try self.results.reportError(error)
-    }
-  }
-
-  private static func isDirectory(_ item: Item) -> CommandFailure {
-    CommandFailure("\(item.local): this is a directory; use -r to copy it")
-  }
-
-  /// Reports the pairs that cannot be described, and leaves them out.
-  private func describe(_ pairs: [Pair]) async throws -> [Item] {
-    try await LocalFile.onThread {
-      try pairs.compactMap { pair -> Item? in
-        do {
-          let description: LocalFile.Description = try self.describe(local: pair.local)
-          return Item(
-            pair: pair, description: description,
-            hasExtendedAttributes: self.keepsAttributes && LocalFile.hasExtendedAttributes(pair.local),
-            isUnchanged: pair.present?.matches(description, at: pair.local) ?? false)
-        } catch {
-          try self.results.reportError(error)
-          return nil
-        }
-      }
-    }
-  }
-
-  /// Follows a link that the user named, except in recursive copies. Blocks.
-  private func describe(local: String) throws -> LocalFile.Description {
-    try LocalFile.describe(local, followsLink: !self.isRecursive).restricted(to: self.modeMask)
-  }
-
-  /// Describes an item again, because it may have waited long for its turn. Blocks.
-  private func refresh(_ item: Item) throws -> Item {
-    let description = try self.describe(local: item.local)
-    guard description.kind == item.description.kind else { throw Self.changedWhileRead(item) }
-    return Item(pair: item.pair, description: description)
-  }
-
-  private static func changedWhileRead(_ item: Item) -> CommandFailure {
-    CommandFailure("\(item.local): the file changed while it was being read; copy it again")
-  }
-
   /// - Parameter info: the current details of the file or directory, if known.
   private func setAttributes(_ item: Item, of info: FileInfo? = nil) async throws {
     let (path, mode) = (
@@ -396,13 +227,13 @@ package struct UploadCopy: Sendable {
         deferredSteps.linkedNames[description.identity, default: []].append(item)
       case .file where item.isUnchanged:
         deferredSteps.keep(item)
-        self.recordSkipped(item)
+        self.progress.skip(item)
       case .other where !isTop:
         self.results.recordUncopied(.special(description.specialTypeName), of: local)
       case .file, .symbolicLink, .other:
-        if item.isUnchanged { self.recordSkipped(item) } else { try await self.start(item, &jobs, &group) }
+        if item.isUnchanged { self.progress.skip(item) } else { try await self.start(item, &jobs, &group) }
       case .directory:
-        guard self.isRecursive else { throw Self.isDirectory(item) }
+        guard self.isRecursive else { throw item.isDirectoryError }
         try await self.copyDirectory(item, &deferredSteps, &jobs, &group)
         self.recordLosses(of: item)
       }
@@ -418,10 +249,6 @@ package struct UploadCopy: Sendable {
       try await jobs.add(to: &group) { try await self.copyFile(item) }
     }
     self.recordLosses(of: item)
-  }
-
-  private func recordSkipped(_ item: Item) {
-    self.progress.skip(fileCount: 1, byteCount: item.description.kind == .file ? item.description.size : 0)
   }
 
   private func recordLosses(of item: Item) {
@@ -452,8 +279,9 @@ package struct UploadCopy: Sendable {
     if self.selection.skipsUnchanged, !isNew {
       present = try await deferredSteps.presentFiles.files(in: item.remote, local: item.local)
     }
-    for names in try await LocalFile.onThread({ try LocalFile.list(self.refresh(item).local) }).pages {
-      var items: [Item] = try await self.entries(names, of: item, present: present, newDirectory: isNew ? info : nil)
+    for names in try await LocalFile.onThread({ try LocalFile.list(self.scan.refresh(item).local) }).pages {
+      var items: [Item] = try await self.scan.entries(
+        names, of: item, present: present, newDirectory: isNew ? info : nil)
       deferredSteps.markSplitLinks(in: &items)
       if !isOpen, items.contains(where: \.needsEntry) {
         _ = await self.open(info, for: item)
@@ -635,7 +463,7 @@ package struct UploadCopy: Sendable {
     self.progress.addFile()
     self.results.add(local: item.local, remote: item.remote.text, copied.info)
     if item.description.linkCount > 1 { self.copiedNames.insert(item.remote) }
-    if copied.hasChanged { throw Self.changedWhileRead(item) }
+    if copied.hasChanged { throw item.changedError }
   }
 
   private func copyFile(_ item: Item) async throws {
@@ -701,7 +529,7 @@ package struct UploadCopy: Sendable {
 
   /// Reads an item, and describes it again. Nil if it is large or sparse. Blocks.
   private func readSmall(_ item: Item) throws -> (Item, SmallContent)? {
-    let item: Item = try self.refresh(item)
+    let item: Item = try self.scan.refresh(item)
     if item.description.kind == .symbolicLink {
       return (item, .symbolicLink(target: try LocalFile.readSymbolicLink(item.local)))
     }
@@ -709,7 +537,7 @@ package struct UploadCopy: Sendable {
       let bytes = try LocalFile.readWholeIfSmall(
         item.local, limit: CopyLimits.smallFileByteCountMax, followsLink: !self.isRecursive)
     else { return nil }
-    return (item, .file(bytes, hasChanged: item.description.hasChanged(until: try self.refresh(item).description)))
+    return (item, .file(bytes, hasChanged: item.description.hasChanged(until: try self.scan.refresh(item).description)))
   }
 
   private func copySmall(_ content: SmallContent, of item: Item) async throws -> Copied {
