@@ -26,16 +26,16 @@ struct DistantCopyTests {
     }
   }
 
-  @Test("An upload lists all levels of a tree in one round trip")
+  @Test("An upload lists all levels of a tree in one round trip, without excluded directories")
   func oneRound() async throws {
     try await EmbeddedCluster.with { cluster in
       try await cluster.withClient { client in
         let scratch = try Scratch()
         let paths = ["/t", "/t/a", "/t/a/b", "/t/a/b/c", "/t/d", "/t/new"]
-        for path in paths { _ = try LocalFile.makeDirectory(scratch.path + path) }
+        for path in paths + ["/t/a/cache"] { _ = try LocalFile.makeDirectory(scratch.path + path) }
         for path in paths.dropLast() { try await client.makeDirectory(path) }
         let barrier = Barrier(client, expectedCount: paths.count)
-        var present = PresentFiles(barrier)
+        var present = PresentFiles(barrier, exclusions: try Exclusions(["/a/cache/"]))
         var counts: [Int] = []
         for path in paths {
           counts.append(try await present.files(in: RemotePath(text: path), local: scratch.path + path).count)

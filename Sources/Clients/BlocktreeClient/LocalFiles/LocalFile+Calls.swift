@@ -73,9 +73,9 @@ package enum LocalFile {
   package static func list(_ path: String) throws -> [String] { try self.list(path) { _ in true } }
 
   /// The names of the subdirectories, sorted by their bytes.
-  package static func listDirectories(_ path: String) throws -> [String] {
+  package static func listDirectories(_ path: String, skipping isSkipped: (String) -> Bool) throws -> [String] {
     try self.list(path) { $0 == DT_DIR || $0 == DT_UNKNOWN }.filter {
-      (try? self.describe("\(path)/\($0)").kind) == .directory
+      !isSkipped($0) && (try? self.describe("\(path)/\($0)").kind) == .directory
     }
   }
 

@@ -7,18 +7,22 @@ package import BlocktreeClient
 /// The local tree tells which directories come next, so they are listed together, however deep they are. A file that
 /// cannot be described is left out, unless all are required. Errors such as a timeout fail the file's directory.
 package struct PresentFiles: Sendable {
-  private typealias Directory = (local: String, remote: RemotePath)
+  private typealias Directory = (local: String, remote: RemotePath, depth: Int)
 
   private let operations: any FileOperations
   private let outages: OutageWatch
   private let requiresAll: Bool
+  private let exclusions: Exclusions
   /// The directories to list; the last one comes next.
   private var pending: [Directory] = []
   private var firstPages: [RemotePath: Result<DirectoryPage?, any Error>] = [:]
   private var linkTargets: [RemotePath: Result<String?, any Error>] = [:]
 
-  package init(_ operations: any FileOperations, outages: OutageWatch = OutageWatch(), requiresAll: Bool = false) {
-    (self.operations, self.outages, self.requiresAll) = (operations, outages, requiresAll)
+  package init(
+    _ operations: any FileOperations, outages: OutageWatch = OutageWatch(), requiresAll: Bool = false,
+    exclusions: Exclusions = Exclusions()
+  ) {
+    (self.operations, self.outages, self.requiresAll, self.exclusions) = (operations, outages, requiresAll, exclusions)
   }
 
   /// Describes a single file.
@@ -30,16 +34,20 @@ package struct PresentFiles: Sendable {
 
   /// Begins with these trees, and forgets the earlier ones.
   package mutating func begin(with tops: [(local: String, remote: RemotePath)]) async throws {
-    self.pending = tops.reversed()
+    self.pending = tops.reversed().map { top -> Directory in (top.local, top.remote, 0) }
     try await self.listNext()
   }
 
   /// The files in a directory. The caller should walk the local tree depth first, in the order of the names.
-  package mutating func files(in remote: RemotePath, local: String) async throws -> [RemotePath: PresentFile] {
+  ///
+  /// - Parameter depth: the number of names below the path that the user named.
+  package mutating func files(in remote: RemotePath, local: String, depth: Int = 0) async throws -> [RemotePath:
+    PresentFile]
+  {
     if self.firstPages[remote] == nil {
       // The walk has passed the directories before this one, for example because they are new.
       if let index = self.pending.lastIndex(where: { $0.remote == remote }) { self.pending.removeSubrange(index...) }
-      self.pending.append((local, remote))
+      self.pending.append((local, remote, depth))
       try await self.listNext()
     }
     var files: [RemotePath: PresentFile] = [:]
@@ -83,12 +91,16 @@ package struct PresentFiles: Sendable {
 
   private mutating func listNext() async throws {
     let paths: [RemotePath]
-    (paths, self.pending) = try await LocalFile.onThread { [pending] in
+    (paths, self.pending) = try await LocalFile.onThread { [pending, exclusions] in
       var (paths, pending): ([RemotePath], [Directory]) = ([], pending)
-      while paths.count < CopyLimits.batchFileCountMax, let (local, remote) = pending.popLast() {
+      while paths.count < CopyLimits.batchFileCountMax, let (local, remote, depth) = pending.popLast() {
         paths.append(remote)
-        let names: [String] = (try? LocalFile.listDirectories(local)) ?? []
-        pending += names.reversed().map { (LocalPath.join(local, $0), remote.appending($0)) }
+        let names: [String]? = try? LocalFile.listDirectories(local) { name in
+          exclusions.contains(LocalPath.join(local, name), depth: depth + 1, isDirectory: true)
+        }
+        for name in (names ?? []).reversed() {
+          pending.append((LocalPath.join(local, name), remote.appending(name), depth + 1))
+        }
       }
       return (paths, pending)
     }

@@ -128,7 +128,9 @@ package struct UploadCopy: Sendable {
 
   private func copy(_ pairs: [Pair]) async throws {
     var deferredSteps = DeferredSteps(
-      presentFiles: PresentFiles(self.client, outages: self.results.outages, requiresAll: self.selection.keepsNewer))
+      presentFiles: PresentFiles(
+        self.client, outages: self.results.outages, requiresAll: self.selection.keepsNewer,
+        exclusions: self.selection.exclusions))
     if self.selection.isDryRun {
       for page in pairs.pages {
         for item in try await self.scan.describeTops(page, &deferredSteps.presentFiles) {
@@ -277,7 +279,7 @@ package struct UploadCopy: Sendable {
     defer { if isOpen { deferredSteps.openedDirectories.insert(item.remote) } }
     var present: [RemotePath: PresentFile] = [:]
     if self.selection.skipsUnchanged, !isNew {
-      present = try await deferredSteps.presentFiles.files(in: item.remote, local: item.local)
+      present = try await deferredSteps.presentFiles.files(in: item.remote, local: item.local, depth: item.pair.depth)
     }
     for names in try await LocalFile.onThread({ try LocalFile.list(self.scan.refresh(item).local) }).pages {
       var items: [Item] = try await self.scan.entries(

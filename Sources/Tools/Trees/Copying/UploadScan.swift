@@ -115,7 +115,8 @@ struct UploadScan: Sendable {
       case .directory:
         guard self.isRecursive else { throw item.isDirectoryError }
         let present: [RemotePath: PresentFile] =
-          item.isPresentDirectory ? try await presentFiles.files(in: item.remote, local: item.local) : [:]
+          item.isPresentDirectory
+          ? try await presentFiles.files(in: item.remote, local: item.local, depth: item.pair.depth) : [:]
         for names in try await LocalFile.onThread({ try LocalFile.list(item.local) }).pages {
           for inside in try await self.entries(names, of: item, present: present, newDirectory: nil) {
             try await self.plan(inside, &presentFiles)
