@@ -24,7 +24,7 @@ struct PersistedAncestorsTests {
       // More names than fit into four sectors, so that the directory has an integrity tree.
       for number in 0..<300 { try await filesystem.put("/site/n\(number)", []) }
       try await filesystem.refreshAncestors()
-      try await body(site, try #require(await filesystem.fetchAncestorsToPersist()))
+      try await body(site, try #require(await AncestorPersistence(filesystem).fetch()))
     }
   }
 
@@ -36,7 +36,7 @@ struct PersistedAncestorsTests {
       let without = try await site.anotherSiteFilesystem()
       await #expect(throws: FilesystemError.self) { try await without.get("/site/d/deep") }
       let filesystem = try await site.anotherSiteFilesystem()
-      try filesystem.restore(copies)
+      try AncestorPersistence(filesystem).restore(copies)
       #expect(try await filesystem.get("/site/d/deep") == Self.bytes("deep"))
       #expect(try await filesystem.get("/site/direct") == Self.bytes("direct"))
       try await filesystem.put("/site/d/new", Self.bytes("new"))
@@ -54,7 +54,7 @@ struct PersistedAncestorsTests {
     try await Self.with { site, copies in
       site.rootGate.cutOff()
       let filesystem = try await site.anotherSiteFilesystem()
-      try filesystem.restore(copies)
+      try AncestorPersistence(filesystem).restore(copies)
       // Do not refresh the copies meanwhile.
       filesystem.ancestors.noteFailure()
       site.rootGate.interrupt(after: 0) {}
@@ -70,12 +70,12 @@ struct PersistedAncestorsTests {
       #expect(try await filesystem.get("/site/direct") == Self.bytes("direct"))
       #expect(try await filesystem.get("/site/n1") == Self.bytes(""))
       try await filesystem.refreshAncestors()
-      let copies = try #require(await filesystem.fetchAncestorsToPersist())
+      let copies = try #require(await AncestorPersistence(filesystem).fetch())
       #expect(!copies.homeEntryLinkVersions.isEmpty)
       try await filesystem.move("/site/direct", to: "/site/renamed")
       site.rootGate.cutOff()
       let another = try await site.anotherSiteFilesystem()
-      try another.restore(copies)
+      try AncestorPersistence(another).restore(copies)
       let names = Set(another.names.all.keys.map(\.description))
       #expect(names.contains("n1") && names.count == copies.homeEntryLinkVersions.count)
       site.rootGate.open()
@@ -91,11 +91,11 @@ struct PersistedAncestorsTests {
       let filesystem = site.siteFilesystem
       try await filesystem.put("/site/one-more", [])
       try await filesystem.refreshAncestors()
-      let copies = try #require(await filesystem.fetchAncestorsToPersist())
+      let copies = try #require(await AncestorPersistence(filesystem).fetch())
       let (old, new) = (try #require(former.homeContent).sectors, try #require(copies.homeContent).sectors)
       let changed = new.count { old[$0.key] != $0.value }
       #expect(changed == 1 && new.count >= old.count)
-      #expect(await filesystem.fetchAncestorsToPersist() == copies)
+      #expect(await AncestorPersistence(filesystem).fetch() == copies)
     }
   }
 
@@ -115,7 +115,7 @@ struct PersistedAncestorsTests {
       incomplete.homeContent?.nodes = [:]
       for copies in [shortened, swapped, damaged, incomplete] {
         let filesystem = try await site.anotherSiteFilesystem()
-        #expect(throws: FilesystemError.self) { try filesystem.restore(copies) }
+        #expect(throws: FilesystemError.self) { try AncestorPersistence(filesystem).restore(copies) }
         await #expect(throws: FilesystemError.self) { try await filesystem.get("/site/d/deep") }
       }
     }
@@ -126,7 +126,7 @@ struct PersistedAncestorsTests {
     try await Self.with { site, copies in
       site.rootGate.cutOff()
       let filesystem = try await site.anotherSiteFilesystem()
-      try filesystem.restore(copies)
+      try AncestorPersistence(filesystem).restore(copies)
       #expect(filesystem.ancestors.use() == .mustBeRead)
       await #expect(throws: FilesystemError.self) { try await filesystem.refreshAncestors() }
       #expect(filesystem.ancestors.use() == .usable)

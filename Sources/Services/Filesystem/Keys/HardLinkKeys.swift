@@ -113,7 +113,9 @@ struct HardLinkKeys: Sendable {
     if let found = try await entry(named: self.hints.names.withLock { $0.value(for: link) }) { return found }
     var found: Found?
     // Try the copy of a delegated home first, because the parent cluster may be unreachable.
-    if self.core.isHomeStoredElsewhere(directory.fileID), case .list(let list)? = self.core.lastKnownHome?.directory {
+    if self.core.isHomeStoredElsewhere(directory.fileID),
+      case .list(let list)? = AncestorPersistence(self.core).lastKnownHome?.directory
+    {
       found = try await entry(named: list.all.first { $0.fileID == file }?.name)
     }
     if found == nil {

@@ -21,7 +21,7 @@ struct ParentCache: Sendable {
   /// Passes the copies of an earlier run to a filesystem service, if they verify.
   func restore(to filesystem: FilesystemParts) async {
     guard let copies = await self.read() else { return }
-    do { try filesystem.core.restore(copies) } catch { self.warn("\(error)") }
+    do { try AncestorPersistence(filesystem.core).restore(copies) } catch { self.warn("\(error)") }
   }
 
   /// The copies of an earlier run; nil when there are none, or they do not verify.
@@ -68,7 +68,7 @@ struct ParentCache: Sendable {
   ///
   /// - Parameter written: the copies that this run stored last; nil before the first call.
   func write(_ filesystem: FilesystemParts, after written: inout PersistedAncestors?) async {
-    await self.write(await filesystem.core.fetchAncestorsToPersist(), after: &written)
+    await self.write(await AncestorPersistence(filesystem.core).fetch(), after: &written)
   }
 
   /// Stores copies, if they have changed.

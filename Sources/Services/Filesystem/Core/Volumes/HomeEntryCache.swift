@@ -77,7 +77,7 @@ extension Filesystem {
     } catch {
       // The parent cluster cannot be reached, so use the last copy of the home. A name that is not in the copy may
       // exist, so throw the error.
-      guard case .sector(.unreachable) = error, let known = self.lastKnownHome,
+      guard case .sector(.unreachable) = error, let known = AncestorPersistence(self).lastKnownHome,
         let entry = known.directory?.loadedEntry(name)
       else { throw self.convertToParentUnreachable(error, about: [directory]) }
       return (known.record, entry)
@@ -131,7 +131,7 @@ extension Filesystem {
       return try await self.newestVersion(state).map { ($0, false) }
     } catch {
       guard case .sector(.unreachable) = error, self.isHomeStoredElsewhere(state.fileID),
-        let known = state.lastCachedVersion ?? self.lastKnownHome
+        let known = state.lastCachedVersion ?? AncestorPersistence(self).lastKnownHome
       else { throw error }
       return (known, true)
     }
@@ -145,7 +145,8 @@ extension Filesystem {
     do throws(FilesystemError) {
       return try await self.newestDirectory(state).map { ($0, false) }
     } catch {
-      guard case .sector(.unreachable) = error, self.isHomeStoredElsewhere(state.fileID), let known = self.lastKnownHome
+      guard case .sector(.unreachable) = error, self.isHomeStoredElsewhere(state.fileID),
+        let known = AncestorPersistence(self).lastKnownHome
       else { throw error }
       return (known, true)
     }
