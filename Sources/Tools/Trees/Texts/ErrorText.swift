@@ -191,8 +191,9 @@ package enum ErrorText {
   private static func spaceLimitText(_ error: BlocktreeError) -> String {
     let limit = Self.sizeOrPlaceholder(error.metadata["limit"])
     return switch error.exceededSpaceLimit {
-    case .owner(let path)?: "the limit of \(limit) for files of \(path) is reached; remove some of them, and try again"
-    case .directory(let path)?: "the limit of \(limit) for \(path) is reached; remove files there, and try again"
+    case .owner(let path)?:
+      "the limit of \(limit) for files of \(path) is reached; remove some of them, also from the trash"
+    case .directory(let path)?: "the limit of \(limit) for \(path) is reached; remove files there, also from the trash"
     case nil: "a limit on space is reached"
     }
   }
