@@ -142,7 +142,10 @@ package struct AccessAdvice: Sendable {
 
   package func afterEndingShare(_ path: String, _ result: ShareResult) async -> [Explanation] {
     var remark: Explanation? = result.info.automaticShareNote
-    if let fact = remark?.fact, case let owner = result.info.owner, owner != result.info.share?.manager {
+    // A removed user cannot become the manager.
+    if let fact = remark?.fact, case let owner = result.info.owner, owner != result.info.share?.manager,
+      (try? await self.client.exists(owner)) != false
+    {
       let command: String = "btrpc share add --manager \(ShellWord.quoted(path)) \(ShellWord.quoted(owner))"
       remark = Explanation(
         fact, remedy: "to return it to \(owner), the owner of / can run '\(command)', and end it again")
