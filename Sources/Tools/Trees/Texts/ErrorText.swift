@@ -228,6 +228,8 @@ package enum ErrorText {
     case .deadlineExceeded:
       "no answer\(error.metadata["address"].map { " from \($0)" } ?? "") in time; if you asked for a change, "
         + "it may have been made; see --timeout, and 'btrpc cluster status' for failed processes"
+    case .unimplemented where error.metadata["directory"] != nil:
+      "some nodes cannot be reached, and the others do not serve this call; see 'btrpc doctor'"
     case .unimplemented: "the process does not know this call; is it older than this program?"
     case .unavailable: "the process does not answer: \(message)\(details); try again"
     case .internalError, .unknown: "the process failed: \(message)\(details); see its log"
