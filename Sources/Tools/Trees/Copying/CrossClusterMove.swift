@@ -22,9 +22,6 @@ package struct CrossClusterMove: Sendable {
   private var copiesEntries: Bool = true
   private let copier: EntryCopier
 
-  /// The field of the error for a tree that a node cannot move into or out of a quota in one commit.
-  private static let quotaMoveField: String = "files in a directory that moves between limits"
-
   package init(
     client: Client, replaces: Bool, inheriting inheritance: ReplacedFileInheritance? = nil,
     note: @escaping @Sendable (String) -> Void
@@ -52,7 +49,7 @@ package struct CrossClusterMove: Sendable {
     {
       // The rename would lead to another cluster, or give the file more readers. Copy the file instead: a caller who
       // can read a file may also copy it.
-    } catch let error as BlocktreeError where error.metadata["field"] == Self.quotaMoveField {
+    } catch let error as BlocktreeError where error.isMoveBetweenSpaceLimits {
       self.note("\(source) is too large to be renamed across a quota, so it is copied; public links to its files end")
       self.note("if the move is interrupted, keep \(destination): some files may exist only there")
     }
