@@ -352,12 +352,13 @@ SEQUENCES = {
         bob PUT a 403 | body bob
     """,
     "unshared-grant-from-a-phone": """
-        PUT a 201 | body one
+        $ chmod 777 {dir}
+        bob PUT a 201 | body one
         $ chmod 600 {dir}/a
         page POST /do/grant 400 | body place={dir}/a&principal=+&group=1
-        bob GET a 403
-        page POST /do/grant 303 | body place={dir}/a&principal=bob+
-        bob GET a 200
+        GET a 403
+        page POST /do/grant 303 | body place={dir}/a&principal=ann+
+        GET a 200
     """,
     "moves-to-a-removed-name": """
         PUT a 201 | body one
