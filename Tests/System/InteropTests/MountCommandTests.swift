@@ -302,7 +302,7 @@ struct MountCommandTests {
           'insert into t values(2)' & first=$!
         until test -e ready; do sleep 0.1; done
         sqlite3 \(other)/sqlite_wal 'insert into t values(4)' & second=$!
-        until ls -l /proc/$second/fd | grep wal-wal; do kill -0 $second; done
+        until ls -l /proc/$second/fd | grep wal-wal; do kill -0 $second; sleep 0.02; done
         touch go; wait $first; wait $second
         btrpc get -r /wal copy
         test "$(sqlite3 copy/sqlite_wal 'select sum(a) from t')" = 7
