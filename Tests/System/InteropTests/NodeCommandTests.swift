@@ -58,16 +58,16 @@ struct NodeCommandTests {
     }
   }
 
-  // MARK: The tour
+  // MARK: The self-check
 
   private func demo() throws -> Program {
     try Program(
       "btnode", ["demo", "--source", Installed.schema], environment: ["TMPDIR": self.directory])
   }
 
-  @Test("the tour shows all of its steps, and leaves nothing behind")
+  @Test("the self-check shows all of its steps, and leaves nothing behind")
   func tour() async throws {
-    // The tour stores 50 MB three times. Even on a slow machine, only a tour that hangs takes this long.
+    // The self-check stores 50 MB three times. Even on a slow machine, only a run that hangs takes this long.
     let end = try await self.demo().end(within: .seconds(840))
     #expect(end.status == 0 && end.errors.isEmpty, "\(end.output)\(end.errors)")
     let steps = end.output.split(separator: "\n").compactMap { line in
@@ -86,7 +86,7 @@ struct NodeCommandTests {
     try self.scratch.expectNothingLeft()
   }
 
-  @Test("an interrupted tour leaves nothing behind", arguments: [SIGINT, SIGTERM])
+  @Test("an interrupted self-check leaves nothing behind", arguments: [SIGINT, SIGTERM])
   func interrupted(signal: Int32) async throws {
     let program = try self.demo()
     while let line = try await program.line(), !line.contains("ready ") {}

@@ -22,6 +22,8 @@ struct SpacePromises {
   }
 
   /// Ends a share, and runs random commands without waiting for its task.
+  ///
+  /// The commands depend on how far the task has got, so a seed may not repeat a failure here. Use the printed log.
   func raceHandover(in tree: inout SharedTree) async throws {
     let world = self.world
     guard let folder = tree.directories.first(where: { $0.info.share != nil }), let manager = folder.info.share?.manager
