@@ -66,6 +66,8 @@ struct RoutedRequest: Sendable {
     try await self.pass(toNodeOf: actors.first)
   }
 
+  private static let nodeCountMax: Int = 1_024
+
   private static func indicesByNode(_ addresses: [String]) -> [[Int]] {
     Array(Dictionary(grouping: addresses.indices) { try? ActorAddressParser.process(of: addresses[$0]) }.values)
   }
@@ -75,6 +77,10 @@ struct RoutedRequest: Sendable {
   private static func forEachNode(
     _ groups: [[Int]], _ body: @escaping @Sendable ([Int]) async throws -> Void
   ) async throws {
+    // The schema allows 1,024 files, but each node checks only its own part.
+    guard groups.count <= Self.nodeCountMax else {
+      throw BlocktreeError.invalid("The files belong to more than \(Self.nodeCountMax) nodes.", field: "open_files")
+    }
     try await withThrowingTaskGroup(of: Void.self) { tasks in
       for group in groups { tasks.addTask { try await body(group) } }
       try await tasks.waitForAll()
