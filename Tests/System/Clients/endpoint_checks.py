@@ -33,6 +33,12 @@ def handles_of_two_nodes(files: Any) -> None:
     expect(files.CloseFiles.future(fs.CloseFilesRequest(open_files=lost + handles)).exception(), "the call succeeded")
     expect_equal(open_states(), [False, False])
 
+    too_many = [f"/gone{number}@{handles[0].split('@')[1]}" for number in range(1025)]
+    for call, request in [(files.KeepFiles, fs.KeepFilesRequest), (files.CloseFiles, fs.CloseFilesRequest)]:
+        error = call.future(request(open_files=too_many)).exception()
+        expect_equal(error.code(), grpc.StatusCode.INVALID_ARGUMENT)
+        expect("more than 1024 nodes" in error.details(), error.details())
+
 
 def new_session_follows_the_leader(domain: ReplicatedDomain, files: Any) -> None:
     operation = fs.FilesystemOperation(id=1, make_directory=fs.MakeDirectoryRequest(path="/session/made"))
