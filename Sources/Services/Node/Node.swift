@@ -108,7 +108,7 @@ package struct Node: Sendable {
     let identity = try self.directory.identity(at: WallClock.date())
     // Lock the whole directory: while this process waits for a store, 'btnode restore' must not make one.
     let lock = try OwnerOnlyFiles.lock(directory: self.directory.path)
-    defer { close(lock) }
+    defer { OwnerOnlyFiles.unlock(lock) }
     let storedState = try StoredNodeState(readingFrom: self.directory.stateFile)
     let services = identity.file.services
     guard services.contains(.sector) || services.contains(.filesystem) else {

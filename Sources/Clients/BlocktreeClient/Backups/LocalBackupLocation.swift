@@ -181,8 +181,11 @@ package final class LocalBackupLocation: BackupLocation {
       }
       return descriptor
     }
-    // Closing the file also releases the lock, even if this program crashes.
-    defer { LocalFile.close(descriptor) }
+    defer {
+      // A child process that is starting would keep the lock after `close`.
+      flock(descriptor, LOCK_UN)
+      LocalFile.close(descriptor)
+    }
     return try await body()
   }
 

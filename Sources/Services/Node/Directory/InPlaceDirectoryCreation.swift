@@ -68,7 +68,7 @@ enum InPlaceDirectoryCreation {
   ) async throws -> Result {
     let temporary = "\(path)/\(self.temporaryName)"
     let lock = try OwnerOnlyFiles.makeLockedDirectory(temporary, for: path)
-    defer { close(lock) }
+    defer { OwnerOnlyFiles.unlock(lock) }
     var moved: [String] = []
     do {
       let result = try await fill(temporary)

@@ -40,7 +40,7 @@ extension OwnerOnlyFiles {
     let (parent, name) = Self.split(path)
     let temporary = "\(parent)/.\(name).incomplete"
     let lock = try Self.makeLockedDirectory(temporary, for: path)
-    defer { close(lock) }
+    defer { Self.unlock(lock) }
     let result: Result
     do { result = try await fill(temporary) } catch {
       Self.removeTree(temporary)
@@ -65,14 +65,13 @@ extension OwnerOnlyFiles {
       guard flock(lock, LOCK_EX | LOCK_NB) == 0 else { throw .beingMade(path) }
       for name in try Self.list(temporary) ?? [] { Self.removeTree("\(temporary)/\(name)") }
     } catch {
-      close(lock)
+      Self.unlock(lock)
       throw error
     }
     return lock
   }
 
-  /// Locks a directory of the present user against other processes that use this function. Closing the result unlocks
-  /// it.
+  /// Locks a directory of the present user against other processes that use this function, until `unlock`.
   static func lock(directory path: String) throws(NodeError) -> Int32 {
     let lock = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
     guard lock >= 0 else { throw NodeError.systemError("open", path) }
@@ -82,6 +81,12 @@ extension OwnerOnlyFiles {
       throw .inUse(path)
     }
     return lock
+  }
+
+  /// Closing is not enough: a child process that another thread is starting shares the lock until it calls `exec`.
+  static func unlock(_ lock: Int32) {
+    flock(lock, LOCK_UN)
+    close(lock)
   }
 
   // MARK: Files

@@ -4,7 +4,6 @@ package import BlocktreeClient
 internal import BlocktreeSchema
 internal import Filesystem
 internal import FoundationEssentials
-private import Glibc
 internal import Inodes
 internal import SectorStore
 internal import Sectors
@@ -168,7 +167,7 @@ package struct ClusterRestoration: Sendable {
     }
     try OwnerOnlyFiles.requirePrivate(directory: self.directory.path)
     let lock = try OwnerOnlyFiles.lock(directory: self.directory.path)
-    defer { close(lock) }
+    defer { OwnerOnlyFiles.unlock(lock) }
     do {
       return try await self.restore(source, in: self.directory)
     } catch let error as NodeError where self.isLossOfNodeFile(error) {

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Glibc
 internal import Inodes
 internal import SectorStore
 internal import Support
@@ -12,7 +11,7 @@ package enum Rejoining {
   package static func prepare(_ directory: NodeDirectory) throws -> (store: String?, otherMemberCount: Int) {
     let identity: NodeDirectory.Identity = try directory.identity(at: WallClock.date())
     let lock: CInt = try OwnerOnlyFiles.lock(directory: directory.path)
-    defer { close(lock) }
+    defer { OwnerOnlyFiles.unlock(lock) }
     guard !MemberListFile.listsNoOtherMember(directory) else {
       throw NodeError.restoreFailed(
         "\(identity.credential.path) is the only member of its cluster, so no other node has its data; use 'btnode "

@@ -3,7 +3,6 @@
 internal import BlocktreeClient
 internal import Filesystem
 internal import FoundationEssentials
-private import Glibc
 internal import Inodes
 internal import SectorStore
 internal import Sectors
@@ -32,7 +31,7 @@ package struct SiteReattachment: Sendable {
   package func run() async throws -> [String] {
     let identity: NodeDirectory.Identity = try self.directory.identity(at: WallClock.date())
     let lock = try OwnerOnlyFiles.lock(directory: self.directory.path)
-    defer { close(lock) }
+    defer { OwnerOnlyFiles.unlock(lock) }
     let rootKeys: PrincipalKeys = try self.rootKeys()
     guard rootKeys.signing.verifyingKey == identity.root.verifyingKey else {
       throw NodeError.restoreFailed("the key is not that of the domain's root principal")

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Glibc
 internal import Inodes
 internal import NIOCore
 internal import NIOPosix
@@ -24,7 +23,7 @@ package enum StoreDiscard {
   {
     let identity = try directory.identity(at: WallClock.date())
     let lock = try OwnerOnlyFiles.lock(directory: directory.path)
-    defer { close(lock) }
+    defer { OwnerOnlyFiles.unlock(lock) }
     let state = try StoredNodeState(readingFrom: directory.stateFile)
     let generation = state.ownGeneration(in: try DelegatedHome(state, of: identity.credential.path)) ?? .root
     let location = StoreLocation(directory.store(generation: generation.rawValue), files: HostFiles())

@@ -21,7 +21,11 @@ final class UnreliableFile {
     self.byteCount = max(Int(lseek(descriptor, 0, SEEK_END)), 0)
   }
 
-  deinit { close(self.descriptor) }
+  deinit {
+    // A child process that is starting would keep the lock after `close`.
+    flock(self.descriptor, LOCK_UN)
+    close(self.descriptor)
+  }
 
   /// Whether no store has this file locked. Keeps them out until the file is released.
   func lockIfFree() -> Bool { flock(self.descriptor, LOCK_SH | LOCK_NB) == 0 || errno != EWOULDBLOCK }

@@ -14,7 +14,11 @@ final class OfflineDescriptor: Sendable {
     self.path = path
   }
 
-  deinit { LocalFile.close(self.descriptor) }
+  deinit {
+    // A child process that is starting would keep the lock after `close`.
+    flock(self.descriptor, LOCK_UN)
+    LocalFile.close(self.descriptor)
+  }
 
   func byteCount() throws -> UInt64 {
     var status = stat()
