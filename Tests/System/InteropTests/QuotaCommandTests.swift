@@ -66,7 +66,7 @@ struct QuotaCommandTests {
       """)
   }
 
-  @Test("a tree that is too large for one commit is moved out of a limit by a copy")
+  @Test("a tree that is too large for one commit is moved out of a limit by a copy", .soak)
   func largeMove() async throws {
     try await self.bash.succeed(
       """
