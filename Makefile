@@ -65,6 +65,11 @@ test: build-tests ## Runs the module tests and the end-to-end tests, or any test
 test-tools: ## Installs the tools of the system tests, and lists what this machine still lacks.
 	@scripts/install-test-tools $(BUILD_PACKAGES) $(TEST_PACKAGES) $(SYSTEM_TEST_PACKAGES) $(GO_PACKAGES)
 
+.PHONY: ci-packages
+ci-packages:
+	@scripts/install-packages libjemalloc2 $(BUILD_PACKAGES) $(LINT_PACKAGES) $(TEST_PACKAGES) $(SYSTEM_TEST_PACKAGES) \
+		$(GO_PACKAGES)
+
 .PHONY: test-system
 test-system: test-tools build-tests ## Runs all other tests: clusters, mounts, browsers, other languages, simulations.
 	scripts/test '$(or $(value FILTER),--system)'
