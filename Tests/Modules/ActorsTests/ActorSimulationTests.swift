@@ -96,7 +96,7 @@ struct ActorSimulationTests {
       waitingSenderCountMax: Int.random(in: 1...4, using: &random))
   }
 
-  @Test("All guarantees hold under random load", arguments: Seeds.first(60))
+  @Test("All guarantees hold under random load", arguments: Seeds.first(60, quick: 10))
   func random(seed: UInt64) throws {
     var random = SeededRandom(seed: seed)
     var limits = ActorLimits()

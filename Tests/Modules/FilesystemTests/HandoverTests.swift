@@ -142,7 +142,7 @@ struct HandoverTests: TeamSuite {
   func interleaved() async throws {
     try await self.with { ann, bob, owner, domain in
       var interruptedCount = 0
-      let seeds = Seeds.first(100)
+      let seeds = Seeds.first(100, quick: 20)
       for seed in seeds {
         var random = SeededRandom(seed: seed)
         let (shared, top, gate) = ("/p/team/\(seed)", "/p/\(seed)", Gate())

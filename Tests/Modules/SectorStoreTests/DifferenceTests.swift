@@ -108,7 +108,7 @@ extension StoreFromDifferencesBuilder {
 struct DifferenceTests {
   @Test("A power loss leaves the old state or the new one, and the import continues", arguments: [true, false])
   func powerLoss(usesBase: Bool) async throws {
-    for seed in Seeds.random(usually(8, soak: 100)) {
+    for seed in Seeds.random(usually(8, soak: 100), quick: 2) {
       let (sender, receiver) = (try Peer(), try Peer(seed: seed))
       var (maker, random) = (ChangeMaker(seed: seed), SeededRandom(seed: seed))
       for _ in 0..<random.number(0...15) {

@@ -95,7 +95,7 @@ struct PowerLossRun {
 struct PowerLossTests {
   @Test("Acknowledged changes survive completely, and no change is applied partly")
   func nothingIsLost() async {
-    for seed in Seeds.random(usually(100, soak: 250)) {
+    for seed in Seeds.random(usually(100, soak: 250), quick: 10) {
       let violations = await PowerLossRun.violations(seed: seed)
       #expect(violations.isEmpty, "BLOCKTREE_SEED=\(seed)")
       if !violations.isEmpty { break }

@@ -72,7 +72,8 @@ struct SnapshotSpaceTests {
     #expect(try await store.readLogEntries(LogIndex(2)...LogIndex(11), byteCountMax: .max).count == 10)
   }
 
-  @Test("Overlapping snapshots stay intact while slots are reused, and lose no slot", arguments: Seeds.random(10))
+  @Test(
+    "Overlapping snapshots stay intact while slots are reused, and lose no slot", arguments: Seeds.random(10, quick: 2))
   func overlapping(_ seed: UInt64) async throws {
     var random = SeededRandom(seed: seed)
     let bench = try Bench(seed: seed) {

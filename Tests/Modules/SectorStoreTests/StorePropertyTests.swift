@@ -7,7 +7,8 @@ import Testing
 @Suite("A store on real files")
 struct StorePropertyTests {
   @Test(
-    "The store behaves like a dictionary with versions, through checkpoints and restarts", arguments: Seeds.random(2),
+    "The store behaves like a dictionary with versions, through checkpoints and restarts",
+    arguments: Seeds.random(2, quick: 1),
     [2, 4_096])
   func matchesTheModel(_ seed: UInt64, removedBlockGroupsPerStepMax: Int) async throws {
     let directory = try Scratch()

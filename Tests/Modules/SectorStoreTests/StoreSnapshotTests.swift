@@ -245,7 +245,7 @@ struct StoreSnapshotTests {
 
   @Test("An import that loses power can always be completed")
   func powerLoss() async throws {
-    for seed in Seeds.random(120) {
+    for seed in Seeds.random(120, quick: 10) {
       let violations = try await SnapshotPowerLoss.violations(seed: seed)
       #expect(violations == [], "BLOCKTREE_SEED=\(seed)")
       if !violations.isEmpty { break }
