@@ -99,10 +99,14 @@ extension SectorStore {
       return error
     }
     for _ in 0..<(hadFrozen ? 2 : 1) {
-      let (layer, failure) = self.live.state.withLock { state in
-        (state.failure == nil ? state.freezeActiveLayer() : nil, state.failure)
+      let (layer, failure, violation) = self.live.state.withLock { state in
+        (state.failure == nil ? state.freezeActiveLayer() : nil, state.failure, state.slotViolation)
       }
       if let failure { return failure }
+      if let violation {
+        self.fail(violation)
+        return violation
+      }
       guard let layer else { break }
       do throws(StoreError) {
         do throws(FileError) {

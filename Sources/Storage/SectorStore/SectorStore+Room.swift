@@ -153,7 +153,7 @@ extension SectorStore {
     let wanted = parts + Int(Self.unreservedBytesMin)
     // If the reserve did not get the free disk space, a quota is exceeded. Then do not count that space.
     let missing = free < wanted ? wanted - free : wanted
-    writer.reclaimFreedSlots()
+    do throws(StoreError) { try writer.reclaimFreedSlots() } catch { return self.fail(error) }
     // If the slots are not enough to refill the reserve, leave them to files, unless the reserve is empty.
     if writer.freeSlotBytes >= missing || self.reserve.byteCount == 0 {
       self.hasReleasableSlotSpace.store(writer.releaseFreeSlotSpace(missing), ordering: .relaxed)

@@ -23,13 +23,14 @@ extension SectorStore {
           // If the disk has no space for a directory entry, the next checkpoint tries again.
           if error != .noSpace { self.fail(.failed("\(error)")) }
         }
-        writer.reclaimFreedSlots()
+        do throws(StoreError) { try writer.reclaimFreedSlots() } catch { self.fail(error) }
         self.updateStoreDiskUsage(writer)
         self.owner.withLock { $0 }?.compacted(through: index)
       case .lookups(let lookups):
         for lookup in lookups { lookup.continuation.resume(returning: writer.log.entryLocations(lookup.range)) }
       case .jobs(let jobs):
-        for job in jobs { job.body(&writer) }
+        // A job can stop the store, and later ones must not write then.
+        for job in jobs { if self.fatalDamage == nil { job.body(&writer) } else { job.refuse() } }
         self.updateStoreDiskUsage(writer)
       case .apply(let index): self.apply(through: index, mayWait: true)
       case .batch(let batch, let room):
@@ -128,6 +129,7 @@ extension SectorStore {
     var failure: StoreError?
     do throws(StoreError) {
       try applier.applyEntries(through: index, refusesDamaged: refusesDamaged, mayWait: mayWait, into: &applied)
+      failure = self.live.state.withLock { $0.slotViolation }
     } catch {
       failure = error
     }

@@ -52,6 +52,9 @@ package enum StoreError: Error, Hashable, Sendable {
   case quotaMoveTooLarge(inodesMax: Int)
   /// The operating system refused a file operation while opening or reading.
   case io(FileError)
+
+  /// The store cannot continue after this, because it could give one slot to two blocks.
+  static let slotFreedTwice: StoreError = .damaged(.index("a slot was freed twice"))
 }
 
 /// The place of damage. The names of cases and labels are stored with ``KnownDamage``.

@@ -8,7 +8,9 @@ import Testing
 
 @Suite("A log that was damaged while closed")
 struct DamagedLogTests {
-  @Test("Damaged segments are dropped if the index has their entries; no change is lost", arguments: Seeds.random(4))
+  @Test(
+    "Damaged segments are dropped if the index has their entries; no change is lost",
+    arguments: Seeds.random(4, quick: 1))
   func covered(_ seed: UInt64) async throws {
     var generator = SeededRandom(seed: seed &+ 3)
     var patient = try Patient(seed: seed) {
@@ -88,7 +90,7 @@ struct DamagedLogTests {
       for index in UInt64(1)...5 {
         let entry = LogEntry(index: LogIndex(index), term: 9, payload: [UInt8](repeating: 1, count: 14 << 10))
         try log.ensureSpace(byteCount: 15 << 10)
-        log.append(entry)
+        try log.append(entry)
         // The last one starts the second segment, and may not have been written.
         if index < 5 || hasFrame { try log.sync() }
       }
@@ -136,7 +138,8 @@ struct LogScrubTests {
   }
 
   @Test(
-    "The scrub finds exactly the damaged frames, and the log continues without them", arguments: Seeds.random(4)
+    "The scrub finds exactly the damaged frames, and the log continues without them",
+    arguments: Seeds.random(4, quick: 1)
   )
   func frames(_ seed: UInt64) async throws {
     var generator = SeededRandom(seed: seed &+ 2)

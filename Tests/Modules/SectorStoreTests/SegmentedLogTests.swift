@@ -25,7 +25,7 @@ struct SegmentedLogTests {
 
   private func append(_ log: inout SegmentedLog, _ entries: [LogEntry]) throws {
     try log.ensureSpace(byteCount: entries.reduce(0) { $0 + 64 + $1.payload.count })
-    for entry in entries { log.append(entry) }
+    for entry in entries { try log.append(entry) }
     try log.sync()
   }
 
@@ -225,7 +225,7 @@ struct SegmentedLogTests {
 @Suite("The slot pool")
 struct SlotPoolTests {
   @Test("Each slot is allocated once, in one run where possible", arguments: Seeds.random(4))
-  func matchesASet(_ seed: UInt64) {
+  func matchesASet(_ seed: UInt64) throws {
     var generator = SeededRandom(seed: seed)
     var pool = SlotPool()
     var used: Set<UInt64> = []
@@ -242,7 +242,7 @@ struct SlotPoolTests {
         #expect(used.insert(slot).inserted, "BLOCKTREE_SEED=\(seed)")
       }
       for slot in used.sorted() where generator.chance(12) {
-        pool.release(slot)
+        try pool.release([SlotRun(first: slot, count: 1)])
         used.remove(slot)
       }
       #expect(pool.usedCount == used.count)

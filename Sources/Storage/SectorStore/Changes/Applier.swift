@@ -106,6 +106,9 @@ struct Applier: Sendable {
         applied.isComplete = false
         break
       }
+      guard entry.index == self.live.state.withLock({ $0.appliedIndex.next }) else {
+        throw .damaged(.logEntry(entry.index))
+      }
       var result: Result<Void, StoreError> = .success(())
       var records: [RecordChange] = []
       var facts: [Change.Fact] = []

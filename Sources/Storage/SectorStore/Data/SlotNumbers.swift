@@ -6,6 +6,8 @@ struct SlotNumbers: Sendable {
   var nodes: SlotSet = SlotSet()
 
   var isEmpty: Bool { self.sectors.isEmpty && self.nodes.isEmpty }
+  /// Whether a slot was added although it was in the set already.
+  var hasDuplicate: Bool { self.sectors.hasDuplicate || self.nodes.hasDuplicate }
 
   /// Adds a slot that is not in the set.
   mutating func append(_ slot: UInt64, level: UInt8) {
@@ -25,6 +27,11 @@ struct SlotNumbers: Sendable {
   mutating func append(_ other: SlotNumbers) {
     self.sectors.formUnion(other.sectors)
     self.nodes.formUnion(other.nodes)
+  }
+
+  mutating func subtract(_ other: SlotNumbers) {
+    self.sectors.subtract(other.sectors)
+    self.nodes.subtract(other.nodes)
   }
 
   /// Returns whether the slot was in the set.

@@ -19,7 +19,7 @@ package struct SlotPool: Sendable {
   package private(set) var usedCount = 0
   /// Free slots without disk space, which cannot be allocated until ``restoreLastWithdrawnRun()``.
   package private(set) var withdrawn: [SlotRun] = []
-  private var withdrawnCount = 0
+  private var withdrawnSlots: SlotSet = SlotSet()
   /// Where the next search for free slots starts. Searching in a circle lets freed slots gather into long runs.
   private var cursor = 0
 
@@ -57,7 +57,7 @@ package struct SlotPool: Sendable {
     }
   }
 
-  package var freeCount: Int { self.capacity - self.usedCount - self.withdrawnCount }
+  package var freeCount: Int { self.capacity - self.usedCount - self.withdrawnSlots.count }
 
   package mutating func grow(to capacity: Int) {
     assert(capacity >= self.capacity)
@@ -109,25 +109,24 @@ package struct SlotPool: Sendable {
     return true
   }
 
-  package mutating func release(_ slot: UInt64) {
-    let mask: UInt64 = 1 << (slot & 63)
-    assert(self.words[Int(slot >> 6)] & mask != 0)
-    self.words[Int(slot >> 6)] &= ~mask
-    self.usedCount -= 1
-  }
-
-  package mutating func release(_ runs: [SlotRun]) {
+  /// Frees slots. Throws `damaged` if one of them is not in use; the pool must not be used after that.
+  package mutating func release(_ runs: [SlotRun]) throws(StoreError) {
     for run in runs {
-      for slot in run.first..<run.first + UInt64(run.count) { self.release(slot) }
+      for slot in run.first..<run.first + UInt64(run.count) { try self.release(1 << (slot & 63), word: slot >> 6) }
     }
   }
 
-  mutating func release(_ slots: SlotSet) {
-    for (number, bits) in slots.words {
-      assert(self.words[Int(number)] & bits == bits)
-      self.words[Int(number)] &= ~bits
-    }
-    self.usedCount -= slots.count
+  mutating func release(_ slots: SlotSet) throws(StoreError) {
+    for (number, bits) in slots.words { try self.release(bits, word: number) }
+  }
+
+  private mutating func release(_ bits: UInt64, word number: UInt64) throws(StoreError) {
+    let last: UInt64 = number << 6 | UInt64(63 - (bits | 1).leadingZeroBitCount)
+    guard last < UInt64(self.capacity), self.words[Int(number)] & bits == bits,
+      !self.withdrawnSlots.containsAny(bits, word: number)
+    else { throw .slotFreedTwice }
+    self.words[Int(number)] &= ~bits
+    self.usedCount -= bits.nonzeroBitCount
   }
 
   /// Withdraws runs of free slots, the last ones first, until `count` slots are withdrawn.
@@ -150,7 +149,7 @@ package struct SlotPool: Sendable {
       guard isWithdrawn(run) else { continue }
       self.setUsed(start, length)
       self.usedCount -= length
-      self.withdrawnCount += length
+      for slot in start..<start + length { self.withdrawnSlots.insert(UInt64(slot)) }
       self.withdrawn.append(run)
       withdrawn += length
     }
@@ -160,9 +159,9 @@ package struct SlotPool: Sendable {
   /// Makes the last run of ``withdrawn`` available again.
   package mutating func restoreLastWithdrawnRun() {
     guard let run = self.withdrawn.popLast() else { return }
-    self.withdrawnCount -= run.count
-    self.usedCount += run.count
-    self.release([run])
+    for slot in run.first..<run.first + UInt64(run.count) where self.withdrawnSlots.remove(slot) {
+      self.words[Int(slot >> 6)] &= ~(1 << (slot & 63))
+    }
   }
 
   /// The first run of free slots from `start` on, limited to `atMost`, and the number of used slots before it. The

@@ -29,7 +29,7 @@ package struct DifferenceBase: Sendable {
   func mayBeDamaged(_ key: BlockGroupKey) -> Bool { self.hasUnlistedDamage || self.damagedGroups.contains(key) }
 
   /// Runs `body` on the store's writing thread, and waits for it. The error `failed` stops the store, because a failed
-  /// sync may have covered acknowledged changes.
+  /// sync may have covered acknowledged changes. So does `damaged`, because the free slots are unknown then.
   func withWriter<Value: Sendable>(
     _ body: @escaping @Sendable (inout Writer) throws(StoreError) -> Value
   ) throws(StoreError) -> Value {
@@ -41,7 +41,10 @@ package struct DifferenceBase: Sendable {
     let job = BetweenBatchesJob(
       body: { writer in
         do throws(StoreError) { complete(.success(try body(&writer))) } catch {
-          if case .failed = error { self.store.fail(error) }
+          switch error {
+          case .failed, .damaged: self.store.fail(error)
+          default: break
+          }
           complete(.failure(error))
         }
       }, refuse: { complete(.failure(.closed)) })
@@ -79,7 +82,7 @@ package struct DifferenceBase: Sendable {
 
   /// Lets the store use all of its slots again.
   func release() {
-    try? self.withWriter { $0.takeBack($0.lentSlots) }
+    try? self.withWriter { writer throws(StoreError) in try writer.takeBack(writer.lentSlots) }
     self.snapshot.close()
   }
 }

@@ -64,9 +64,9 @@ struct OwnedSlots: ImportSlots {
     }
   }
 
-  mutating func release(_ slots: SlotNumbers) {
-    self.parts[0].pool.release(slots.sectors)
-    self.parts[1].pool.release(slots.nodes)
+  mutating func release(_ slots: SlotNumbers) throws(StoreError) {
+    try self.parts[0].pool.release(slots.sectors)
+    try self.parts[1].pool.release(slots.nodes)
   }
 }
 
@@ -105,7 +105,9 @@ struct BorrowedSlots: ImportSlots {
     }
   }
 
-  func release(_ slots: SlotNumbers) throws(StoreError) { try self.base.withWriter { $0.takeBack(slots) } }
+  func release(_ slots: SlotNumbers) throws(StoreError) {
+    try self.base.withWriter { writer throws(StoreError) in try writer.takeBack(slots) }
+  }
 
   private func withSlotWriters(_ body: (inout [SlotWriter]) throws(FileError) -> Void) throws(StoreError) {
     do throws(FileError) { try self.writers.withLock(body) } catch {

@@ -171,6 +171,7 @@ struct PartialStore: Sendable {
     guard self.pendingRowBytes > 0 else { return }
     let (layer, superseded) = (exchange(&self.layer, with: ChangeLayer()), exchange(&self.superseded, with: .init()))
     let rowBytes = exchange(&self.pendingRowBytes, with: 0)
+    if superseded.hasDuplicate { throw .slotFreedTwice }
     if exchange(&self.pendingBlockBytes, with: 0) > 0 { try self.slots.sync() }
     // SQLite writes each page twice.
     try self.makeRoom(byteCount: 2 * rowBytes)

@@ -92,8 +92,13 @@ struct ClosingState: Sendable {
     var saved = ClosingState(sectorPool: writer.sectorPool, nodePool: writer.nodePool, marks: state.directoryMarks)
     if state.entriesKeptAtCloseAfter < state.appliedIndex { saved.entriesRetainedAfter = state.entriesKeptAtCloseAfter }
     for slots in state.unmappedSlots + [unapplied] {
-      saved.sectorPool.release(slots.sectors)
-      saved.nodePool.release(slots.nodes)
+      do throws(StoreError) {
+        try saved.sectorPool.release(slots.sectors)
+        try saved.nodePool.release(slots.nodes)
+      } catch {
+        // Without the file, the next opening checks the whole block map.
+        return
+      }
     }
     // Slots that are in use for another purpose, such as an import, would never be freed.
     guard saved.sectorPool.usedCount + saved.nodePool.usedCount == state.mappedSlotCount else { return }

@@ -60,6 +60,8 @@ struct AppliedState: Sendable {
   private(set) var entriesReadableAfter: LogIndex
   /// Slots that are free for reuse, until the writer takes them.
   private var reusableSlots = SlotNumbers()
+  /// All freed slots that the writer has not taken yet, at any stage. Its only purpose is ``slotViolation``.
+  private var freedSlots: SlotNumbers = SlotNumbers()
   private var snapshotHolds: SnapshotHolds = SnapshotHolds()
   /// The number of slots to which the block map refers; nil if unknown, because a damaged group was removed.
   var mappedSlotCount: Int?
@@ -71,6 +73,8 @@ struct AppliedState: Sendable {
 
   /// The error that every call throws, if the store has failed.
   var failure: StoreError?
+  /// The error that must stop the store if a slot was freed twice. Salvage ignores it, because it reuses no slots.
+  var slotViolation: StoreError? { self.freedSlots.hasDuplicate ? .slotFreedTwice : nil }
 
   /// An earlier state of a group, valid from its version to before `until`.
   private struct SupersededBlockGroup {
@@ -310,6 +314,7 @@ struct AppliedState: Sendable {
   ) {
     // The index never refers to these slots, so no snapshot needs them.
     self.slotsFreedByNextCheckpoint.append(blocks)
+    self.freedSlots.append(blocks)
     self.advance(to: index, term: term, logBytes: logBytes)
   }
 
@@ -331,7 +336,6 @@ struct AppliedState: Sendable {
   }
 
   private mutating func advance(to index: LogIndex, term: UInt64, logBytes: Int) {
-    assert(index == self.appliedIndex.next)
     self.appliedIndex = index
     self.appliedTerm = term
     self.active.lastIndex = index
@@ -390,6 +394,7 @@ struct AppliedState: Sendable {
 
   private mutating func free(_ slot: UInt64, level: UInt8) {
     self.slotsFreedByNextCheckpoint.append(slot, level: level)
+    self.freedSlots.append(slot, level: level)
     self.snapshotHolds.noteFreed(slot, level: level)
   }
 
@@ -625,6 +630,7 @@ struct AppliedState: Sendable {
   mutating func restore(_ retained: RetainedLog, supersededSlots: SlotNumbers) {
     self.retainsEntriesForMembers = true
     self.entriesReadableAfter = LogIndex(self.checkpointIndex.rawValue - UInt64(retained.headers.count))
+    self.freedSlots.append(supersededSlots)
     self.retainForMembers(supersededSlots, logBytes: retained.logBytes)
   }
 
@@ -690,7 +696,9 @@ struct AppliedState: Sendable {
     ] + self.checkpointedEntriesRetainedForMembers.map(\.slots)
   }
 
-  mutating func takeReusableSlots() -> SlotNumbers {
+  mutating func takeReusableSlots() throws(StoreError) -> SlotNumbers {
+    if let violation = self.slotViolation { throw violation }
+    self.freedSlots.subtract(self.reusableSlots)
     defer { self.reusableSlots = SlotNumbers() }
     return self.reusableSlots
   }

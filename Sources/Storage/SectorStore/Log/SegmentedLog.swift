@@ -130,9 +130,9 @@ package struct SegmentedLog: Sendable {
     try self.addSegment(sequence: tail.sequence + 1, firstIndex: tail.nextIndex)
   }
 
-  /// Appends an entry, which must follow the last one. It is durable after the next `sync`.
-  package mutating func append(_ entry: LogEntry) {
-    assert(entry.index == self.nextIndex)
+  /// Appends an entry, which is durable after the next `sync`. Throws `damaged` unless it follows the last one.
+  package mutating func append(_ entry: LogEntry) throws(StoreError) {
+    guard entry.index == self.nextIndex else { throw .damaged(.logEntry(entry.index)) }
     let tail = self.segments.count - 1
     self.segments[tail].offsets.append(UInt32(self.end + self.unwrittenFrames.bytes.count))
     self.segments[tail].highestIndex = max(self.segments[tail].highestIndex, entry.index)

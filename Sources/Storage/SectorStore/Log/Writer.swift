@@ -112,6 +112,7 @@ struct Writer: Sendable {
       }
       index = index.next
     }
+    if let violation = self.live.state.withLock({ $0.slotViolation }) { throw violation }
     var retained: RetainedLog = RetainedLog()
     if !appliesLog, let first = saved?.entriesRetainedAfter {
       retained = RetainedLog(self.log, after: first, through: applied, self.configuration)
@@ -209,7 +210,7 @@ struct Writer: Sendable {
 
   /// Makes a batch durable. Throws if the store cannot continue.
   mutating func write(_ batch: [QueuedWork]) throws(StoreError) -> BatchOutcome {
-    self.reclaimFreedSlots()
+    try self.reclaimFreedSlots()
     var outcome = BatchOutcome()
     var unflushed: [QueuedWork] = []
     for (number, work) in batch.enumerated() {
@@ -231,7 +232,7 @@ struct Writer: Sendable {
         unflushed.append(work)
       } catch {
         switch (error, work.pending) {
-        case (.failed, _), (.io, _): throw error
+        case (.failed, _), (.io, _), (.damaged, _): throw error
         case (_, let pending?): outcome.refused.append((pending, error))
         case (.noSpace, nil):
           _ = try self.flushAndRecordResults(&unflushed, &outcome)
@@ -275,19 +276,15 @@ struct Writer: Sendable {
       try self.log.ensureSpace(byteCount: bytes)
     } catch {
       guard error == .noSpace else { throw .failed("\(error)") }
-      for item in self.staged { self.release(item.entry.content.blocks) }
+      for item in self.staged { try self.release(item.entry.content.blocks) }
       self.resetStaging()
       return false
     }
-    do throws(FileError) {
-      if let hardState = self.stagedHardState { self.log.setHardState(hardState) }
-      for item in self.staged {
-        self.log.append(LogEntry(index: item.entry.index, term: item.entry.term, payload: item.payload))
-      }
-      try self.log.sync()
-    } catch {
-      throw .failed("\(error)")
+    if let hardState = self.stagedHardState { self.log.setHardState(hardState) }
+    for item in self.staged {
+      try self.log.append(LogEntry(index: item.entry.index, term: item.entry.term, payload: item.payload))
     }
+    do throws(FileError) { try self.log.sync() } catch { throw .failed("\(error)") }
     for item in self.staged { self.passToApplier(item.entry) }
     self.resetStaging()
     return true
@@ -310,7 +307,7 @@ struct Writer: Sendable {
       throw .failed("\(error)")
     }
     // Release the slots only now: the log must never refer to slots with other contents.
-    self.release(self.applier.state.withLock { $0.truncate(from: index) })
+    try self.release(self.applier.state.withLock { $0.truncate(from: index) })
   }
 
   private var nextIndex: LogIndex { LogIndex(self.log.nextIndex.rawValue + UInt64(self.staged.count)) }
@@ -335,7 +332,7 @@ struct Writer: Sendable {
     } catch {
       // Undo all entries of this write. Their blocks may still be written to the released slots, but before those of
       // any later change that uses the slots.
-      for item in self.staged[stagedBefore...] { self.release(item.entry.content.blocks) }
+      for item in self.staged[stagedBefore...] { try self.release(item.entry.content.blocks) }
       self.staged.removeSubrange(stagedBefore...)
       self.stagedHardState = hardStateBefore
       throw error
@@ -370,7 +367,7 @@ struct Writer: Sendable {
         }
       }
     } catch {
-      self.release(body.blocks)
+      try self.release(body.blocks)
       throw error
     }
     self.stage(.change(body), term: term, pending: pending)
@@ -407,7 +404,7 @@ struct Writer: Sendable {
       if self.withSlotPool(level, { $0.allocate(count, into: &runs) }) { return runs }
       if attempt < 2 {
         guard self.freeSlotsByCheckpoint(attempt == 1) else { break }
-        self.reclaimFreedSlots()
+        try self.reclaimFreedSlots()
       }
     }
     guard isFirm else { throw .noSpace }
@@ -473,13 +470,15 @@ struct Writer: Sendable {
     level == 0 ? body(&self.sectorPool) : body(&self.nodePool)
   }
 
-  private mutating func release(_ blocks: [LoggedChange.BlockPlacement]) {
-    for block in blocks { self.withSlotPool(block.level) { $0.release(block.runs) } }
+  private mutating func release(_ blocks: [LoggedChange.BlockPlacement]) throws(StoreError) {
+    for block in blocks {
+      if block.level == 0 { try self.sectorPool.release(block.runs) } else { try self.nodePool.release(block.runs) }
+    }
   }
 
   /// Adds free slots to ``lentSlots``. Leaves only the disk space that the borrower needs for its log and last rows.
   mutating func lend(_ count: Int, level: UInt8) throws(StoreError) -> [SlotRun] {
-    self.reclaimFreedSlots()
+    try self.reclaimFreedSlots()
     let reserved = self.configuration.logSegmentBytes * 3 / 2
     try self.growDataFilesIfSpaceAllows(level, for: count, reserved: reserved, isMinimal: true)
     var runs: [SlotRun] = []
@@ -498,17 +497,17 @@ struct Writer: Sendable {
   }
 
   /// Frees those of the slots that were lent.
-  mutating func takeBack(_ slots: SlotNumbers) {
+  mutating func takeBack(_ slots: SlotNumbers) throws(StoreError) {
     let (returned, rest) = self.lentSlots.divided(by: slots)
     self.lentSlots = rest
-    self.sectorPool.release(returned.sectors)
-    self.nodePool.release(returned.nodes)
+    try self.sectorPool.release(returned.sectors)
+    try self.nodePool.release(returned.nodes)
   }
 
-  /// Takes back the slots that are no longer used.
-  mutating func reclaimFreedSlots() {
-    let freed = self.live.state.withLock { $0.takeReusableSlots() }
-    self.sectorPool.release(freed.sectors)
-    self.nodePool.release(freed.nodes)
+  /// Takes back the slots that are no longer used. Throws if the store cannot continue.
+  mutating func reclaimFreedSlots() throws(StoreError) {
+    let freed = try self.live.state.withLock { state throws(StoreError) in try state.takeReusableSlots() }
+    try self.sectorPool.release(freed.sectors)
+    try self.nodePool.release(freed.nodes)
   }
 }
