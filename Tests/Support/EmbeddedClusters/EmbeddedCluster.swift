@@ -11,7 +11,8 @@ import Transport
 
 /// A domain for one test, whose nodes run in the test's own process. Clients call them over the loopback interface.
 ///
-/// Members have the same numbers and paths as in `DaemonCluster`, but cannot be killed, paused or cut off.
+/// Members have the same numbers and paths as in `DaemonCluster`, but cannot be killed, paused or cut off. If
+/// `BLOCKTREE_PROGRAMS` selects other programs, each node runs in that `btnode` instead.
 package final class EmbeddedCluster: LiveCluster {
   /// Always free, because each member has a loopback address of its own.
   private static let port: UInt16 = 7_777
@@ -22,7 +23,7 @@ package final class EmbeddedCluster: LiveCluster {
     /// The directory among whose members it is counted, if any.
     var home: String?
     /// The latest run. It stays after a stop, for its log.
-    var node: EmbeddedNode?
+    var node: (any RunningNode)?
     var isRunning = false
   }
 
@@ -91,12 +92,28 @@ package final class EmbeddedCluster: LiveCluster {
   /// Starts a stopped node, and waits until it serves.
   package func start(_ member: Int) async throws {
     let environment = try self.environment(of: member, adding: self.settings, metrics: self.hasMetrics)
-    let node = try await EmbeddedNode(self.directory(member), environment: environment)
+    let directory = self.directory(member)
+    try await Self.waitUntilUnlocked(directory)
+    let node: any RunningNode =
+      try Built.selectedPrograms == nil
+      ? EmbeddedNode(directory, environment: environment) : SpawnedNode(directory, environment: environment)
     self.state.withLock { all in
       all[member].node = node
       all[member].isRunning = true
     }
     try await node.waitUntilReady()
+  }
+
+  /// A program that another test starts shares all descriptors until its `exec`. So the lock of the directory's
+  /// creation, or of an earlier run, can outlast its `close`.
+  private static func waitUntilUnlocked(_ directory: NodeDirectory) async throws {
+    try await eventually("\(directory.path) is not locked") {
+      let lock = open(directory.path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+      guard lock >= 0 else { throw TestError("cannot open \(directory.path): errno \(errno)") }
+      defer { close(lock) }
+      // Unlock before closing, because such a program can share this descriptor, too.
+      return flock(lock, LOCK_EX | LOCK_NB) == 0 && flock(lock, LOCK_UN) == 0
+    }
   }
 
   /// Starts a stopped node, and counts it among the members in a directory.
@@ -105,13 +122,16 @@ package final class EmbeddedCluster: LiveCluster {
     try await self.start(member)
   }
 
-  /// Stops a node as SIGTERM does, if it runs.
+  /// Stops a node as SIGTERM does, if it runs. Records an issue if it fails, or has logged an internal fault.
   package func stop(_ member: Int) async {
     let node = self.state.withLock { all in
       defer { all[member].isRunning = false }
       return all[member].isRunning ? all[member].node : nil
     }
-    await node?.stop()
+    guard let node else { return }
+    do { try await node.stop() } catch { Issue.record(error, "\(node.logText.suffix(4_000))") }
+    let faults = node.logText.split(separator: "\n").filter { $0.contains("fault in a call") }
+    #expect(faults.isEmpty, "\(node.directory.path): \(faults.joined(separator: "\n"))")
   }
 
   private func stopAll() async {

@@ -9,6 +9,10 @@ package enum Built {
     .deletingLastPathComponent()
     .deletingLastPathComponent()
 
+  /// The folder with the `btnode` and `btrpc` that tests start; nil for those that were built with the tests.
+  package static let selectedPrograms: String? = ProcessInfo.processInfo.environment["BLOCKTREE_PROGRAMS"]
+    .flatMap { $0.isEmpty ? nil : $0 }
+
   /// The folders to search for programs of this package. The build puts them next to the executable with the tests.
   static var folders: [URL] {
     get throws {

@@ -66,6 +66,9 @@ package final class Program: Sendable {
     isStoppable: Bool = false
   ) throws {
     try ShellScript.check(arguments: arguments)
+    if Built.selectedPrograms != nil, environment.keys.contains(where: { $0.hasPrefix("BLOCKTREE_INJECTED_") }) {
+      throw TestError("shipped programs ignore injected limits: name \"injected-limits\" in the test's `.needs`")
+    }
     self.scratch = try Scratch()
     self.log = log ?? "\(self.scratch.path)/errors"
     var variables = ProcessInfo.processInfo.environment.filter { !$0.key.hasPrefix("BLOCKTREE_") }
@@ -241,6 +244,7 @@ package final class Program: Sendable {
   /// Finds a program of this package or of the system by its name. Returns a path unchanged.
   package static func path(of name: String) throws -> String {
     if name.contains("/") { return name }
+    if let folder = Built.selectedPrograms, ["btnode", "btrpc"].contains(name) { return "\(folder)/\(name)" }
     // Programs that manage the network are in no ordinary user's PATH.
     let folders = try Built.folders + ["/usr/sbin", "/sbin", "/usr/bin", "/bin"].map { URL(filePath: $0) }
     let places = folders.map { $0.appending(path: name).path() }

@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""examples.py PROGRAMS COUNT: runs the examples at a site behind NAT, and COUNT rounds of once.rb through failures."""
+"""examples.py PROGRAMS COUNT HELLO: runs the examples at a site behind NAT, and COUNT rounds of once.rb with failures.
+
+HELLO is the built example in Swift.
+"""
 
 import contextlib
 import os
@@ -40,7 +43,7 @@ def check_examples(domain: HiddenDomain, address: str) -> None:
         [sys.executable, HELLO / "hello.py", address],
         [ROOT / "scripts/go", "run", HELLO / "hello.go", address],
         [HELLO / "hello.sh"],
-        ["hello", os.environ["BLOCKTREE_PROFILE"]],
+        [sys.argv[3], os.environ["BLOCKTREE_PROFILE"]],
     ]
     with running("btrpc", "message", "serve", "--scope", "/site", "--service", "shout", "--", "tr", "a-z", "A-Z"):
         for command in commands:

@@ -34,10 +34,11 @@ struct ClientScenarioTests {
     "the examples work at a site behind NAT, and a Ruby client's changes happen once through three killed leaders",
     .needs("grpc-ruby", "jq"))
   func examples() async throws {
-    let programs = try URL(filePath: Program.path(of: "hello")).deletingLastPathComponent().path()
+    let programs = try URL(filePath: Program.path(of: "btnode")).deletingLastPathComponent().path()
     let script = Built.package.appending(path: "Tests/System/Clients/examples.py").path()
     let end = try await Program(
-      Installed.python, [script, programs, usually("400", soak: "1000")], environment: ["PYTHONDONTWRITEBYTECODE": "1"]
+      Installed.python, [script, programs, usually("400", soak: "1000"), Program.path(of: "hello")],
+      environment: ["PYTHONDONTWRITEBYTECODE": "1"]
     ).end(within: .seconds(10 * 60))
     #expect(end.status == 0, "\(end.errors.suffix(4_000))")
   }

@@ -36,7 +36,9 @@ struct LargeDirectoryTests {
     return try /"directoryFormat" ?: ?([0-9]+)/.firstMatch(in: description).flatMap { Int($0.1) }
   }
 
-  @Test("a directory that grows large is converted while leaders are killed, and keeps all names")
+  @Test(
+    "a directory that grows large is converted while leaders are killed, and keeps all names", .needs("injected-limits")
+  )
   func conversion() async throws {
     let limit = usually(1_000, soak: 10_000)
     let tenth = [

@@ -85,7 +85,8 @@ struct ThreeMemberTests {
     }
   }
 
-  @Test("the leader opens no snapshot for a member that is off, and sends one when it returns")
+  @Test(
+    "the leader opens no snapshot for a member that is off, and sends one when it returns", .needs("injected-limits"))
   func absentMemberNeedsSnapshot() async throws {
     let settings = [
       "BLOCKTREE_INJECTED_CHECKPOINT_ENTRIES": "4", "BLOCKTREE_INJECTED_RETAINED_ENTRIES": "4",

@@ -17,6 +17,8 @@ struct PackageTests {
       mkdir built
       for name in btnode btrpc; do
         cp "$(command -v $name)" built
+        # Shipped programs have their symbols beside them.
+        [ ! -e "$(command -v $name).debug" ] || cp "$(command -v $name).debug" built
         for _ in 1 2; do '\(Installed.page("scripts/split-symbols").path())' built/$name; done
       done
       for place in \(usually("first", soak: "first second")); do
@@ -50,7 +52,7 @@ struct PackageTests {
       [ $(wc --lines < differences) = 3 ]
 
       # An address in a shipped program has a name only in the file with the symbols.
-      address=$(nm "$(command -v btnode)" | sed -n 's/ T main$//p')
+      address=$(nm built/btnode.debug | sed -n 's/ T main$//p')
       [[ $(addr2line --functions --exe archive/bin/btnode $address) != *main* ]]
       tar -xf first/symbols/*.tar --directory=archive/bin --strip-components=1
       [[ $(addr2line --functions --exe archive/bin/btnode.debug $address) == *main* ]]
