@@ -3,12 +3,16 @@ import PackageDescription
 
 // CONTRIBUTING.md describes the folders.
 
-// `scripts/swift` sets this for tests: programs are optimized, keep this package's assertions, and allow
-// `@testable import`. Packages that depend on this one must not set it, because SwiftPM accepts such flags only from
-// the root package.
+// `scripts/swift` sets this. The programs then keep their assertions, accept injected limits, and allow
+// `@testable import`.
 let forTests = Context.environment["BLOCKTREE_FOR_TESTS"] != nil
 
-let strict: [SwiftSetting] =
+// In Swift 6.3, LLVM can drop a store in an async function although only one later branch overwrites it. The value is
+// then undefined. This cost keeps LLVM's search for dead stores within one basic block. Our build scripts read this
+// line, and pass the option for the dependencies, too.
+let safeStores: String = "-dse-memoryssa-otherbb-cost=1000"
+
+let settings: [SwiftSetting] =
   [
     .swiftLanguageMode(.v6),
     .enableUpcomingFeature("ExistentialAny"),
@@ -16,18 +20,12 @@ let strict: [SwiftSetting] =
     .enableUpcomingFeature("MemberImportVisibility"),
     // Async functions run on their caller's executor, because waking another thread is slow.
     .enableUpcomingFeature("NonisolatedNonsendingByDefault"),
+    .unsafeFlags(["-Xllvm", safeStores]),
   ] + (forTests ? [.define("INJECTED_LIMITS"), .unsafeFlags(["-enable-testing", "-assert-config", "Debug"])] : [])
-
-// For tests, optimize only modules that compute a lot or process each byte. The others spend their time waiting, and
-// compile three times as fast without optimization. `make simulate FAST=1` sets this to optimize all.
-let isOptimized = Context.environment["BLOCKTREE_OPTIMIZED"] != nil
-// Without the second option, the compiler would check the declarations of these modules twice.
-let unoptimized: SwiftSetting = .unsafeFlags(["-Onone", "-no-emit-module-separately-wmo"])
-let directing = strict + (forTests && !isOptimized ? [unoptimized] : [])
 
 // SwiftPM indexes test modules to find XCTest tests. That needs no data about the modules that they import.
 let testSettings =
-  directing + (forTests ? [.unsafeFlags(["-index-ignore-clang-modules", "-index-ignore-system-modules"])] : [])
+  settings + (forTests ? [.unsafeFlags(["-index-ignore-clang-modules", "-index-ignore-system-modules"])] : [])
 
 extension Target.Dependency {
   static let argumentParser = product(name: "ArgumentParser", package: "swift-argument-parser")
@@ -56,11 +54,11 @@ extension Target.Dependency {
   static let x509 = product(name: "X509", package: "swift-certificates")
 }
 
-func module(_ name: String, _ dependencies: [Target.Dependency], settings: [SwiftSetting] = strict) -> Target {
+func module(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
   .target(name: name, dependencies: dependencies, swiftSettings: settings)
 }
 
-func program(_ name: String, _ dependencies: [Target.Dependency], settings: [SwiftSetting]) -> Target {
+func program(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
   .executableTarget(name: name, dependencies: dependencies, swiftSettings: settings)
 }
 
@@ -108,15 +106,15 @@ let package = Package(
 package.targets += folder(
   "Sources/Base",
   [
-    module("Actors", ["Support"], settings: directing),
+    module("Actors", ["Support"]),
     module("Inodes", ["BlocktreeSchema", "CSymmetric", "SnapshotItems", "Trust", .crypto, .hashTree, .protobuf]),
     module("JSONSyntax", []),
     module("Pacing", []),
     module("Signals", ["CLinux", "Support"]),
     module("SnapshotItems", []),
     module("Support", []),
-    module("Telemetry", [], settings: directing),
-    module("Traces", [.tracing], settings: directing),
+    module("Telemetry", []),
+    module("Traces", [.tracing]),
     module("Trust", ["CSymmetric", "Support", .crypto, .x509, .asn1]),
   ])
 
@@ -137,24 +135,24 @@ package.targets += folder(
 package.targets += folder(
   "Sources/Clients",
   [
-    module("BlocktreeActors", ["BlocktreeClient"], settings: directing),
+    module("BlocktreeActors", ["BlocktreeClient"]),
     module(
       "BlocktreeClient",
       [
         "BlocktreeSchema", "Inodes", "JSONSyntax", "Links", "Resolver", "Routes", "SnapshotItems", "Support", "Traces",
         "Transport", "Trust", .crypto, .cryptoExtras, .grpcCore, .grpcProtobuf, .nioCore, .nioPosix, .protobuf,
-      ], settings: directing),
+      ]),
   ])
 
 package.targets += folder(
   "Sources/Examples",
   [
     // The example of distributed actors.
-    program("greeter", ["BlocktreeActors", "BlocktreeClient"], settings: directing),
+    program("greeter", ["BlocktreeActors", "BlocktreeClient"]),
     // The example that exists in several languages.
     .executableTarget(
       name: "hello", dependencies: ["BlocktreeClient"], exclude: ["hello.go", "hello.py", "hello.rb", "hello.sh"],
-      swiftSettings: directing),
+      swiftSettings: settings),
   ])
 
 package.targets += folder(
@@ -162,9 +160,8 @@ package.targets += folder(
   [
     // Connections to processes that cannot be dialled: kept, reversed or relayed.
     module(
-      "Links", ["BlocktreeSchema", "Support", "Transport", "Trust", .grpcCore, .grpcProtobuf, .nioCore, .protobuf],
-      settings: directing),
-    module("Resolver", ["CAres", "Support"], settings: directing),
+      "Links", ["BlocktreeSchema", "Support", "Transport", "Trust", .grpcCore, .grpcProtobuf, .nioCore, .protobuf]),
+    module("Resolver", ["CAres", "Support"]),
     module("Routes", ["Trust"]),
     module(
       "Transport",
@@ -182,15 +179,14 @@ package.targets += folder(
       [
         "BlocktreeClient", "BlocktreeSchema", "CommandParsing", "FUSE", "Mount", "Node", "Signals", "Support",
         "Transport", "Trust", .argumentParser, .logging, .nioPosix, .protobuf,
-      ],
-      settings: directing),
+      ]),
     program(
       "btrpc",
       [
         "Administration", "BlocktreeClient", "BlocktreeSchema", "CLinux", "CommandParsing", "FUSE", "Inodes",
         "JSONSyntax", "Mount", "ProtobufJSON", "SectorStore", "Signals", "Support", "Telemetry", "Trees", "Trust",
         "Web", .argumentParser, .grpcCore, .grpcProtobuf, .nioPosix, .protobuf,
-      ], settings: directing),
+      ]),
   ])
 
 package.targets += folder(
@@ -199,7 +195,7 @@ package.targets += folder(
     // SwiftPM runs a plugin again when files of its target's folder come or go. So that has a link to Schema.
     .target(
       name: "BlocktreeSchema", dependencies: [.grpcCore, .grpcProtobuf, .protobuf], exclude: ["Schema"],
-      swiftSettings: directing, plugins: ["SchemaPlugin"]),
+      swiftSettings: settings, plugins: ["SchemaPlugin"]),
     // Turns Schema into Swift in each build.
     .plugin(name: "SchemaPlugin", capability: .buildTool()),
   ])
@@ -212,14 +208,14 @@ package.targets += folder(
       [
         "BlocktreeSchema", "Filesystem", "Inodes", "Routes", "Sectors", "Support", "Transport", "Trust", .grpcCore,
         .grpcProtobuf, .protobuf,
-      ], settings: directing),
+      ]),
     module(
       "Filesystem",
       [
         "Actors", "BlocktreeSchema", "Inodes", "Pacing", "SectorStore", "Sectors", "Support", "Traces", "Transport",
         "Trust",
         .crypto, .deque, .grpcCore, .grpcProtobuf, .hashTree, .nioCore, .nioPosix, .protobuf,
-      ], settings: directing),
+      ]),
     module(
       "Node",
       [
@@ -227,20 +223,19 @@ package.targets += folder(
         "Links", "Pacing", "Raft", "Relay", "Replication", "Resolver", "Routes", "SectorStore", "Sectors", "Signals",
         "SnapshotItems", "Support", "Telemetry", "Traces", "Transport", "Trust", .grpcCore, .grpcProtobuf, .lifecycle,
         .logging, .nioCore, .nioHTTP1, .nioPosix, .nioSSL, .protobuf,
-      ], settings: directing),
+      ]),
     module(
       "Relay",
       [
         "Actors", "BlocktreeSchema", "Support", "Traces", "Transport", "Trust", .deque, .grpcCore, .grpcProtobuf,
         .protobuf,
-      ],
-      settings: directing),
+      ]),
     module(
       "Sectors",
       [
         "BlocktreeSchema", "Inodes", "Pacing", "Raft", "Replication", "SectorStore", "SnapshotItems", "Support",
         "Traces", "Transport", "Trust", .grpcCore, .grpcProtobuf, .protobuf,
-      ], settings: directing),
+      ]),
   ])
 
 package.targets += folder(
@@ -255,20 +250,19 @@ package.targets += folder(
   "Sources/Tools",
   [
     // Examines a domain: the doctor, people, and plans of backups.
-    module(
-      "Administration", ["BlocktreeClient", "BlocktreeSchema", "JSONSyntax", "Trees", "Trust"], settings: directing),
+    module("Administration", ["BlocktreeClient", "BlocktreeSchema", "JSONSyntax", "Trees", "Trust"]),
     // Embeds the scripts, styles and icons of Web in each build.
     .plugin(name: "AssetsPlugin", capability: .buildTool()),
     // The parts of the command line that both programs use.
-    module("CommandParsing", ["BlocktreeClient", .argumentParser], settings: directing),
+    module("CommandParsing", ["BlocktreeClient", .argumentParser]),
     // The kernel's protocol for filesystems in user space.
-    module("FUSE", [.nioCore, .nioPosix], settings: directing),
+    module("FUSE", [.nioCore, .nioPosix]),
     // Mounts directories of a domain as folders.
-    module("Mount", ["BlocktreeClient", "FUSE", "Pacing", "Support", "Trust", .crypto], settings: directing),
+    module("Mount", ["BlocktreeClient", "FUSE", "Pacing", "Support", "Trust", .crypto]),
     // JSON for protobuf messages whose types are known only at run time.
-    module("ProtobufJSON", ["JSONSyntax", .protobuf], settings: directing),
+    module("ProtobufJSON", ["JSONSyntax", .protobuf]),
     // Copies, moves, removes and walks trees of files.
-    module("Trees", ["BlocktreeClient", "BlocktreeSchema", "Pacing", "Trust"], settings: directing),
+    module("Trees", ["BlocktreeClient", "BlocktreeSchema", "Pacing", "Trust"]),
     // A page in the browser, and WebDAV.
     .target(
       name: "Web",
@@ -277,7 +271,7 @@ package.targets += folder(
         .hummingbirdTLS,
         .lifecycle, .logging, .nioCore, .nioHTTP1, .nioPosix, .nioSSL, .asn1, .crypto, .x509,
       ],
-      exclude: ["Assets/Browser"], swiftSettings: directing, plugins: ["AssetsPlugin"]),
+      exclude: ["Assets/Browser"], swiftSettings: settings, plugins: ["AssetsPlugin"]),
   ])
 
 package.targets += folder(
@@ -383,21 +377,18 @@ package.targets += folder(
       [
         "BlocktreeClient", "BlocktreeSchema", "CSimulatedSystem", "FUSE", "FilePromises", "Linearizability", "Mount",
         "SectorStore", "Sectors", "Trust", .grpcCore, .protobuf,
-      ], settings: directing),
+      ]),
     tests("DomainSimulationTests", ["BlocktreeClient", "DomainSimulation", "Linearizability"]),
     // Random commands of several users, with checks of the promises about rights, trash, versions and quotas.
-    module("FilePromises", ["BlocktreeClient"], settings: directing),
+    module("FilePromises", ["BlocktreeClient"]),
     // Simulates Raft in virtual time, for its tests and for the program `simulate`. Also checks the histories that
     // simulated clients record.
     module("Linearizability", []),
     tests("LinearizabilityTests", ["Linearizability", "TestSupport"]),
     module("RaftSimulation", ["Linearizability", "Pacing", "Raft"]),
     tests("RaftSimulationTests", ["Raft", "RaftSimulation", "TestSupport"]),
-    program(
-      "simulate", ["Raft", "RaftSimulation"], settings: strict),
-    program(
-      "simulate-domain", ["DomainSimulation"],
-      settings: directing),
+    program("simulate", ["Raft", "RaftSimulation"]),
+    program("simulate-domain", ["DomainSimulation"]),
     // A disk and an index in memory that can fail in every way.
     module("StoreSimulation", ["SectorStore", "SnapshotItems", "TestSupport"]),
   ])
@@ -412,26 +403,24 @@ package.targets += folder(
       "DaemonClusters",
       [
         "BlocktreeClient", "BlocktreeSchema", "TestSupport", "Transport", "Trust", .grpcCore, .nioCore, .nioPosix,
-      ], settings: directing),
+      ]),
     // A real DNS server for tests.
-    module("DNSFixture", ["TestSupport"], settings: directing),
+    module("DNSFixture", ["TestSupport"]),
     // Clusters of whole nodes that run in the test's own process.
     module(
       "EmbeddedClusters",
-      ["BlocktreeClient", "DaemonClusters", "Node", "TestSupport", "Transport", .logging],
-      settings: directing),
+      ["BlocktreeClient", "DaemonClusters", "Node", "TestSupport", "Transport", .logging]),
     // A program that the store's tests kill repeatedly.
-    program(
-      "StoreCrashWorker", ["SectorStore"], settings: strict),
+    program("StoreCrashWorker", ["SectorStore"]),
     // Clusters that run within the test's process, with real stores.
     module(
       "TestClusters",
       [
         "Filesystem", "Inodes", "SectorStore", "Sectors", "TestDomains", "TestSupport", "Transport", "Trust", .crypto,
         .grpcCore, .logging, .nioCore, .nioPosix,
-      ], settings: directing),
+      ]),
     // Domains for tests, with principals and their credentials.
-    module("TestDomains", ["Trust"], settings: directing),
+    module("TestDomains", ["Trust"]),
     // Shared helpers for random tests.
     module("TestSupport", ["CTestDefaults", "Signals"]),
   ])
@@ -440,8 +429,7 @@ package.targets += folder(
   "Tests/System",
   [
     // The program through which the scenarios in Tests/System/Clients use the Swift client.
-    program(
-      "ClientDriver", ["BlocktreeClient", .grpcCore, .grpcProtobuf, .protobuf], settings: directing),
+    program("ClientDriver", ["BlocktreeClient", .grpcCore, .grpcProtobuf, .protobuf]),
     // Clusters of real processes with failures, as clients see them.
     tests(
       "ClusterTests",
@@ -469,6 +457,9 @@ package.targets += folder(
       ]),
   ])
 
+// `swift build` takes only one product or target. This empty one lets `make build` compile both programs side by side.
+package.targets += folder("scripts/compiler", [module("Programs", ["btnode", "btrpc"])])
+
 // The Makefile sets this where it needs `btbench`, because a build of the tests builds all programs.
 if Context.environment["BLOCKTREE_BENCHMARKS"] != nil {
   package.targets += folder(
@@ -479,13 +470,12 @@ if Context.environment["BLOCKTREE_BENCHMARKS"] != nil {
         [
           "BlocktreeClient", "BlocktreeSchema", "Inodes", "Node", "Signals", "Transport", "Trust", .argumentParser,
           .grpcCore, .nioCore, .nioPosix, .protobuf,
-        ],
-        settings: directing),
+        ]),
       tests("BenchmarkTests", ["TestSupport", "btbench", "btnode", "btrpc"]),
     ])
 }
 
-// `make test FILTER=TrustTests` sets this, because SwiftPM builds and links all test modules as one program.
-if let name = Context.environment["BLOCKTREE_TEST_MODULE"], !name.isEmpty {
-  package.targets.removeAll { $0.isTest && $0.name != name }
+// The test modules to build, separated by spaces. SwiftPM would otherwise build and link all of them as one program.
+if let names = Context.environment["BLOCKTREE_TEST_MODULE"]?.split(separator: " ").map(String.init), !names.isEmpty {
+  package.targets.removeAll { $0.isTest && !names.contains($0.name) }
 }

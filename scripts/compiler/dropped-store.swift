@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Swift 6.3 miscompiles this program with `-O`: it drops the first store to `page.next`. See `prepare`.
+// Swift 6.3 miscompiles this program with `-O`: it drops the first store to `page.next`. See Package.swift.
 
 struct Page {
   var next: UInt64?
