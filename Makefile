@@ -34,17 +34,24 @@ export SWIFT_DETERMINISTIC_HASHING := 1
 export BLOCKTREE_PYTHON := $(CURDIR)/.build/python/bin/python
 
 .PHONY: help
-help: ## Lists the targets.
-	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand --tabs=23
+help:
+	@sed -n 's/^##@ \(.*\)/\n\1/p; s/^\([a-z0-9-]*\):.*## \(.*\)/  \1\t\2/p' $(MAKEFILE_LIST) | expand --tabs=25 | tail -n +2
 
 # Benchmarks use programs built like releases: without assertions, and depending only on the C library.
 SHIPPED := .build/shipped/release
 build-shipped := scripts/build-static .build/shipped
 build-btbench := BLOCKTREE_BENCHMARKS=1 $(build-shipped) btbench btnode btrpc
 
+##@ Everyday work
+
 .PHONY: demo
 demo: build ## Builds the programs, and runs a cluster of three nodes in a temporary directory.
 	@scripts/demo
+
+.PHONY: build
+build: ## Builds the programs, btnode and btrpc, into .build/release.
+	@scripts/install-packages $(BUILD_PACKAGES)
+	scripts/swift build --target Programs
 
 # The tests to run: a pattern for `swift test --filter`. It finds tests of both tiers.
 FILTER ?=
@@ -57,9 +64,61 @@ build-tests:
 	@scripts/install-packages $(BUILD_PACKAGES) $(TEST_PACKAGES)
 	scripts/build-tests $(filtered-module)
 
+.PHONY: build-basic-tests
+build-basic-tests:
+	@scripts/install-packages $(BUILD_PACKAGES) $(TEST_PACKAGES)
+	scripts/build-tests $$(scripts/basic-modules)
+
+# With QUICK=1, slow random tests run only a few seeds. That is the default without a FILTER.
+QUICK ?= $(if $(value FILTER),0,1)
+
 .PHONY: test
-test: build-tests ## Runs the module tests and the end-to-end tests, or any tests that FILTER names.
-	scripts/test '$(or $(value FILTER),--basic)'
+test: $(if $(value FILTER),build-tests,build-basic-tests)
+test: ## Runs the module tests and the end-to-end tests, or any tests that FILTER names.
+	BLOCKTREE_QUICK=$(QUICK) scripts/test '$(or $(value FILTER),--basic)'
+
+.PHONY: test-system
+test-system: test-tools build-tests ## Runs all other tests: clusters, mounts, browsers, other languages, simulations.
+	scripts/test '$(or $(value FILTER),--system)'
+
+# The checks run side by side, so the tools that they share are installed first.
+.PHONY: lint
+lint: ## Runs all static checks.
+	@scripts/install-packages $(LINT_PACKAGES) $(GO_PACKAGES)
+	@scripts/install-python
+	@$(MAKE) --no-print-directory --jobs=$$(nproc) --output-sync check-schema check-format check-go check-python \
+		check-browser check-defects check-english check-imports check-int128 check-lines check-links check-paths \
+		check-optimizer check-promises
+	scripts/generate-reference --check
+	scripts/check-generated
+
+.PHONY: format
+format: ## Formats Swift, Go, Python and JavaScript code.
+	swift format format --in-place --parallel --recursive $(FORMATTED)
+	@scripts/install-packages $(GO_PACKAGES)
+	gofmt -l -w $$(git ls-files '*.go')
+	@scripts/install-packages $(LINT_PACKAGES)
+	@scripts/install-python
+	scripts/check-python --format
+	scripts/check-browser --format
+
+.PHONY: generate
+generate: ## Regenerates the generated code and the API reference from Schema.
+	@scripts/install-packages $(BUILD_PACKAGES) $(GO_PACKAGES) protobuf-compiler python3
+	scripts/generate-reference
+	scripts/generate
+	scripts/generate-go
+
+.PHONY: command-reference
+command-reference: ## Regenerates docs/commands.md from the help of the programs of `make build`.
+	scripts/generate-commands .build/release > .build/commands.md
+	mv .build/commands.md docs/commands.md
+
+.PHONY: clean
+clean: ## Removes all that was built.
+	rm -rf .build
+
+##@ More tests
 
 .PHONY: test-tools
 test-tools: ## Installs the tools of the system tests, and lists what this machine still lacks.
@@ -70,9 +129,10 @@ ci-packages:
 	@scripts/install-packages libjemalloc2 $(BUILD_PACKAGES) $(LINT_PACKAGES) $(TEST_PACKAGES) $(SYSTEM_TEST_PACKAGES) \
 		$(GO_PACKAGES)
 
-.PHONY: test-system
-test-system: test-tools build-tests ## Runs all other tests: clusters, mounts, browsers, other languages, simulations.
-	scripts/test '$(or $(value FILTER),--system)'
+.PHONY: test-sanitized
+test-sanitized: ## Runs the tests of the transport and the store, and the end-to-end tests, under Address Sanitizer.
+	@scripts/install-packages $(BUILD_PACKAGES) $(TEST_PACKAGES)
+	BLOCKTREE_QUICK=$(QUICK) scripts/test-sanitized '$(value FILTER)'
 
 .PHONY: test-bench
 test-bench: test-tools ## Builds btbench, and tests that the benchmarks run.
@@ -80,10 +140,16 @@ test-bench: test-tools ## Builds btbench, and tests that the benchmarks run.
 	scripts/test '^BenchmarkTests\.'
 
 .PHONY: test-mount
-test-mount: test-tools ## Has real programs work in mounted folders as long as it takes to find rare faults: an hour.
+test-mount: test-tools ## Runs real programs in mounted folders for an hour, to find rare faults.
 	@scripts/install-packages $(MOUNT_TEST_PACKAGES)
 	scripts/build-tests
 	BLOCKTREE_SOAK=1 MOUNT_JOBS=all scripts/test '^(Cluster|Interop)Tests\.Mount'
+
+.PHONY: test-library
+test-library: ## Builds another package that depends on our libraries by version, and calls a node with it.
+	@scripts/install-packages $(BUILD_PACKAGES) git
+	scripts/swift build --product btnode
+	scripts/test-library .build/release/btnode
 
 # A folder with btnode and btrpc of an earlier release, such as the .build/release that `make build` creates there.
 FORMER ?=
@@ -112,14 +178,10 @@ soak: ## Runs all tests in their long variants, random ones with SOAK=10 times a
 	BLOCKTREE_SOAK=$(SOAK) scripts/test '^(RaftSimulation|Replication|Routes|SectorStore|Sectors)Tests\.'
 	BLOCKTREE_SOAK=$(SOAK) scripts/test '^SecurityTests\.FilePromiseTests'
 
-.PHONY: build
-build: ## Builds the programs, btnode and btrpc, into .build/release.
-	@scripts/install-packages $(BUILD_PACKAGES)
-	scripts/swift build --product btnode
-	scripts/swift build --product btrpc
+##@ Releases
 
 .PHONY: release
-release: ## Builds them as they are shipped, without assertions and with separate symbols, into .build/shipped/release.
+release: ## Builds the programs as they are shipped, without assertions and with separate symbols, into .build/shipped/release.
 	@scripts/install-packages $(SHIPPED_PACKAGES)
 	$(build-shipped) btnode btrpc
 
@@ -129,16 +191,22 @@ package: ## Makes a Debian package and an archive, with programs that need the C
 	$(build-shipped) btnode btrpc
 	scripts/package $(SHIPPED) .build/shipped/checkouts .build/package
 
-.PHONY: test-package
-test-package: ## Installs, upgrades, removes and purges that package on a fresh Debian, with systemd, in a container.
+# The steps of `make release-check` to run. Empty for all.
+STEPS ?=
+
+.PHONY: release-check
+release-check: ## Tests the programs of `make release`, and an upgrade from FORMER=DIR. STEPS='demo ...' selects steps.
+	FORMER='$(FORMER)' scripts/release-check $(STEPS)
+
+.PHONY: package-tools
+package-tools:
 	@scripts/install-packages $(PACKAGE_PACKAGES) $(PACKAGE_TEST_PACKAGES)
+
+.PHONY: test-package
+test-package: package-tools ## Installs, upgrades, removes and purges that package on a fresh Debian, with systemd, in a container.
 	scripts/test-package .build/package/blocktree_*.deb
 
-.PHONY: test-library
-test-library: ## Has another package use our libraries, by a version tag, and call a process with them.
-	@scripts/install-packages $(BUILD_PACKAGES) git
-	scripts/swift build --product btnode
-	scripts/test-library .build/release/btnode
+##@ Benchmarks
 
 .PHONY: bench
 bench: bench-everyday bench-calls ## Measures everyday work, then single calls.
@@ -206,6 +274,8 @@ bench-directories: ## Builds for release, and measures a directory of a million 
 bench-table: ## Joins what bench-cluster, bench-messages and bench-calls have measured into one table, in Markdown.
 	@$(SHIPPED)/btbench table $(wildcard .build/bench-cluster.json .build/bench-messages.json .build/bench.json)
 
+##@ Simulations
+
 # The number of simulated worlds, and the seed of the first one.
 simulate-raft: SEEDS ?= 500
 simulate-defects: SEEDS ?= 1000
@@ -227,7 +297,7 @@ simulated-system := .build/simulated-system/libSimulatedSystem.so .build/simulat
 .PHONY: simulate
 simulate: $(simulated-system)
 simulate: build-simulated = $(if $(FAST),BLOCKTREE_OPTIMIZED=1 )scripts/swift build $(if $(FAST),--scratch-path .build/optimized )--product
-simulate: ## Lets people work in a domain of simulated machines with faults: SEEDS=20 worlds, from seed FROM=1 on.
+simulate: ## Runs random work and faults in a domain of simulated machines: SEEDS=20 worlds, from seed FROM=1 on.
 	@scripts/can-simulate
 	@scripts/install-packages $(BUILD_PACKAGES)
 	$(build-simulated) btnode
@@ -260,8 +330,7 @@ SCENARIO ?=
 simulate-cluster: $(simulated-system)
 simulate-cluster: ## Runs real processes of a cluster in simulated machines: each scenario with SEEDS=20 seeds, from FROM=1 on.
 	@scripts/install-packages $(BUILD_PACKAGES)
-	scripts/swift build --product btnode
-	scripts/swift build --product btrpc
+	scripts/swift build --target Programs
 	scripts/simulate-cluster $(SEEDS) $(FROM) $(SCENARIO)
 
 compile-simulator := clang -std=gnu11 -O2 -g -Wall -Wextra -Werror -ITests/Simulation/SimulatedSystem/include
@@ -274,38 +343,7 @@ compile-simulator := clang -std=gnu11 -O2 -g -Wall -Wextra -Werror -ITests/Simul
 	@mkdir -p $(@D)
 	$(compile-simulator) -o $@ $<
 
-# The checks run side by side, so the tools that they share are installed first.
-.PHONY: lint
-lint: ## Checks all that needs no tests.
-	@scripts/install-packages $(LINT_PACKAGES) $(GO_PACKAGES)
-	@scripts/install-python
-	@$(MAKE) --no-print-directory --jobs=$$(nproc) --output-sync check-schema check-format check-go check-python \
-		check-browser check-defects check-english check-imports check-int128 check-lines check-links check-paths \
-		check-optimizer check-promises
-	scripts/generate-reference --check
-	scripts/check-generated
-
-.PHONY: format
-format: ## Formats Swift, Go, Python and JavaScript code.
-	swift format format --in-place --parallel --recursive $(FORMATTED)
-	@scripts/install-packages $(GO_PACKAGES)
-	gofmt -l -w $$(git ls-files '*.go')
-	@scripts/install-packages $(LINT_PACKAGES)
-	@scripts/install-python
-	scripts/check-python --format
-	scripts/check-browser --format
-
-.PHONY: generate
-generate: ## Regenerates the generated code and the API reference from Schema.
-	@scripts/install-packages $(BUILD_PACKAGES) $(GO_PACKAGES) protobuf-compiler python3
-	scripts/generate-reference
-	scripts/generate
-	scripts/generate-go
-
-.PHONY: command-reference
-command-reference: ## Regenerates docs/commands.md from the help of the programs of `make build`.
-	scripts/generate-commands .build/release > .build/commands.md
-	mv .build/commands.md docs/commands.md
+##@ Single checks of `make lint`
 
 .PHONY: check-browser
 check-browser: ## Checks the scripts and styles of the web page with Biome and TypeScript.
@@ -383,7 +421,3 @@ check-schema: ## Lints Schema and checks that it breaks no earlier version of it
 check-generated: ## Checks that the generated code is what Schema gives.
 	@scripts/install-packages $(GO_PACKAGES) protobuf-compiler
 	scripts/check-generated
-
-.PHONY: clean
-clean: ## Removes all that was built.
-	rm -rf .build
