@@ -74,7 +74,7 @@ QUICK ?= $(if $(value FILTER),0,1)
 
 .PHONY: test
 test: $(if $(value FILTER),build-tests,build-basic-tests)
-test: ## Runs the module tests and the end-to-end tests, or any tests that FILTER names.
+test: ## Runs the module tests and the end-to-end tests, or those that FILTER names. QUICK=0 runs all seeds.
 	BLOCKTREE_QUICK=$(QUICK) scripts/test '$(or $(value FILTER),--basic)'
 
 .PHONY: test-system
