@@ -51,11 +51,11 @@ struct PackageTests {
       # Debian has the license in another place, and wants to know the latest changes.
       [ $(wc --lines < differences) = 3 ]
 
-      # An address in a shipped program has a name only in the file with the symbols.
-      address=$(nm built/btnode.debug | sed -n 's/ T main$//p')
-      [[ $(addr2line --functions --exe archive/bin/btnode $address) != *main* ]]
+      # A private function has a name only in the file with the symbols. The C runtime adds this one to each program.
+      address=$(nm built/btnode.debug | sed -n 's/ t frame_dummy$//p')
+      [[ $(addr2line --functions --exe archive/bin/btnode $address) != *frame_dummy* ]]
       tar -xf first/symbols/*.tar --directory=archive/bin --strip-components=1
-      [[ $(addr2line --functions --exe archive/bin/btnode.debug $address) == *main* ]]
+      [[ $(addr2line --functions --exe archive/bin/btnode.debug $address) == *frame_dummy* ]]
       readelf --string-dump=.gnu_debuglink archive/bin/btnode | grep btnode.debug
       """)
     try await shell.succeed(Self.zshCompletion)
