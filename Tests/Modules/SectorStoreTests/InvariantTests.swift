@@ -50,7 +50,6 @@ struct InvariantTests {
     if first != .awaitsCheckpoint { try await store.checkpoint() }
     #expect(store.fatalDamage == nil)
     try await self.remove(2, from: store)
-    try? await store.checkpoint()
     await #expect(throws: StoreError.failed("\(StoreError.slotFreedTwice)")) {
       try await store.commit(Bench.put(4, 1, [0: 4]))
     }

@@ -120,11 +120,16 @@ package struct SlotPool: Sendable {
     for (number, bits) in slots.words { try self.release(bits, word: number) }
   }
 
-  private mutating func release(_ bits: UInt64, word number: UInt64) throws(StoreError) {
+  func isUsed(_ slots: SlotSet) -> Bool { slots.words.allSatisfy { self.isUsed($0.value, word: $0.key) } }
+
+  private func isUsed(_ bits: UInt64, word number: UInt64) -> Bool {
     let last: UInt64 = number << 6 | UInt64(63 - (bits | 1).leadingZeroBitCount)
-    guard last < UInt64(self.capacity), self.words[Int(number)] & bits == bits,
-      !self.withdrawnSlots.containsAny(bits, word: number)
-    else { throw .slotFreedTwice }
+    return last < UInt64(self.capacity) && self.words[Int(number)] & bits == bits
+      && !self.withdrawnSlots.containsAny(bits, word: number)
+  }
+
+  private mutating func release(_ bits: UInt64, word number: UInt64) throws(StoreError) {
+    guard self.isUsed(bits, word: number) else { throw .slotFreedTwice }
     self.words[Int(number)] &= ~bits
     self.usedCount -= bits.nonzeroBitCount
   }

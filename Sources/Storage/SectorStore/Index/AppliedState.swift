@@ -62,6 +62,8 @@ struct AppliedState: Sendable {
   private var reusableSlots = SlotNumbers()
   /// All freed slots that the writer has not taken yet, at any stage. Its only purpose is ``slotViolation``.
   private var freedSlots: SlotNumbers = SlotNumbers()
+  /// The part of `freedSlots` that the writer has not compared with its pools yet.
+  private var newlyFreedSlots: SlotNumbers = SlotNumbers()
   private var snapshotHolds: SnapshotHolds = SnapshotHolds()
   /// The number of slots to which the block map refers; nil if unknown, because a damaged group was removed.
   var mappedSlotCount: Int?
@@ -315,6 +317,7 @@ struct AppliedState: Sendable {
     // The index never refers to these slots, so no snapshot needs them.
     self.slotsFreedByNextCheckpoint.append(blocks)
     self.freedSlots.append(blocks)
+    self.newlyFreedSlots.append(blocks)
     self.advance(to: index, term: term, logBytes: logBytes)
   }
 
@@ -395,6 +398,7 @@ struct AppliedState: Sendable {
   private mutating func free(_ slot: UInt64, level: UInt8) {
     self.slotsFreedByNextCheckpoint.append(slot, level: level)
     self.freedSlots.append(slot, level: level)
+    self.newlyFreedSlots.append(slot, level: level)
     self.snapshotHolds.noteFreed(slot, level: level)
   }
 
@@ -696,11 +700,12 @@ struct AppliedState: Sendable {
     ] + self.checkpointedEntriesRetainedForMembers.map(\.slots)
   }
 
-  mutating func takeReusableSlots() throws(StoreError) -> SlotNumbers {
+  /// The slots that were freed since the last call, and those that have become reusable.
+  mutating func takeFreedSlots() throws(StoreError) -> (new: SlotNumbers, reusable: SlotNumbers) {
     if let violation = self.slotViolation { throw violation }
     self.freedSlots.subtract(self.reusableSlots)
-    defer { self.reusableSlots = SlotNumbers() }
-    return self.reusableSlots
+    defer { (self.newlyFreedSlots, self.reusableSlots) = (SlotNumbers(), SlotNumbers()) }
+    return (self.newlyFreedSlots, self.reusableSlots)
   }
 
   // MARK: Snapshots

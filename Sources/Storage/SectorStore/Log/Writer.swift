@@ -506,8 +506,12 @@ struct Writer: Sendable {
 
   /// Takes back the slots that are no longer used. Throws if the store cannot continue.
   mutating func reclaimFreedSlots() throws(StoreError) {
-    let freed = try self.live.state.withLock { state throws(StoreError) in try state.takeReusableSlots() }
-    try self.sectorPool.release(freed.sectors)
-    try self.nodePool.release(freed.nodes)
+    let freed = try self.live.state.withLock { state throws(StoreError) in try state.takeFreedSlots() }
+    // A slot that is free in its pool could get a new block before a checkpoint releases it once more.
+    guard self.sectorPool.isUsed(freed.new.sectors), self.nodePool.isUsed(freed.new.nodes) else {
+      throw .slotFreedTwice
+    }
+    try self.sectorPool.release(freed.reusable.sectors)
+    try self.nodePool.release(freed.reusable.nodes)
   }
 }
