@@ -195,23 +195,30 @@ extension SectorStore {
 
   // MARK: Blocks
 
-  /// Limits the memory for counting sectors. Enough for 60 GiB in sectors of 4 KiB.
-  private static let countedGroupsMax: Int = 1 << 18
-
-  /// The number of sectors that an inode stores after a truncation at `end` and a write of `added`; nil if there are
-  /// too many to count. May wait for the disk.
-  package func sectorCount(
-    of inode: UInt64, before end: UInt64, adding added: Set<UInt64>
-  ) throws(StoreError) -> UInt64? {
+  /// The number of sectors that an inode stores after a truncation at `end` and a write of `added`. May wait for the
+  /// disk.
+  package func sectorCount(of inode: UInt64, before end: UInt64, adding added: Set<UInt64>) throws(StoreError) -> UInt64
+  {
     try self.live.throwIfFailed()
-    let keys: Set<BlockGroupKey> = try self.live.blockGroupKeys(
-      inode: inode, affectedBy: BlockTruncation(version: .max, keptCounts: []), countMax: Self.countedGroupsMax)
-    guard keys.count <= Self.countedGroupsMax else { return nil }
-    var count: Int = added.count
-    for key in keys where key.level == 0 && key.firstIndex < end {
-      let pointers: [BlockPointer] = try self.live.blockGroup(key)?.pointers ?? []
-      count += zip(key.firstIndex..<end, pointers).count { $1.slot != nil && !added.contains($0) }
+    // Read the layers first: a layer that is written to the index meanwhile is then found there.
+    let recent: Set<BlockGroupKey> = self.live.state.withLock {
+      $0.blockGroupKeysInLayers(inode: inode, affectedBy: BlockTruncation(version: .max, keptCounts: []))
     }
+    var count: Int = added.count
+    func add(_ keys: [BlockGroupKey]) throws(StoreError) {
+      for key in keys where key.level == 0 && key.firstIndex < end {
+        let pointers: [BlockPointer] = try self.live.blockGroup(key)?.pointers ?? []
+        count += zip(key.firstIndex..<end, pointers).count { $1.slot != nil && !added.contains($0) }
+      }
+    }
+    try add(Array(recent))
+    var page: [BlockGroupKey] = []
+    repeat {
+      page = try self.live.index.blockGroups(
+        inode: inode, after: page.last, countMax: self.configuration.removedBlockGroupsPerStepMax
+      ).map(\.key)
+      try add(page.filter { !recent.contains($0) })
+    } while !page.isEmpty
     return UInt64(count)
   }
 

@@ -239,7 +239,8 @@ package final class SectorStore: Sendable {
       appliedIndex: applied.index, appliedTerm: applied.term, logChecksum: log.previousChecksum,
       sectorCapacity: self.sectors.totalSlotCount, nodeCapacity: self.nodes.totalSlotCount)
     let retained: RetainedLog = try writer.recover(
-      from: ClosingState.take(from: directory, stamp, files: reserve.files), appliesLog: appliesLog)
+      from: ClosingState.take(from: directory, stamp, files: reserve.files), appliesLog: appliesLog,
+      keepsImport: try ImportSavepoint(in: directory, files: files).exists())
     let (index, term) = live.state.withLock { ($0.appliedIndex, $0.appliedTerm) }
     self.recovered = RecoveredLog(
       hardState: log.hardState, applied: index, appliedTerm: term,

@@ -87,6 +87,7 @@ struct ClosingStateTests {
       defer { store.stopWithoutCheckpoint() }
       let found: [UInt64] = (1...5).filter(try await MarkedDirectories(store).mustEnter)
       #expect(found == expected)
+      #expect(try await MarkedDirectories(store, within: .zero).mustEnter(5), "without time, all must be entered")
     }
   }
 

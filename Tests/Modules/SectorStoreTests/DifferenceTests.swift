@@ -106,6 +106,26 @@ extension StoreFromDifferencesBuilder {
 
 @Suite("A store that is built from differences")
 struct DifferenceTests {
+  @Test("The receiver keeps sending while it counts the rows of a large index")
+  func signsOfLife() async throws {
+    let (sender, receiver) = (try Peer(), try Peer())
+    for inode: UInt64 in 1...250 {
+      var change = Change(term: 1)
+      change.records = [.put(StoredRecord(inode: inode, version: 1, bytes: [UInt8](repeating: 1, count: 20_000)))]
+      _ = try await sender.store.commit(change)
+    }
+    let snapshot = try await sender.store.snapshot()
+    let builder = try await receiver.begin(snapshot, usesBase: false)
+    var requests: [[UInt8]] = []
+    while let request = try builder.nextRequests().first {
+      requests.append(request)
+      try builder.add(try #require(try DifferenceSource(snapshot).answer(request)))
+    }
+    // The first request is a sign of life, too.
+    #expect(requests.reversed().prefix { $0 == requests.first }.count == 2)
+    try builder.finish()
+  }
+
   @Test("A power loss leaves the old state or the new one, and the import continues", arguments: [true, false])
   func powerLoss(usesBase: Bool) async throws {
     for seed in Seeds.random(usually(8, soak: 100), quick: 2) {

@@ -422,10 +422,10 @@ extension SectorCluster {
       guard let pending = previous.pending else { throw SectorError.busy }
       try await self.log.waitUntilDurable(pending)
     }
-    let count: UInt64? = try await self.log.readFromDisk { store throws(StoreError) in
+    let count: UInt64 = try await self.log.readFromDisk { store throws(StoreError) in
       try store.sectorCount(of: content.fileID.inode.rawValue, before: content.sectorCount, adding: sentSectors)
     }
-    guard let count, count + content.knownHoleSectorCount <= content.sectorCount else {
+    guard count + content.knownHoleSectorCount <= content.sectorCount else {
       throw IntegrityError.shapeMismatch
     }
   }

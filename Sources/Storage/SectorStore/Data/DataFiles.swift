@@ -119,8 +119,9 @@ final class DataFiles: Sendable {
     let needed = isMinimal ? missing : wanted
     var slotCount = 0
     var allocated: [(file: any StoreFile, bytes: Range<UInt64>)] = []
-    for run in runs.reversed() where slotCount < needed && slotCount + run.count <= fitting {
-      guard let (file, bytes) = self.byteRangeInOneFile(of: run) else { break }
+    for run in runs.reversed() {
+      guard slotCount < needed, slotCount + run.count <= fitting, let (file, bytes) = self.byteRangeInOneFile(of: run)
+      else { break }
       do throws(FileError) { try file.allocate(bytes) } catch {
         // A quota can allow less than the disk has free. The log and the index may need the space.
         for place in allocated { try? place.file.deallocate(place.bytes) }
@@ -192,7 +193,11 @@ final class DataFiles: Sendable {
 
   /// Reads blocks one after the other, adjacent ones together, and verifies each. None of them may be a hole. Returns
   /// the position of the first missing or damaged block, or nil.
-  func readUntilDamage(_ pointers: ArraySlice<BlockPointer>, into buffer: UnsafeMutableRawBufferPointer) -> Int? {
+  ///
+  /// - Parameter bypassesCache: whether to read from the disk. The buffer must then be aligned for ``UncachedFile``.
+  func readUntilDamage(
+    _ pointers: ArraySlice<BlockPointer>, into buffer: UnsafeMutableRawBufferPointer, bypassesCache: Bool = false
+  ) -> Int? {
     var next = pointers.startIndex
     while next < pointers.endIndex {
       let start = next
@@ -205,7 +210,15 @@ final class DataFiles: Sendable {
       }
       let first = (start - pointers.startIndex) * self.slotBytes
       let piece = UnsafeMutableRawBufferPointer(rebasing: buffer[first..<first + (next - start) * self.slotBytes])
-      guard let count = try? place.file.readAll(into: piece, at: place.offset) else { return start }
+      var uncachedCount: Int?
+      if bypassesCache {
+        // A cached copy may be the damaged one. But Linux keeps large pages that reach beyond the range.
+        place.file.dropPageCache(byteCount: piece.count, at: place.offset)
+        uncachedCount = self.openUncached(place.number)?.read(into: piece, at: place.offset)
+        // Otherwise, Linux would read ahead, and the next call would drop those bytes and read them again.
+        if uncachedCount == nil { place.file.prefetch(byteCount: piece.count, at: place.offset) }
+      }
+      guard let count = try? uncachedCount ?? place.file.readAll(into: piece, at: place.offset) else { return start }
       for position in start..<next {
         let offset = (position - start) * self.slotBytes
         guard offset + self.slotBytes <= count,

@@ -167,4 +167,5 @@ private final class ReserveReleasingFile: StoreFile {
   func beginSync() { self.file.beginSync() }
   func size() throws(FileError) -> UInt64 { try self.file.size() }
   func dropPageCache(byteCount: Int, at offset: UInt64) { self.file.dropPageCache(byteCount: byteCount, at: offset) }
+  func prefetch(byteCount: Int, at offset: UInt64) { self.file.prefetch(byteCount: byteCount, at: offset) }
 }

@@ -20,8 +20,18 @@ package struct SlotPool: Sendable {
   /// Free slots without disk space, which cannot be allocated until ``restoreLastWithdrawnRun()``.
   package private(set) var withdrawn: [SlotRun] = []
   private var withdrawnSlots: SlotSet = SlotSet()
-  /// Where the next search for free slots starts. Searching in a circle lets freed slots gather into long runs.
-  private var cursor = 0
+  /// Lower slots are neither allocated nor withdrawn, even if they are free; see ``ImportSavepoint``.
+  var firstUsableSlot: Int = 0
+  /// Where the next searches for short and for long runs start. Searching in a circle lets freed slots gather into long
+  /// runs.
+  private var cursors: (short: Int, long: Int) = (0, 0)
+  /// Freeing a slot raises the bound of its region, and a search that finds nothing there lowers it.
+  private var freeRuns: FreeRunIndex = FreeRunIndex()
+  private var examinedBitmapWordCount: Int = 0
+
+  /// Runs of this many slots keep a large file contiguous enough for a spinning disk.
+  static let longRunLength: Int = 128
+  private static let slotsPerRegion: Int = 512
 
   package init() {}
 
@@ -59,43 +69,51 @@ package struct SlotPool: Sendable {
 
   package var freeCount: Int { self.capacity - self.usedCount - self.withdrawnSlots.count }
 
+  /// The cost of all searches so far.
+  var examinedWordCount: Int { self.examinedBitmapWordCount + self.freeRuns.examinedGroupCount }
+
   package mutating func grow(to capacity: Int) {
-    assert(capacity >= self.capacity)
+    guard capacity > self.capacity else { return }
     let wordCount = (capacity + 63) / 64
     self.words.append(contentsOf: repeatElement(.max, count: wordCount - self.words.count))
-    var slot = self.capacity
-    while slot < capacity {
-      if slot & 63 == 0, slot + 64 <= capacity {
-        self.words[slot >> 6] = 0
-        slot += 64
-      } else {
-        self.words[slot >> 6] &= ~(1 << UInt64(slot & 63))
-        slot += 1
-      }
+    self.freeRuns.grow(to: (capacity + Self.slotsPerRegion - 1) / Self.slotsPerRegion)
+    self.setBits(exchange(&self.capacity, with: capacity)..<capacity, isTaken: false)
+  }
+
+  /// Measures all regions, so that no allocation has to. Call it after marking the used slots.
+  mutating func indexFreeRuns() {
+    for start in stride(from: 0, to: self.capacity, by: Self.slotsPerRegion) {
+      _ = self.firstRunInRegion(from: start, length: Self.longRunLength)
     }
-    self.capacity = capacity
   }
 
   /// Allocates `count` slots in few runs and appends these to `runs`. Returns false if fewer slots are free.
-  package mutating func allocate(_ count: Int, into runs: inout [SlotRun]) -> Bool {
-    guard count <= self.freeCount else { return false }
-    var missing = count
-    // First take only runs long enough for a write of their own, then any.
-    for shortest in [min(count, 32), 1] {
-      var scanned = 0
-      while missing > 0, scanned < self.capacity {
-        if self.cursor >= self.capacity { self.cursor = 0 }
-        let (start, length, skipped) = self.nextFreeRun(from: self.cursor, atMost: missing)
-        scanned += skipped + length
-        self.cursor = start + length
-        guard length > 0, length >= min(shortest, missing) else { continue }
-        self.setUsed(start, length)
-        runs.append(SlotRun(first: UInt64(start), count: length))
-        missing -= length
+  ///
+  /// - Parameter mayScatter: false to fail instead of splitting the slots into short runs.
+  package mutating func allocate(_ count: Int, mayScatter: Bool = true, into runs: inout [SlotRun]) -> Bool {
+    let (isLong, formerRunCount): (Bool, Int) = (count >= Self.longRunLength, runs.count)
+    var cursor: Int = isLong ? self.cursors.long : self.cursors.short
+    var (missing, shortest): (Int, Int) = (count, count <= self.freeCount ? Self.longRunLength : 0)
+    while missing > 0, shortest > 0 {
+      let length: Int = min(shortest, missing)
+      guard let start = self.firstRun(from: cursor, length: length) ?? self.firstRun(from: 0, length: length) else {
+        shortest = mayScatter ? length / 2 : 0
+        continue
       }
-      if missing == 0 { break }
+      cursor = self.firstSlot(in: start..<min(start + missing, self.capacity), isTaken: true)
+      self.setBits(start..<cursor, isTaken: true)
+      runs.append(SlotRun(first: UInt64(start), count: cursor - start))
+      missing -= cursor - start
     }
-    assert(missing == 0)
+    guard missing == 0 else {
+      for run in runs[formerRunCount...] { self.setBits(Int(run.first)..<Int(run.first) + run.count, isTaken: false) }
+      runs.removeSubrange(formerRunCount...)
+      // The pool will probably grow. Small writes should fill the holes before they take new slots.
+      self.cursors.short = 0
+      return false
+    }
+    if isLong { self.cursors.long = cursor } else { self.cursors.short = cursor }
+    self.usedCount += count
     return true
   }
 
@@ -132,31 +150,38 @@ package struct SlotPool: Sendable {
     guard self.isUsed(bits, word: number) else { throw .slotFreedTwice }
     self.words[Int(number)] &= ~bits
     self.usedCount -= bits.nonzeroBitCount
+    self.noteFreed(Int(number) << 6..<(Int(number) + 1) << 6)
   }
 
   /// Withdraws runs of free slots, the last ones first, until `count` slots are withdrawn.
   ///
   /// - Parameters:
   ///   - slots: the range to search.
-  ///   - length: length of each run, which begins at a multiple of it.
+  ///   - length: length of each run, which begins at a multiple of it. A power of two, at most 128.
   ///   - isWithdrawn: decides whether to withdraw this run. It must not change the pool.
   /// - Returns: the number of slots that were withdrawn.
   package mutating func withdrawFreeSlots(
     _ count: Int, from slots: Range<Int>, length: Int, where isWithdrawn: (SlotRun) -> Bool
   ) -> Int {
     var withdrawn = 0
-    var start = min(slots.upperBound, self.capacity) / length * length - length
-    while start >= slots.lowerBound, withdrawn < count {
-      defer { start -= length }
-      let free = self.nextFreeRun(from: start, atMost: length)
-      guard free.start == start, free.length == length else { continue }
-      let run = SlotRun(first: UInt64(start), count: length)
-      guard isWithdrawn(run) else { continue }
-      self.setUsed(start, length)
-      self.usedCount -= length
-      for slot in start..<start + length { self.withdrawnSlots.insert(UInt64(slot)) }
-      self.withdrawn.append(run)
-      withdrawn += length
+    let lowest: Int = max(slots.lowerBound, self.firstUsableSlot)
+    var end: Int = min(slots.upperBound, self.capacity) / length * length
+    while end > lowest, withdrawn < count,
+      let region = self.freeRuns.region(withRunOf: length, from: (end - 1) / Self.slotsPerRegion, step: -1)
+    {
+      let first: Int = region * Self.slotsPerRegion
+      let last: Int = min(exchange(&end, with: first), first + Self.slotsPerRegion) - length
+      guard self.firstRunInRegion(from: first, length: length) != nil else { continue }
+      for start in stride(from: last, through: max(first, lowest), by: -length) where withdrawn < count {
+        let run: SlotRun = SlotRun(first: UInt64(start), count: length)
+        guard self.firstSlot(in: start..<start + length, isTaken: true) == start + length, isWithdrawn(run) else {
+          continue
+        }
+        self.setBits(start..<start + length, isTaken: true)
+        for slot in start..<start + length { self.withdrawnSlots.insert(UInt64(slot)) }
+        self.withdrawn.append(run)
+        withdrawn += length
+      }
     }
     return withdrawn
   }
@@ -164,49 +189,66 @@ package struct SlotPool: Sendable {
   /// Makes the last run of ``withdrawn`` available again.
   package mutating func restoreLastWithdrawnRun() {
     guard let run = self.withdrawn.popLast() else { return }
-    for slot in run.first..<run.first + UInt64(run.count) where self.withdrawnSlots.remove(slot) {
-      self.words[Int(slot >> 6)] &= ~(1 << (slot & 63))
-    }
+    for slot in run.first..<run.first + UInt64(run.count) { _ = self.withdrawnSlots.remove(slot) }
+    self.setBits(Int(run.first)..<Int(run.first) + run.count, isTaken: false)
   }
 
-  /// The first run of free slots from `start` on, limited to `atMost`, and the number of used slots before it. The
-  /// length is 0 if no slot is free up to the end.
-  private func nextFreeRun(from start: Int, atMost: Int) -> (start: Int, length: Int, skipped: Int) {
-    var slot = start
-    while slot < self.capacity {
-      let free = ~self.words[slot >> 6] >> UInt64(slot & 63)
-      if free != 0 {
-        slot += free.trailingZeroBitCount
-        break
+  // MARK: The bitmap
+
+  /// The start of the first `length` consecutive free slots from `start` on.
+  private mutating func firstRun(from start: Int, length: Int) -> Int? {
+    var slot: Int = max(start, self.firstUsableSlot)
+    while let region = self.freeRuns.region(withRunOf: length, from: slot / Self.slotsPerRegion) {
+      if let found = self.firstRunInRegion(from: max(slot, region * Self.slotsPerRegion), length: length) {
+        return found
       }
+      slot = (region + 1) * Self.slotsPerRegion
+    }
+    return nil
+  }
+
+  /// Like ``firstRun(from:length:)``, but the run must begin in the region of `start`.
+  private mutating func firstRunInRegion(from start: Int, length: Int) -> Int? {
+    let (region, offset): (Int, Int) = start.quotientAndRemainder(dividingBy: Self.slotsPerRegion)
+    let end: Int = min((region + 1) * Self.slotsPerRegion, self.capacity)
+    var (slot, longest): (Int, Int) = (start, 0)
+    while slot < end, case let first = self.firstSlot(in: slot..<end, isTaken: false), first < end {
+      slot = self.firstSlot(in: first..<min(first + length, self.capacity), isTaken: true)
+      if slot - first == length { return first }
+      longest = max(longest, slot - first)
+    }
+    if offset == 0 { self.freeRuns.setBound(longest, ofRegion: region) }
+    return nil
+  }
+
+  /// The first of the slots that is taken, or that is free. Returns the end of the range if there is none.
+  private mutating func firstSlot(in slots: Range<Int>, isTaken: Bool) -> Int {
+    var slot: Int = slots.lowerBound
+    while slot < slots.upperBound {
+      self.examinedBitmapWordCount += 1
+      let matches: UInt64 = (isTaken ? self.words[slot >> 6] : ~self.words[slot >> 6]) >> UInt64(slot & 63)
+      if matches != 0 { return min(slot + matches.trailingZeroBitCount, slots.upperBound) }
       slot = (slot | 63) + 1
     }
-    guard slot < self.capacity else { return (self.capacity, 0, self.capacity - start) }
-    var end = slot
-    while end < self.capacity, end - slot < atMost {
-      let taken = self.words[end >> 6] >> UInt64(end & 63)
-      if taken != 0 {
-        end += taken.trailingZeroBitCount
-        break
-      }
-      end = (end | 63) + 1
-    }
-    end = min(end, self.capacity, slot + atMost)
-    return (slot, end - slot, slot - start)
+    return slots.upperBound
   }
 
-  private mutating func setUsed(_ start: Int, _ length: Int) {
-    var slot = start
-    let end = start + length
-    while slot < end {
-      if slot & 63 == 0, slot + 64 <= end {
-        self.words[slot >> 6] = .max
-        slot += 64
-      } else {
-        self.words[slot >> 6] |= 1 << UInt64(slot & 63)
-        slot += 1
-      }
+  private mutating func setBits(_ slots: Range<Int>, isTaken: Bool) {
+    var slot: Int = slots.lowerBound
+    while slot < slots.upperBound {
+      let count: Int = min(slots.upperBound - slot, 64 - slot & 63)
+      let mask: UInt64 = (UInt64.max >> UInt64(64 - count)) << UInt64(slot & 63)
+      if isTaken { self.words[slot >> 6] |= mask } else { self.words[slot >> 6] &= ~mask }
+      slot += count
     }
-    self.usedCount += length
+    if !isTaken { self.noteFreed(slots) }
+  }
+
+  private mutating func noteFreed(_ slots: Range<Int>) {
+    // The slots can also extend a run that begins in the previous region.
+    let first: Int = max(slots.lowerBound - Self.longRunLength, 0)
+    for region in first / Self.slotsPerRegion...(slots.upperBound - 1) / Self.slotsPerRegion {
+      self.freeRuns.setBound(Self.longRunLength, ofRegion: region)
+    }
   }
 }

@@ -6,6 +6,8 @@ internal import SnapshotItems
 struct DifferenceImportState: Sendable {
   private enum Expected: Sendable {
     case ignored
+    /// The answer to a sign of life between two steps of the final count.
+    case counting
     case comparison(RangeComparison)
     case blocks([GroupFetcher.Piece])
   }
@@ -23,6 +25,8 @@ struct DifferenceImportState: Sendable {
   private var windowStart: SnapshotCursor?
   private var position: SnapshotCursor?
   private var senderRowCount: UInt64 = 0
+  /// The own rows that were counted after the comparison; nil until it has ended.
+  private var counted: (rowCount: UInt64, through: SnapshotCursor?)?
   /// No higher inode had rows when the comparison began.
   private var inodeMax: UInt64 = 0
   /// Not nil once the disk is full. Then differences are only added up here.
@@ -63,6 +67,7 @@ struct DifferenceImportState: Sendable {
       self.preparation = nil
       self.inodeMax = try self.store.index.inodeMax()
     }
+    if self.counted != nil { return (.keepAlive, .counting) }
     // The comparison ends without completing the import only if the disk is full.
     guard self.position != .end else { throw .noSpace }
     self.windowStart = self.position
@@ -80,6 +85,7 @@ struct DifferenceImportState: Sendable {
       var different: [RangeComparison.Pair] = []
       switch self.expected.removeFirst() {
       case .ignored: return
+      case .counting: do throws(StoreError) { return try self.countMoreRows() } catch { throw .store(error) }
       case .comparison(let comparison): different = try self.evaluate(&reader, for: comparison)
       case .blocks(let pieces):
         self.progress.presentByteCount += UInt64(try self.fetcher.add(&reader, for: pieces, to: &self.store))
@@ -130,7 +136,18 @@ struct DifferenceImportState: Sendable {
     // Records and sessions change rows of the next kind, which are read from the index.
     let isKindComplete = self.expected.isEmpty && self.position == SnapshotItemKind(after: self.windowStart).lastCursor
     if isKindComplete { try self.store.flush() } else { try self.store.flushIfDue() }
-    self.isComplete = self.position == .end
+    if self.position == .end { try self.countMoreRows() }
+  }
+
+  /// Counts in steps, because the sender would take a long silence for a hanging disk.
+  private mutating func countMoreRows() throws(StoreError) {
+    var (count, through): (UInt64, SnapshotCursor?) = self.counted ?? (0, nil)
+    repeat {
+      let window: RowWindow = try self.store.window(after: through)
+      (count, through) = (count + UInt64(window.rows.count), window.through)
+    } while through != .end && through == through?.kind.lastCursor
+    self.counted = (count, through)
+    self.isComplete = through == .end
   }
 
   private func hasSameContent(_ record: StoredRecord, as own: IndexRow?) -> Bool {
@@ -150,7 +167,7 @@ struct DifferenceImportState: Sendable {
     if let failure = self.failure { throw failure }
     guard self.isComplete else { throw .invalid(.endMissing) }
     do throws(StoreError) {
-      if try self.rowCount() == self.senderRowCount {
+      if self.counted?.rowCount == self.senderRowCount {
         try self.store.finish(index: self.envelope.index, term: term, hardState: hardState)
         self.failure = .store(.closed)
         return
@@ -159,12 +176,6 @@ struct DifferenceImportState: Sendable {
       throw self.end(.store(error))
     }
     throw self.end(.invalid(.countsDiffer))
-  }
-
-  private func rowCount() throws(StoreError) -> UInt64 {
-    let rows = try self.store.index.snapshot()
-    defer { rows.close() }
-    return try rows.rowCounts().all.reduce(0, +)
   }
 
   mutating func close() {

@@ -22,7 +22,7 @@ package protocol FileLayer: Sendable {
   func list(_ directory: String) throws(FileError) -> [String]
   /// Opens a file for reading and writing. With `create`, a missing file is created with mode 0600.
   func open(_ path: String, create: Bool) throws(FileError) -> any StoreFile
-  /// Opens an existing file for writes that bypass the page cache; nil if that is not possible.
+  /// Opens an existing file for reads and writes that bypass the page cache; nil if that is not possible.
   func openUncached(_ path: String) -> UncachedFile?
   func rename(_ path: String, to newPath: String) throws(FileError)
   /// Gives a file a second name. Throws if the filesystem has no hard links.
@@ -75,11 +75,14 @@ package protocol StoreFile: AnyObject, Sendable {
   /// Drops cached copies of synced bytes, so that the next read comes from the disk. Unsynced bytes stay. This is a
   /// hint: it does nothing if the system does not support it.
   func dropPageCache(byteCount: Int, at offset: UInt64)
+  /// Asks the system to read these bytes into its cache, and none beyond them. This is a hint, too.
+  func prefetch(byteCount: Int, at offset: UInt64)
 }
 
 extension StoreFile {
   package func beginSync() {}
   package func dropPageCache(byteCount: Int, at offset: UInt64) {}
+  package func prefetch(byteCount: Int, at offset: UInt64) {}
 
   func writeAll(_ bytes: UnsafeRawBufferPointer, at offset: UInt64) throws(FileError) {
     var done = 0

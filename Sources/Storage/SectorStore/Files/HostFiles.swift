@@ -120,6 +120,9 @@ private let fallocate: (@convention(c) (CInt, CInt, off_t, off_t) -> CInt)? = {
 /// FALLOC_FL_PUNCH_HOLE and FALLOC_FL_KEEP_SIZE of <linux/falloc.h>.
 private let punchHoleFlags: CInt = 2 | 1
 
+/// FS_IOC_FIEMAP of <linux/fs.h>.
+private let ioctlMapExtents: CUnsignedLong = 0xC020_660B
+
 /// SYNC_FILE_RANGE_WRITE of <linux/fs.h>. Never add the flags that wait: they hide errors from the next `fdatasync`.
 private let startWriteFlag: CUnsignedInt = 2
 
@@ -192,6 +195,8 @@ private final class HostFile: StoreFile {
   var isSparse: Bool { (try? self.status()).map { UInt64($0.st_blocks) * 512 < UInt64($0.st_size) } ?? false }
 
   func isAllocatedElseDeallocate(_ range: Range<UInt64>) -> Bool {
+    // Ask first: the test below takes milliseconds for a hole, and a store can have millions.
+    if self.extentCount(range) == 0 { return false }
     // Allocate the range, and check whether the file takes more space than before. SEEK_HOLE does not help: it also
     // reports space that is allocated but was never written.
     guard let before = try? self.status().st_blocks else { return true }
@@ -199,6 +204,13 @@ private final class HostFile: StoreFile {
     if isTaken, (try? self.status().st_blocks) == before { return true }
     try? self.deallocate(range)
     return false
+  }
+
+  /// Nil if the filesystem does not tell.
+  private func extentCount(_ range: Range<UInt64>) -> UInt32? {
+    // `struct fiemap` without room for extents. The fourth field gets their number.
+    var map: (UInt64, UInt64, UInt32, UInt32, UInt64) = (range.lowerBound, UInt64(range.count), 0, 0, 0)
+    return ioctl(self.descriptor, ioctlMapExtents, &map) == 0 ? map.3 : nil
   }
 
   func size() throws(FileError) -> UInt64 { UInt64(try self.status().st_size) }
@@ -211,6 +223,14 @@ private final class HostFile: StoreFile {
 
   func dropPageCache(byteCount: Int, at offset: UInt64) {
     _ = posix_fadvise(self.descriptor, off_t(offset), off_t(byteCount), POSIX_FADV_DONTNEED)
+  }
+
+  func prefetch(byteCount: Int, at offset: UInt64) {
+    // Linux limits each request to the disk's read-ahead size, which is rarely less than this.
+    let step: Int = 128 << 10
+    for start in stride(from: 0, to: byteCount, by: step) {
+      _ = posix_fadvise(self.descriptor, off_t(offset) + start, min(step, byteCount - start), POSIX_FADV_WILLNEED)
+    }
   }
 }
 

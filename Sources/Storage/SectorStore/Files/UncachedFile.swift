@@ -8,13 +8,13 @@ private let statFilesystem: (@convention(c) (UnsafePointer<CChar>, UnsafeMutable
   return dlsym(nil, "statfs").map { unsafeBitCast($0, to: Function.self) }
 }()
 
-/// A file of this host that is written with direct I/O. For long runs of bytes, filling the page cache takes more
-/// processor time than the write itself.
+/// A file of this host with direct I/O. For long runs of bytes, filling the page cache takes more processor time than
+/// the write itself. And a scrub must verify the disk, not the cache.
 package final class UncachedFile: Sendable {
   private let descriptor: CInt
 
-  /// Offsets and lengths must be multiples of this.
-  private static let alignment: Int = 4_096
+  /// Offsets, lengths and the addresses of read buffers must be multiples of this.
+  static let alignment: Int = 4_096
   private static let bufferBytesMax: Int = 2 << 20
 
   /// EXT4_SUPER_MAGIC and XFS_SUPER_MAGIC of <linux/magic.h>. Only these were tested with power cuts.
@@ -25,7 +25,7 @@ package final class UncachedFile: Sendable {
     guard getpagesize() == Self.alignment, let type = Self.filesystemType(of: path),
       Self.testedFilesystemTypes.contains(type)
     else { return nil }
-    let descriptor: CInt = Glibc.open(path, O_WRONLY | O_CLOEXEC | __O_DIRECT)
+    let descriptor: CInt = Glibc.open(path, O_RDWR | O_CLOEXEC | __O_DIRECT)
     guard descriptor >= 0 else { return nil }
     self.descriptor = descriptor
   }
@@ -36,6 +36,13 @@ package final class UncachedFile: Sendable {
     // `struct statfs` has 15 words, and begins with the type.
     var status: [CLong] = Array(repeating: 0, count: 32)
     return statFilesystem?(path, &status) == 0 ? status[0] : nil
+  }
+
+  /// Returns the number of bytes that the disk could read; nil if the caller must read through the page cache.
+  func read(into buffer: UnsafeMutableRawBufferPointer, at offset: UInt64) -> Int? {
+    let count: Int = pread(self.descriptor, buffer.baseAddress, buffer.count, off_t(offset))
+    if count >= 0 { return count }
+    return errno == EIO || errno == ENODATA ? 0 : nil
   }
 
   /// Writes bytes, which are durable after the next sync of the file. No other thread may write the file meanwhile.

@@ -10,13 +10,20 @@ package struct MarkedDirectories: Sendable {
   private let live: LiveState
   private let appliedIndex: LogIndex
   private var inodes: Set<UInt64>
+  private var entersAll: Bool = false
   /// False if the directories above a marked one are unknown, because its record is damaged.
   package private(set) var isComplete: Bool = true
 
   /// The most records that one job of a reader thread reads.
   private static let batchCountMax: Int = 256
 
-  package init(_ store: SectorStore) async throws(StoreError) {
+  /// The time that a call may spend on finding the directories, well within a client's timeout.
+  package static let timeInCallMax: Duration = .seconds(5)
+
+  /// - Parameter limit: if finding the directories takes longer, the walk must enter all. After a crash, that can save
+  ///   reading every directory of the store in advance.
+  package init(_ store: SectorStore, within limit: Duration? = nil) async throws(StoreError) {
+    let start: ContinuousClock.Instant = .now
     let live: LiveState = store.live
     if !live.state.withLock({ $0.directoryMarks.isComplete }) {
       try await store.runOnReaderThread { () throws(StoreError) in try Self.markAll(live) }
@@ -27,6 +34,10 @@ package struct MarkedDirectories: Sendable {
     self.appliedIndex = index
     self.inodes = Set(unread)
     while !unread.isEmpty, !Task.isCancelled {
+      if let limit, start + limit <= .now {
+        self.entersAll = true
+        return
+      }
       let batch: [UInt64] = unread.suffix(Self.batchCountMax)
       unread.removeLast(batch.count)
       let parents: [[UInt64]?] = try await store.runOnReaderThread { () throws(StoreError) in
@@ -50,7 +61,7 @@ package struct MarkedDirectories: Sendable {
     live.state.withLock { $0.directoryMarks.complete(with: all) }
   }
 
-  package func mustEnter(_ inode: UInt64) -> Bool { self.inodes.contains(inode) }
+  package func mustEnter(_ inode: UInt64) -> Bool { self.entersAll || self.inodes.contains(inode) }
 
   /// Lets later walks skip a directory, unless it has changed since this walk began.
   package func unmark(_ inode: UInt64) {

@@ -83,9 +83,13 @@ struct Writer: Sendable {
 
   /// Finds the used slots, and the log entries that the index does not have.
   ///
-  /// - Parameter appliesLog: whether to apply these entries at once, which is right if the log has no owner.
+  /// - Parameters:
+  ///   - appliesLog: whether to apply these entries at once, which is right if the log has no owner.
+  ///   - keepsImport: whether the store has an ``ImportSavepoint``.
   /// - Returns: the applied entries that other members can still get.
-  mutating func recover(from saved: ClosingState?, appliesLog: Bool) throws(StoreError) -> RetainedLog {
+  mutating func recover(from saved: ClosingState?, appliesLog: Bool, keepsImport: Bool) throws(StoreError)
+    -> RetainedLog
+  {
     if let saved {
       (self.sectorPool, self.nodePool) = (saved.sectorPool, saved.nodePool)
       self.live.state.withLock { $0.directoryMarks = saved.marks }
@@ -93,6 +97,13 @@ struct Writer: Sendable {
       try self.readBlockMap()
     }
     self.live.state.withLock { $0.mappedSlotCount = self.sectorPool.usedCount + self.nodePool.usedCount }
+    if keepsImport {
+      guard let imported = try self.live.index.importProgress().flatMap(SnapshotImportProgress.init(encoded:)) else {
+        throw .damaged(.index("import"))
+      }
+      self.sectorPool.firstUsableSlot = Int(clamping: imported.nextSectorSlot)
+      self.nodePool.firstUsableSlot = Int(clamping: imported.nextNodeSlot)
+    }
 
     let applied = self.live.state.withLock { $0.appliedIndex }
     guard self.log.lastIndex >= applied else {
@@ -121,6 +132,7 @@ struct Writer: Sendable {
     // Withdraw free slots that have no disk space. Only now is it known which slots are free.
     for level: UInt8 in [0, 1] {
       let files = self.files(level)
+      self.withSlotPool(level) { $0.indexFreeRuns() }
       for slots in files.slotsOfSparseFiles {
         _ = self.withSlotPool(level) {
           $0.withdrawFreeSlots(.max, from: slots, length: files.slotsPerDeallocation) {
@@ -398,6 +410,13 @@ struct Writer: Sendable {
   /// - Parameter isFirm: whether the blocks may use the space for log and index, and the reserve, as a last resort.
   private mutating func allocate(_ count: Int, level: UInt8, isFirm: Bool) throws(StoreError) -> [SlotRun] {
     var runs: [SlotRun] = []
+    if self.withSlotPool(level, { $0.allocate(count, mayScatter: false, into: &runs) }) { return runs }
+    if self.prefersGrowthToScattering(count, level: level) {
+      let ample: Int = Self.ampleGrowthSteps * self.configuration.dataFileGrowthBytes
+      let free: Int = self.withSlotPool(level) { $0.freeCount }
+      try self.growDataFilesIfSpaceAllows(
+        level, for: free + count, reserved: self.configuration.bytesLeftForLog + ample)
+    }
     for attempt in 0..<3 {
       if self.withSlotPool(level, { $0.allocate(count, into: &runs) }) { return runs }
       try self.growDataFilesIfSpaceAllows(level, for: count, reserved: self.configuration.bytesLeftForLog)
@@ -416,6 +435,18 @@ struct Writer: Sendable {
     throw .noSpace
   }
 
+  /// The disk has ample room while the data files could grow by this many further steps.
+  private static let ampleGrowthSteps: Int = 16
+
+  /// Whether a write for which only short runs are free should get new slots, if the disk has ample room. The holes
+  /// may reach a quarter of the used slots, or four growth steps in a small store. That bounds the files under churn.
+  private mutating func prefersGrowthToScattering(_ count: Int, level: UInt8) -> Bool {
+    // An incomplete reserve shows that a disk quota is exhausted, even if the disk has room.
+    guard count >= SlotPool.longRunLength / 4, self.reserve.isFull else { return false }
+    let stepSlots: Int = self.configuration.dataFileGrowthBytes / self.files(level).slotBytes
+    return self.withSlotPool(level) { $0.freeCount <= max($0.usedCount / 4, 4 * stepSlots) }
+  }
+
   /// Grows the data files until `count` slots are free, if that leaves `reserved` bytes of the disk free. Otherwise,
   /// fewer slots may be free.
   private mutating func growDataFilesIfSpaceAllows(
@@ -423,11 +454,13 @@ struct Writer: Sendable {
   ) throws(StoreError) {
     let files = self.files(level)
     do throws(FileError) {
+      // It is unknown how many of the free slots a savepoint keeps.
+      let count: Int = count + self.withSlotPool(level) { $0.firstUsableSlot > 0 ? $0.freeCount : 0 }
       var missing = count - self.withSlotPool(level) { $0.freeCount }
-      let withdrawn = self.withSlotPool(level) { $0.withdrawn }
-      if missing > 0, !withdrawn.isEmpty {
+      if missing > 0, self.withSlotPool(level, { !$0.withdrawn.isEmpty }) {
         let runCount = try files.allocateSparseRuns(
-          lastOf: withdrawn, missing: missing, reserved: UInt64(reserved), isMinimal: isMinimal)
+          lastOf: self.withSlotPool(level) { $0.withdrawn }, missing: missing, reserved: UInt64(reserved),
+          isMinimal: isMinimal)
         self.withSlotPool(level) { for _ in 0..<runCount { $0.restoreLastWithdrawnRun() } }
         missing = count - self.withSlotPool(level) { $0.freeCount }
       }

@@ -11,6 +11,8 @@ struct IndexPages {
   private(set) var count: Int
 
   static let pageBytes: Int = 4_096
+  /// SQLite takes its locks on the bytes at 1 GiB. Their page is neither in a tree nor free.
+  static let lockPage: Int = (1 << 30) / pageBytes + 1
   private static let logHeaderBytes: Int = 32
   private static let frameHeaderBytes: Int = 24
 

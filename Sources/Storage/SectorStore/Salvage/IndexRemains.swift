@@ -24,6 +24,7 @@ struct IndexRemains {
   init(_ pages: IndexPages) {
     self.pages = pages
     self.isVisited = [Bool](repeating: false, count: pages.count + 1)
+    if pages.count >= IndexPages.lockPage { self.isVisited[IndexPages.lockPage] = true }
   }
 
   func mayLackRows(of table: Table) -> Bool { self.damagedRoots.contains(table.rawValue) }
@@ -43,7 +44,11 @@ struct IndexRemains {
   }
 
   /// Passes each row to `body`, in no particular order. Call it once.
-  mutating func forEachRow(_ body: (SalvagedRow) throws(StoreError) -> Void) throws(StoreError) {
+  ///
+  /// - Parameter progress: gets the size of each page that was read.
+  mutating func forEachRow(
+    progress: (UInt64) -> Void = { _ in }, _ body: (SalvagedRow) throws(StoreError) -> Void
+  ) throws(StoreError) {
     self.isFree = self.readFreePages()
     var roots: [Int] = [1] + Table.allCases.map(\.rawValue)
     var next: Int = 0
@@ -52,6 +57,7 @@ struct IndexRemains {
       while let number = pending.popLast() {
         let page: Content? = self.claim(number) ? self.read(number) : nil
         if page?.isComplete != true { self.damagedRoots.insert(roots[next]) }
+        progress(UInt64((1 + (page?.overflowPages.count ?? 0)) * IndexPages.pageBytes))
         pending += (page?.children ?? []).reversed()
         for row in page?.rows ?? [] {
           if case .table(let root) = row, next == 0, !roots.contains(root) { roots.append(root) }

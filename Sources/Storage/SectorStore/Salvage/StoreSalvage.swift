@@ -27,6 +27,8 @@ package struct StoreSalvage: ~Copyable {
   /// The level that the store's header states; nil if that is lost.
   package private(set) var formatLevel: FormatLevel?
   package private(set) var losses: Losses = Losses()
+  /// The size of the blocks in the index and the log. Some of them may be superseded.
+  package private(set) var blockByteCount: UInt64 = 0
   private let directory: String
   private let lock: UnreliableFile?
   private let scratch: SQLiteIndex
@@ -52,15 +54,22 @@ package struct StoreSalvage: ~Copyable {
 
   /// Reads the index and the log.
   ///
+  /// - Parameters:
+  ///   - begin: gets the size of the index.
+  ///   - progress: gets the size of each part of the index that was read.
   /// - Throws: `damaged` with the reason, if it cannot be proved that the rows are current.
-  package mutating func readRows() throws(StoreError) {
+  package mutating func readRows(
+    begin: (UInt64) -> Void = { _ in }, progress: (UInt64) -> Void = { _ in }
+  ) throws(StoreError) {
     let header: StoreHeader? = try Self.readHeader(in: self.directory)
     let marks: DurabilityMarks = DurabilityMarks(
       try UnreliableFile(self.directory + "/" + DurabilityMarks.path)?.read(DurabilityMarks.byteCountMax, at: 0) ?? [])
     let (pages, skipsLog): (IndexPages, Bool) = try self.newestPages()
     let stated: (index: LogIndex, term: UInt64)? = IndexRemains.lastApplied(in: pages)
     var remains: IndexRemains = IndexRemains(pages)
-    try self.copyRows(of: &remains)
+    begin(UInt64(pages.count * IndexPages.pageBytes))
+    if let header { self.configuration.sectorSize = header.sectorSize }
+    try self.copyRows(of: &remains, progress)
     // A store has no such row before its first checkpoint.
     guard let applied = stated ?? (remains.mayLackRows(of: .applied) ? marks.checkpoint : (.zero, 0)) else {
       throw .damaged(.index("it is unknown which log entries the index has"))
@@ -114,9 +123,9 @@ package struct StoreSalvage: ~Copyable {
     return (main, true)
   }
 
-  private mutating func copyRows(of remains: inout IndexRemains) throws(StoreError) {
+  private mutating func copyRows(of remains: inout IndexRemains, _ progress: (UInt64) -> Void) throws(StoreError) {
     var (layer, byteCount): (ChangeLayer, Int) = (ChangeLayer(), 0)
-    try remains.forEachRow { found throws(StoreError) in
+    try remains.forEachRow(progress: progress) { found throws(StoreError) in
       if case .truncations(let inode, let items) = found { layer.truncations[inode] = items }
       guard case .content(let row) = found else { return }
       switch row {
@@ -129,6 +138,7 @@ package struct StoreSalvage: ~Copyable {
       case .certificate(let digest, let bytes): layer.certificates[digest] = bytes
       case .fact(let key, let value): layer.facts[key] = value
       }
+      self.blockByteCount += UInt64(row.blockByteCount(self.configuration))
       byteCount += row.byteCount
       guard byteCount >= Self.scratchBatchBytes else { return }
       try self.scratch.write(exchange(&layer, with: ChangeLayer()))
@@ -164,6 +174,9 @@ package struct StoreSalvage: ~Copyable {
       (self.lastIndex, self.lastTerm) = (entry.index, max(self.lastTerm, entry.term))
       guard case .change(let change) = content else { continue }
       try blocks.add(change)
+      for placed in change.blocks {
+        self.blockByteCount += UInt64(placed.checksums.count * self.configuration.blockSize(level: placed.level))
+      }
       for record in try replay.apply(change, term: entry.term) { self.noteTime(of: record) }
     }
     self.noteLostEntries(before: log.lastIndex.next, in: &replay)

@@ -53,11 +53,16 @@ extension SectorStore {
     }
   }
 
+  /// Makes a running check of the index's structure throw `closed`. It is the only step that grows with the store.
+  package func interruptScrubStep() { self.live.index.interruptStructureCheck() }
+
+  package var indexByteCount: Int { self.live.index.byteCount() }
+
   /// Approximate number of bytes that a pass reads from the disk.
   package var scrubPassByteCount: Int {
     let usage = self.checkpoints.withLock { $0.storeDiskUsage }
     return usage.logBytes + usage.sectorSlotsUsed * self.configuration.sectorSize
-      + usage.nodeSlotsUsed * StoreConfiguration.nodeSize + 2 * self.live.index.byteCount()
+      + usage.nodeSlotsUsed * StoreConfiguration.nodeSize + 2 * self.indexByteCount
   }
 
   /// The findings of one step.
@@ -431,31 +436,11 @@ extension SectorStore {
 extension DataFiles {
   /// The positions of damaged blocks, each confirmed by a second read. No pointer may be a hole.
   func damagedPositions(_ pointers: [BlockPointer]) -> [Int] {
-    let byteCount = pointers.count * self.slotBytes
-    return withUnsafeTemporaryAllocation(byteCount: byteCount, alignment: 16) { buffer in
-      self.dropPageCache(pointers)
-      guard self.readUntilDamage(pointers[...], into: buffer) != nil else { return [] }
-      // Check each block alone, because an unreadable block also fails the reads of its neighbours.
-      return pointers.indices.filter { position in
-        let pointer = [pointers[position]]
-        self.dropPageCache(pointer)
-        return self.readUntilDamage(
-          pointer[...], into: UnsafeMutableRawBufferPointer(rebasing: buffer[..<self.slotBytes])) != nil
-      }
-    }
-  }
-
-  private func dropPageCache(_ pointers: [BlockPointer]) {
-    var next = 0
-    while next < pointers.count {
-      let start = next
-      next += 1
-      guard let slot = pointers[start].slot, let place = self.locationWithRemainingSlots(of: slot) else { continue }
-      // Handle adjacent slots in one call.
-      while next < pointers.count, next - start < place.slotCount, pointers[next].slot == slot + UInt64(next - start) {
-        next += 1
-      }
-      place.file.dropPageCache(byteCount: (next - start) * self.slotBytes, at: place.offset)
-    }
+    let buffer: UnsafeMutableRawBufferPointer = .allocate(
+      byteCount: pointers.count * self.slotBytes, alignment: UncachedFile.alignment)
+    defer { buffer.deallocate() }
+    guard self.readUntilDamage(pointers[...], into: buffer, bypassesCache: true) != nil else { return [] }
+    // Check each block alone, because an unreadable block also fails the reads of its neighbours.
+    return pointers.indices.filter { self.readUntilDamage(pointers[$0...$0], into: buffer, bypassesCache: true) != nil }
   }
 }

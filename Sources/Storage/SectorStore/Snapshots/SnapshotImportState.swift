@@ -27,6 +27,8 @@ struct SnapshotImportState: Sendable {
   private var recordOfLastBlocks: (inode: UInt64, version: UInt64)?
   /// The highest sequence number of each session.
   private var highestSequences: [SessionID: UInt64] = [:]
+  /// The items that a resumed restore has repeated so far; nil once new items follow.
+  private var repeated: ImportTally?
   /// The error because of which no more items are accepted.
   private var failure: SnapshotImportError?
 
@@ -118,6 +120,7 @@ struct SnapshotImportState: Sendable {
   ) throws(FileError) {
     self.durableProgress = mark
     self.pendingProgress = mark
+    self.repeated = mark.source.isEmpty || mark.cursor == nil ? nil : ImportTally()
     self.highestSequences = sessions
     self.directory = directory
     self.configuration = configuration
@@ -136,11 +139,12 @@ struct SnapshotImportState: Sendable {
 
   // MARK: Adding
 
-  mutating func add(_ items: [SnapshotItem]) throws(SnapshotImportError) {
+  mutating func add(_ items: [SnapshotItem], areOriginal: Bool) throws(SnapshotImportError) {
     if let failure = self.failure { throw failure }
     do throws(SnapshotImportError) {
-      for item in items {
+      for item in items where try !self.isRepeated(item) {
         try self.add(item)
+        if areOriginal { self.pendingProgress.originalItemCount = self.pendingProgress.tally.itemCount }
         // Write only after a complete group, so that a resumed import need not know the first blocks of a group.
         if self.partial == nil,
           self.pendingRowBytes >= self.configuration.checkpointThresholdBytes
@@ -153,6 +157,19 @@ struct SnapshotImportState: Sendable {
       self.failure = error
       throw error
     }
+  }
+
+  var importedItems: ImportedItems {
+    ImportedItems(progress: self.durableProgress, index: self.storeIndex, sectors: self.sectors, nodes: self.nodes)
+  }
+
+  /// Whether an interrupted restore has imported this item. A damaged source can give other items each time.
+  private mutating func isRepeated(_ item: SnapshotItem) throws(SnapshotImportError) -> Bool {
+    guard self.repeated != nil, let last = self.durableProgress.cursor else { return false }
+    self.repeated?.add(item)
+    if item.cursor < last { return true }
+    guard self.repeated.take() == self.durableProgress.tally else { throw .invalid(.sourceDiffers) }
+    return true
   }
 
   private mutating func add(_ item: SnapshotItem) throws(SnapshotImportError) {
@@ -181,6 +198,7 @@ struct SnapshotImportState: Sendable {
     }
     self.pendingProgress.counts.count(item)
     self.pendingProgress.cursor = cursor
+    if !self.pendingProgress.source.isEmpty { self.pendingProgress.tally.add(item) }
     if case .blocks(let blocks) = item {
       self.pendingRowBytes += blocks.checksums.count * MemoryLayout<BlockPointer>.stride
       self.pendingBlockBytes += blocks.bytes.count
@@ -293,7 +311,7 @@ struct SnapshotImportState: Sendable {
 
   mutating func finish(_ hardState: LogTermAndVote) throws(SnapshotImportError) {
     if let failure = self.failure { throw failure }
-    guard self.pendingProgress.cursor == .end else { throw .invalid(.endMissing) }
+    guard self.pendingProgress.cursor == .end, self.repeated == nil else { throw .invalid(.endMissing) }
     do throws(SnapshotImportError) {
       // The last rows are written together with the snapshot's entry, as the last applied one.
       self.layer.lastIndex = self.pendingProgress.index
@@ -302,6 +320,7 @@ struct SnapshotImportState: Sendable {
       // Closing moves all rows to SQLite's main file.
       self.storeIndex.close()
       do throws(FileError) {
+        if !self.pendingProgress.source.isEmpty { try ImportSavepoint(in: self.directory, files: self.files).create() }
         try ImportDirectory(path: self.directory, files: self.files)
           .makeStore(self.configuration, after: self.pendingProgress.index, hardState: hardState)
       } catch {

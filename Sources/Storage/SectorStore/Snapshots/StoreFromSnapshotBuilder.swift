@@ -12,7 +12,7 @@ internal import Synchronization
 /// All items are validated. Each must follow the previous one in the order of cursors, which excludes duplicate keys.
 /// It must respect the limits of a store and match the items before it. Blocks must match their checksums. At the end,
 /// the number of rows must be the one that the sender counted. After an error, the import accepts no more items;
-/// ``beginOrResume(at:_:index:term:files:storeIndex:)`` continues from the last durable progress.
+/// ``beginOrResume(at:_:index:term:source:files:storeIndex:)`` continues from the last durable progress.
 ///
 /// All calls block, and run one at a time. Memory use is limited by the configuration's `checkpointThresholdBytes` and
 /// `batchBytesMax`, plus a few dozen bytes for each session.
@@ -36,13 +36,17 @@ package final class StoreFromSnapshotBuilder: Sendable {
   ///
   /// - Parameters:
   ///   - configuration: generation and sector size must be those of the sender's store.
+  ///   - source: identifies the backup of a restore. An import continues only with the same source. Its items must
+  ///     then be added from the start again, and the builder only compares those that it has. The finished store
+  ///     has an ``ImportSavepoint``.
   ///   - storeIndex: nil for SQLite in the directory. Any other must be empty, or belong to this import.
   package static func beginOrResume(
-    at directory: String, _ configuration: StoreConfiguration, index: LogIndex, term: UInt64,
+    at directory: String, _ configuration: StoreConfiguration, index: LogIndex, term: UInt64, source: [UInt8] = [],
     files: any FileLayer = HostFiles(), storeIndex: (any StoreIndex)? = nil
   ) throws(SnapshotImportError) -> StoreFromSnapshotBuilder {
     do throws(StoreError) {
-      let start = SnapshotImportProgress(configuration, index: index, term: term)
+      var start = SnapshotImportProgress(configuration, index: index, term: term)
+      start.source = source
       return StoreFromSnapshotBuilder(
         try SnapshotImportState.beginOrResume(at: directory, configuration, start, files: files, storeIndex: storeIndex)
       )
@@ -51,13 +55,26 @@ package final class StoreFromSnapshotBuilder: Sendable {
     }
   }
 
+  /// The approximate size of the rows and blocks that were imported into a directory that is not in use.
+  package static func importedByteCount(at directory: String) throws(StoreError) -> UInt64 {
+    let index: SQLiteIndex = try SQLiteIndex(path: directory + "/index.sqlite")
+    defer { index.close() }
+    guard let progress = try index.importProgress().flatMap(SnapshotImportProgress.init(encoded:)) else { return 0 }
+    return progress.blockByteCount &+ UInt64(index.byteCount())
+  }
+
   /// The position behind the last durable item. Continue with the next item after it, even if later items were added
   /// before an interruption. Nil at the start.
   package var cursor: SnapshotCursor? { self.state.withLock { $0.durableProgress.cursor } }
 
+  /// The durable items of a restore.
+  package var importedItems: ImportedItems { self.state.withLock { $0.importedItems } }
+
   /// Adds the next items. Until ``finish(hardState:)``, an interruption can lose some of the added items.
-  package func add(_ items: [SnapshotItem]) throws(SnapshotImportError) {
-    try self.state.withLock { state throws(SnapshotImportError) in try state.add(items) }
+  ///
+  /// - Parameter areOriginal: whether these items, and all before them, are exactly those of a restore's backup.
+  package func add(_ items: [SnapshotItem], areOriginal: Bool = false) throws(SnapshotImportError) {
+    try self.state.withLock { state throws(SnapshotImportError) in try state.add(items, areOriginal: areOriginal) }
   }
 
   /// Completes the store, after ``SnapshotItem/end(_:)`` was added. On return it is durable and can be opened; its log
@@ -101,6 +118,8 @@ package enum SnapshotFault: String, Hashable, Sendable {
   case messageMalformed
   /// `finish` was called before the last item was added.
   case endMissing
+  /// The items differ from those that an interrupted restore has imported.
+  case sourceDiffers
 }
 
 /// The progress of an import, stored together with its rows.
@@ -115,8 +134,20 @@ struct SnapshotImportProgress: Hashable, Sendable {
   var nextNodeSlot: UInt64 = 0
   var counts = SnapshotCounts()
   var cursor: SnapshotCursor?
+  /// Identifies the backup of a restore; empty for a snapshot from another member.
+  var source: [UInt8] = []
+  /// With a source: all items so far, and how many of the first ones were not changed by a salvage.
+  var tally: ImportTally = ImportTally()
+  var originalItemCount: UInt64 = 0
 
-  private static let formatVersion: UInt8 = 1
+  var blockByteCount: UInt64 {
+    self.nextSectorSlot &* self.sectorSize &+ self.nextNodeSlot &* UInt64(StoreConfiguration.nodeSize)
+  }
+
+  private enum Version: UInt8 {
+    case plain = 1
+    case withSource = 2
+  }
 
   init(_ configuration: StoreConfiguration, index: LogIndex, term: UInt64) {
     self.generation = configuration.generation
@@ -129,11 +160,12 @@ struct SnapshotImportProgress: Hashable, Sendable {
   func isSameImport(as other: SnapshotImportProgress) -> Bool {
     self.generation == other.generation && self.sectorSize == other.sectorSize
       && self.bytesPerDataFile == other.bytesPerDataFile && self.index == other.index && self.term == other.term
+      && self.source == other.source
   }
 
   func encoded() -> [UInt8] {
     var writer = ByteWriter()
-    writer.append(Self.formatVersion)
+    writer.append((self.source.isEmpty ? Version.plain : .withSource).rawValue)
     for number in [
       self.generation, self.sectorSize, self.bytesPerDataFile, self.index.rawValue, self.term, self.nextSectorSlot,
       self.nextNodeSlot,
@@ -141,6 +173,10 @@ struct SnapshotImportProgress: Hashable, Sendable {
       writer.append(number)
     }
     writer.append(self.counts)
+    if !self.source.isEmpty {
+      writer.append(counted: self.source)
+      for number in [self.tally.itemCount, self.tally.checksum, self.originalItemCount] { writer.append(number) }
+    }
     writer.append(raw: self.cursor?.encoded() ?? [])
     return writer.bytes
   }
@@ -148,7 +184,7 @@ struct SnapshotImportProgress: Hashable, Sendable {
   init?(encoded: [UInt8]) {
     var reader = ByteReader(encoded)
     do throws(ByteReader.Malformed) {
-      guard try reader.read(UInt8.self) == Self.formatVersion else { return nil }
+      guard let version = Version(rawValue: try reader.read(UInt8.self)) else { return nil }
       self.generation = try reader.read()
       self.sectorSize = try reader.read()
       self.bytesPerDataFile = try reader.read()
@@ -157,6 +193,11 @@ struct SnapshotImportProgress: Hashable, Sendable {
       self.nextSectorSlot = try reader.read()
       self.nextNodeSlot = try reader.read()
       self.counts = try reader.readCounts()
+      if version == .withSource {
+        self.source = try reader.readCounted()
+        self.tally = ImportTally(itemCount: try reader.read(), checksum: try reader.read())
+        self.originalItemCount = try reader.read()
+      }
       if !reader.isAtEnd {
         guard let cursor = SnapshotCursor(encoded: try reader.readRaw(reader.remaining)) else { return nil }
         self.cursor = cursor
