@@ -42,7 +42,7 @@ struct SearchGuide: Sendable {
     // Other callers get a list of closed directories. It must not reveal which of these have a trash.
     guard let member = core.member, try await core.ownsRootDirectory(caller) else { return }
     do { try await member.waitUntilCurrent() } catch { throw FilesystemError(error, sectorSize: member.sectorSize) }
-    self.marked = try? await MarkedDirectories(member.store)
+    self.marked = try? await MarkedDirectories(member.store, within: MarkedDirectories.timeInCallMax)
     if self.marked?.isComplete == true { self.generation = member.generation }
   }
 

@@ -22,7 +22,9 @@ struct KeptWalk: Sendable {
       return
     }
     var marked: MarkedDirectories?
-    if let member = self.core.member { marked = try? await MarkedDirectories(member.store) }
+    if let member = self.core.member {
+      marked = try? await MarkedDirectories(member.store, within: MarkedDirectories.timeInCallMax)
+    }
     var waiting: [(InodeState, [InodeRecord])] = [(top, place.wayRecords.filter { $0.fileID != top.fileID })]
     while let (directory, above) = waiting.popLast() {
       guard directory.key != nil, above.count < TreePath.byteCountMax / 2,

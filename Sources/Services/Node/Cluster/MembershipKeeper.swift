@@ -338,19 +338,27 @@ final class MembershipKeeper: ServiceLifecycle.Service {
     }
   }
 
-  /// Waits until a member continues with the log after its snapshot, or has had enough time for that.
+  /// Waits until a member has the log entries that were written during its snapshot, or makes no progress.
   private func waitUntilFollowing(_ member: MemberID, _ index: StoreLogIndex) async {
-    let end = ContinuousClock.now + Self.logRetentionAfterSnapshot
+    // The member first opens its new store, which reads the whole index.
+    let opening: Duration = .seconds(self.cluster.store.indexByteCount / Self.indexBytesPerSecondMin)
+    var end = ContinuousClock.now + Self.logRetentionAfterSnapshot + opening
+    var (matched, backlogEnd): (UInt64, UInt64) = (index.rawValue, index.rawValue)
     while ContinuousClock.now < end, !Task.isCancelled {
       let status = self.cluster.replica.status
       guard status.leadership.role == .leader, let progress = status.members.first(where: { $0.member == member })
       else { return }
-      if progress.replication == .replicating, progress.match.rawValue >= index.rawValue { return }
+      if matched == index.rawValue { backlogEnd = status.commit.rawValue }
+      if progress.replication == .replicating, progress.match.rawValue >= backlogEnd { return }
+      if progress.match.rawValue > matched {
+        (matched, end) = (progress.match.rawValue, .now + Self.logRetentionAfterSnapshot)
+      }
       try? await Task.sleep(for: .milliseconds(100))
     }
   }
 
   private static let logRetentionAfterSnapshot = Duration.seconds(30)
+  private static let indexBytesPerSecondMin: Int = 10 << 20
 
   /// Whether the process at a path answers now. A snapshot costs a checkpoint and disk space, so an absent process gets
   /// none. Pauses after a failure, because the consensus repeats its request.

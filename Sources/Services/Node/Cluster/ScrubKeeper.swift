@@ -220,7 +220,12 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
   /// Verifies the next piece, and pauses as long as the rate requires.
   private func verifyNextPiece(_ work: inout ScrubTaskState) async throws {
     let start = ContinuousClock.now
-    let step = try await self.cluster.store.scrubStep(after: work.cursor, byteCountMax: Self.stepByteCount)
+    let (store, cursor): (SectorStore, ScrubCursor?) = (self.cluster.store, work.cursor)
+    let step: ScrubStep = try await withTaskCancellationHandler {
+      try await store.scrubStep(after: cursor, byteCountMax: Self.stepByteCount)
+    } onCancel: {
+      store.interruptScrubStep()
+    }
     work.cursor = step.next
     work.record.running?.verifiedByteCount += UInt64(clamping: step.byteCount)
     for place in step.damaged {

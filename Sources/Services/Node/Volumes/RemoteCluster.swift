@@ -99,15 +99,17 @@ final class RemoteCluster: Sendable {
   /// Makes a call on the event loop of a connection, and retries it if necessary. Only for idempotent calls: those that
   /// change nothing, and those with an id of their own.
   ///
-  /// - Parameter byteCount: the bulk data in the request or its answer.
+  /// - Parameters:
+  ///   - byteCount: the bulk data in the request or its answer.
+  ///   - workTime: extends the timeout, for work that grows with the other cluster's store.
   /// - Throws: `unreachable` when no process could be reached and nothing was done; for a change, `notServing` when the
   ///   result is unknown. Otherwise the error that the process answered.
   func call<Answer: Sendable>(
-    _ effect: CallEffect, byteCount: Int = 0,
+    _ effect: CallEffect, byteCount: Int = 0, workTime: Duration = .zero,
     _ body: @concurrent @escaping @Sendable (CallContext) async throws -> Answer
   ) async throws(SectorError) -> Answer {
     guard let waiting = self.circuitBreaker.beginCall() else { throw .unreachable(self.generation) }
-    let allowance: Duration = .nanoseconds(self.link.transferAllowance(byteCount: byteCount))
+    let allowance: Duration = .nanoseconds(self.link.transferAllowance(byteCount: byteCount)) + workTime
     var policy = RemoteCallPolicy(self, effect, timing: self.timing, allowance: allowance)
     // The span includes the search for a process that answers.
     let span = RecordedSpan.begin("forward")

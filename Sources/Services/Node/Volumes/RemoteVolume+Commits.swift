@@ -167,7 +167,9 @@ extension RemoteVolume {
 
   func topLevelInodes() async throws(SectorError) -> [UInt64] {
     let request = Blocktree_V1_SectorServiceStatusRequest.with { $0.withTopLevel = true }
-    return try await self.cluster.call(.read, byteCount: Self.readByteCountMax) { call in
+    // The cluster reads all records. A millisecond for each is enough for a spinning disk.
+    let workTime: Duration = .milliseconds(UInt32(clamping: try await self.status().inodes))
+    return try await self.cluster.call(.read, byteCount: Self.readByteCountMax, workTime: workTime) { call in
       try await call.sectors.status(request, options: call.options).topLevel
     }
   }
