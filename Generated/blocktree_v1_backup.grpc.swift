@@ -110,7 +110,7 @@ extension Blocktree_V1_BackupService {
         /// > a cluster's only voter. The backup lacks these rows.
         /// > 
         /// > Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
-        /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
+        /// > checkpoint; NOT_SERVING, also when the caller leaves data unread for 60 seconds, or the store's index is damaged;
         /// > DATA_LOSS for other damage to the index if no other member votes, with the metadata "part" and its place.
         /// > 
         /// > For operators; only reads.
@@ -201,7 +201,7 @@ extension Blocktree_V1_BackupService {
         /// > a cluster's only voter. The backup lacks these rows.
         /// > 
         /// > Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
-        /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
+        /// > checkpoint; NOT_SERVING, also when the caller leaves data unread for 60 seconds, or the store's index is damaged;
         /// > DATA_LOSS for other damage to the index if no other member votes, with the metadata "part" and its place.
         /// > 
         /// > For operators; only reads.
@@ -290,7 +290,7 @@ extension Blocktree_V1_BackupService {
         /// > a cluster's only voter. The backup lacks these rows.
         /// > 
         /// > Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
-        /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
+        /// > checkpoint; NOT_SERVING, also when the caller leaves data unread for 60 seconds, or the store's index is damaged;
         /// > DATA_LOSS for other damage to the index if no other member votes, with the metadata "part" and its place.
         /// > 
         /// > For operators; only reads.
@@ -467,7 +467,7 @@ extension Blocktree_V1_BackupService {
         /// > a cluster's only voter. The backup lacks these rows.
         /// > 
         /// > Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
-        /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
+        /// > checkpoint; NOT_SERVING, also when the caller leaves data unread for 60 seconds, or the store's index is damaged;
         /// > DATA_LOSS for other damage to the index if no other member votes, with the metadata "part" and its place.
         /// > 
         /// > For operators; only reads.
@@ -576,7 +576,7 @@ extension Blocktree_V1_BackupService {
         /// > a cluster's only voter. The backup lacks these rows.
         /// > 
         /// > Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
-        /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
+        /// > checkpoint; NOT_SERVING, also when the caller leaves data unread for 60 seconds, or the store's index is damaged;
         /// > DATA_LOSS for other damage to the index if no other member votes, with the metadata "part" and its place.
         /// > 
         /// > For operators; only reads.
@@ -686,7 +686,7 @@ extension Blocktree_V1_BackupService.ClientProtocol {
     /// > a cluster's only voter. The backup lacks these rows.
     /// > 
     /// > Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
-    /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
+    /// > checkpoint; NOT_SERVING, also when the caller leaves data unread for 60 seconds, or the store's index is damaged;
     /// > DATA_LOSS for other damage to the index if no other member votes, with the metadata "part" and its place.
     /// > 
     /// > For operators; only reads.
@@ -785,7 +785,7 @@ extension Blocktree_V1_BackupService.ClientProtocol {
     /// > a cluster's only voter. The backup lacks these rows.
     /// > 
     /// > Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
-    /// > checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
+    /// > checkpoint; NOT_SERVING, also when the caller leaves data unread for 60 seconds, or the store's index is damaged;
     /// > DATA_LOSS for other damage to the index if no other member votes, with the metadata "part" and its place.
     /// > 
     /// > For operators; only reads.

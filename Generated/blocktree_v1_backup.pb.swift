@@ -146,7 +146,8 @@ public nonisolated struct Blocktree_V1_BackupTrailer: Sendable {
   /// Size of all items in bytes.
   public var itemByteCount: UInt64 = 0
 
-  /// SHA-256 over all items, in order: 32 bytes. Empty if the caller did not want all ranges.
+  /// SHA-256 over all items, in order: 32 bytes. Empty if the caller did not want all ranges, and possibly with
+  /// `accepts_outline_digest`.
   public var sha256: Data = Data()
 
   /// Number of inode records.
@@ -211,6 +212,11 @@ public nonisolated struct Blocktree_V1_BackupPiecesRequest: Sendable {
   /// In the first request: whether the member may send an offer before the data of the previous one, which saves a round
   /// trip for each offer. Answers and data keep the order of the offers. Earlier releases ignore this.
   public var acceptsEarlyOffers: Bool = false
+
+  /// In the first request, with `compares_ranges`: whether the trailer may have `outline_sha256` instead of `sha256`
+  /// even if the caller wants all ranges. From format level 3 on, the member then hashes the data only once, for the
+  /// digests of the pieces. Earlier releases ignore this.
+  public var acceptsOutlineDigest: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -603,7 +609,7 @@ nonisolated extension Blocktree_V1_BackupTrailer: SwiftProtobuf.Message, SwiftPr
 
 nonisolated extension Blocktree_V1_BackupPiecesRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".BackupPiecesRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{3}compares_ranges\0\u{3}accepts_early_offers\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{3}compares_ranges\0\u{3}accepts_early_offers\0\u{3}accepts_outline_digest\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -614,6 +620,7 @@ nonisolated extension Blocktree_V1_BackupPiecesRequest: SwiftProtobuf.Message, S
       case 1: try { try decoder.decodeRepeatedBoolField(value: &self.wanted) }()
       case 2: try { try decoder.decodeSingularBoolField(value: &self.comparesRanges) }()
       case 3: try { try decoder.decodeSingularBoolField(value: &self.acceptsEarlyOffers) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.acceptsOutlineDigest) }()
       default: break
       }
     }
@@ -629,6 +636,9 @@ nonisolated extension Blocktree_V1_BackupPiecesRequest: SwiftProtobuf.Message, S
     if self.acceptsEarlyOffers != false {
       try visitor.visitSingularBoolField(value: self.acceptsEarlyOffers, fieldNumber: 3)
     }
+    if self.acceptsOutlineDigest != false {
+      try visitor.visitSingularBoolField(value: self.acceptsOutlineDigest, fieldNumber: 4)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -636,6 +646,7 @@ nonisolated extension Blocktree_V1_BackupPiecesRequest: SwiftProtobuf.Message, S
     if lhs.wanted != rhs.wanted {return false}
     if lhs.comparesRanges != rhs.comparesRanges {return false}
     if lhs.acceptsEarlyOffers != rhs.acceptsEarlyOffers {return false}
+    if lhs.acceptsOutlineDigest != rhs.acceptsOutlineDigest {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

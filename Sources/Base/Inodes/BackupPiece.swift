@@ -15,6 +15,8 @@ package struct BackupPiece: Hashable, Sendable {
 
   /// Maximum size of a piece. Larger than any piece that ``BackupCutter`` makes.
   package static let byteCountMax = 4 << 20
+  /// The format level of a cluster from which no release that can restore it needs the digest of whole items.
+  package static let outlineFormatLevel: UInt32 = 3
 
   /// Returns nil if no piece can have this length.
   package init?(digest: Digest32, byteCount: Int) {

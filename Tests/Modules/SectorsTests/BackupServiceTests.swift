@@ -268,6 +268,19 @@ struct BackupServiceTests {
     }
   }
 
+  @Test("A node omits the digest of all data only on request, and only from format level 3")
+  func omittedDigest() async throws {
+    try await withService { service in
+      func omits(isAsked: Bool) async throws -> Bool {
+        try await service.pieces(as: service.test.domain.ann, known: [:], knownRanges: [], acceptsOutline: isAsked)
+          .trailer.sha256.isEmpty
+      }
+      #expect(try await !omits(isAsked: true))
+      _ = try await service.test.group.formatLevels.raiseFormatLevel(to: .shares) { _, _ in .newest }
+      #expect(try await [omits(isAsked: false), omits(isAsked: true)] == [false, true])
+    }
+  }
+
   @Test("A backup by ranges has the pieces of a full one, and reads only the wanted ranges")
   func ranges() async throws {
     try await withService { service in
@@ -415,7 +428,8 @@ private struct PiecedBackup: Sendable {
 
 extension TestService {
   fileprivate func pieces(
-    as principal: TestPrincipal, known: [Digest32: [UInt8]], knownRanges: Set<Data>? = nil, early: Bool = false
+    as principal: TestPrincipal, known: [Digest32: [UInt8]], knownRanges: Set<Data>? = nil, early: Bool = false,
+    acceptsOutline: Bool = false
   )
     async throws -> PiecedBackup
   {
@@ -423,7 +437,11 @@ extension TestService {
       let client = Blocktree_V1_BackupService.Client(wrapping: connection.connection.client)
       let (answers, answer) = AsyncStream.makeStream(of: [Bool].self)
       return try await client.backupPieces { requests in
-        try await requests.write(.with { ($0.comparesRanges, $0.acceptsEarlyOffers) = (knownRanges != nil, early) })
+        try await requests.write(
+          .with {
+            ($0.comparesRanges, $0.acceptsEarlyOffers) = (knownRanges != nil, early)
+            $0.acceptsOutlineDigest = acceptsOutline
+          })
         for await wanted in answers { try await requests.write(.with { $0.wanted = wanted }) }
       } onResponse: { response in
         defer { answer.finish() }

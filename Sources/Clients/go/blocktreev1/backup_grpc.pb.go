@@ -40,7 +40,7 @@ type BackupServiceClient interface {
 	// a cluster's only voter. The backup lacks these rows.
 	//
 	// Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
-	// checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
+	// checkpoint; NOT_SERVING, also when the caller leaves data unread for 60 seconds, or the store's index is damaged;
 	// DATA_LOSS for other damage to the index if no other member votes, with the metadata "part" and its place.
 	//
 	// For operators; only reads.
@@ -162,7 +162,7 @@ type BackupServiceServer interface {
 	// a cluster's only voter. The backup lacks these rows.
 	//
 	// Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
-	// checkpoint; NOT_SERVING, also when the caller has read nothing for 60 seconds, or the store's index is damaged;
+	// checkpoint; NOT_SERVING, also when the caller leaves data unread for 60 seconds, or the store's index is damaged;
 	// DATA_LOSS for other damage to the index if no other member votes, with the metadata "part" and its place.
 	//
 	// For operators; only reads.

@@ -13,7 +13,7 @@ internal import Trust
 struct BackupRangeSender: Sendable {
   let handler: BackupServiceHandler
   let snapshot: StoreSnapshot
-  let watch: StalledClientDetector
+  let acceptsOutlineDigest: Bool
 
   func send(_ header: Blocktree_V1_BackupHeader, by exchange: inout BackupPieceSender) async throws {
     var header = header
@@ -22,7 +22,8 @@ struct BackupRangeSender: Sendable {
     if let cursor = self.handler.damagedPage.take() { _ = try await self.ranges(after: cursor) }
     var ranges = try await self.ranges(after: nil)
     try await exchange.response.write(.with { $0.header = header })
-    var tally = BackupTally()
+    var tally = BackupTally(
+      hashesBlocks: !self.acceptsOutlineDigest || header.formatLevel < BackupPiece.outlineFormatLevel)
     var readByteCount: UInt64 = 0
     while let last = ranges.last {
       async let following = self.ranges(after: last.end)
@@ -43,7 +44,7 @@ struct BackupRangeSender: Sendable {
       try await exchange.flush()
       ranges = try await following
     }
-    var trailer = try await self.handler.trailer(after: tally, of: self.snapshot, self.watch)
+    var trailer = try await self.handler.trailer(after: tally, of: self.snapshot)
     trailer.readByteCount = readByteCount
     try await exchange.response.write(.with { $0.trailer = trailer })
   }
@@ -69,7 +70,7 @@ struct BackupRangeSender: Sendable {
       page.skippedBlockByteCount = range.blockByteCount
     } else if range.blockByteCount > 0 {
       page = try await self.handler.readPage(
-        self.snapshot, after: range.start, byteCountMax: range.pageByteCount, self.watch)
+        self.snapshot, after: range.start, byteCountMax: range.pageByteCount)
       guard page.next == range.end else { throw .failed("a page differs from its range") }
     }
     return (isWanted ? page : nil, try await self.handler.tallyIncluding(page, after: tally))
@@ -78,6 +79,7 @@ struct BackupRangeSender: Sendable {
   private static func offer(_ page: BackupPage?, by exchange: inout BackupPieceSender) async throws {
     guard let page else { return }
     var piece: [UInt8] = []
+    piece.reserveCapacity(page.items.reduce(0) { $0 + MemoryLayout<UInt32>.size + $1.count })
     for item in page.items { BackupPiece.append(item, to: &piece) }
     try await exchange.addToOffer(piece, lacksData: !page.damagedInodes.isEmpty)
   }

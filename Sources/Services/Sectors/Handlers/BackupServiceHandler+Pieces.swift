@@ -19,15 +19,18 @@ extension BackupServiceHandler {
   ) async throws {
     try await self.sendWhilePermittedAndActive(context, idleTime: Self.answerTimeout) { watch, mayBeStale in
       var exchange = BackupPieceSender(
-        requests: request.makeAsyncIterator(), response: response, watch: watch, handler: self)
-      guard let first = try await exchange.requests.next(isolation: #isolation), first.wanted.isEmpty else {
+        requests: request.makeAsyncIterator(), response: watch.watching(response), watch: watch, handler: self)
+      guard let first = try await exchange.nextRequest(), first.wanted.isEmpty else {
         throw SectorError.invalid(field: "wanted")
       }
       exchange.offersEarly = first.acceptsEarlyOffers
       do {
         guard first.comparesRanges else { return try await self.sendPieces(by: &exchange, mayBeStale: mayBeStale) }
         try await self.withSnapshot(mayBeStale: mayBeStale) { snapshot, header in
-          try await BackupRangeSender(handler: self, snapshot: snapshot, watch: watch).send(header, by: &exchange)
+          try await BackupRangeSender(
+            handler: self, snapshot: snapshot, acceptsOutlineDigest: first.acceptsOutlineDigest
+          )
+          .send(header, by: &exchange)
         }
       } catch is BackupPieceSender.ClientFinished {}
     }
@@ -36,7 +39,7 @@ extension BackupServiceHandler {
   private func sendPieces(by exchange: inout BackupPieceSender, mayBeStale: Bool) async throws {
     var cutter = BackupCutter()
     let response = exchange.response
-    let trailer = try await self.forEachPage(exchange.watch, mayBeStale: mayBeStale) { header in
+    let trailer = try await self.forEachPage(mayBeStale: mayBeStale) { header in
       try await response.write(.with { $0.header = header })
     } _: { page in
       for item in page.items {
@@ -80,6 +83,10 @@ struct BackupPieceSender {
     self.handler = handler
   }
 
+  mutating func nextRequest() async throws -> Blocktree_V1_BackupPiecesRequest? {
+    try await self.watch.waiting { try await self.requests.next(isolation: #isolation) }
+  }
+
   /// Sends ranges, and returns the client's answer. No offer may be unanswered.
   mutating func askWhichAreWanted(_ question: Blocktree_V1_BackupPiecesResponse, count: Int) async throws -> [Bool] {
     try await self.response.write(question)
@@ -87,9 +94,8 @@ struct BackupPieceSender {
   }
 
   private mutating func nextAnswer(count: Int) async throws -> [Bool] {
-    guard let answer = try await self.requests.next(isolation: #isolation) else { throw ClientFinished() }
+    guard let answer = try await self.nextRequest() else { throw ClientFinished() }
     guard answer.wanted.count == count else { throw SectorError.invalid(field: "wanted") }
-    self.watch.noteActivity()
     return answer.wanted
   }
 
@@ -134,7 +140,6 @@ struct BackupPieceSender {
         let part = rest.prefix(SnapshotLimits.requestByteCount)
         rest = rest.dropFirst(part.count)
         try await self.response.write(.with { $0.data = Data(part) })
-        self.watch.noteActivity()
       }
     }
   }

@@ -55,7 +55,7 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
     request: Blocktree_V1_BackupRequest, response: RPCWriter<Blocktree_V1_BackupResponse>, context: ServerContext
   ) async throws {
     try await self.sendWhilePermittedAndActive(context, idleTime: Self.idleTimeout) {
-      try await self.send(to: response, $0, mayBeStale: $1)
+      try await self.send(to: $0.watching(response), mayBeStale: $1)
     }
   }
 
@@ -75,7 +75,6 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
     try await withThrowingTaskGroup(of: Void.self) { tasks in
       tasks.addTask {
         let isCurrent = try await self.catchUp(for: caller)
-        watch.noteActivity()
         try await send(watch, !isCurrent)
       }
       tasks.addTask {
@@ -111,10 +110,8 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
     return isCurrent
   }
 
-  private func send(
-    to response: RPCWriter<Blocktree_V1_BackupResponse>, _ watch: StalledClientDetector, mayBeStale: Bool
-  ) async throws {
-    let trailer = try await self.forEachPage(watch, mayBeStale: mayBeStale) { header in
+  private func send(to response: RPCWriter<Blocktree_V1_BackupResponse>, mayBeStale: Bool) async throws {
+    let trailer = try await self.forEachPage(mayBeStale: mayBeStale) { header in
       try await response.write(.with { $0.header = header })
     } _: { page in
       var requests = SnapshotInstallRequestBuilder(page.items)
@@ -124,29 +121,25 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
             $0.itemByteCounts = piece.itemByteCounts
             $0.items = piece.items
           })
-        watch.noteActivity()
       }
     }
     try await response.write(.with { $0.trailer = trailer })
   }
 
   /// Reads everything that this member has applied, one page ahead of `body`.
-  ///
-  /// - Parameter watch: must not count the time for repairs as the client's.
   func forEachPage(
-    _ watch: StalledClientDetector, mayBeStale: Bool,
-    begin: (Blocktree_V1_BackupHeader) async throws -> Void, _ body: (BackupPage) async throws -> Void
+    mayBeStale: Bool, begin: (Blocktree_V1_BackupHeader) async throws -> Void, _ body: (BackupPage) async throws -> Void
   ) async throws -> Blocktree_V1_BackupTrailer {
     try await self.withSnapshot(mayBeStale: mayBeStale) { snapshot, header in
       // The client tries another member only if it has no header yet. So look for known damage before the header.
-      if let cursor = self.damagedPage.take() { _ = try await self.readPage(snapshot, after: cursor, watch) }
-      var page = try await self.readPage(snapshot, after: nil, watch)
+      if let cursor = self.damagedPage.take() { _ = try await self.readPage(snapshot, after: cursor) }
+      var page = try await self.readPage(snapshot, after: nil)
       try await begin(header)
       var tally = BackupTally()
       while true {
         let next = page.next
         // Read the next page from disk while this one is sent.
-        async let following = next == nil ? nil : self.readPage(snapshot, after: next, watch)
+        async let following = next == nil ? nil : self.readPage(snapshot, after: next)
         let (present, former) = (page, tally)
         async let counted = self.tallyIncluding(present, after: former)
         try await body(page)
@@ -154,16 +147,13 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
         guard let following = try await following else { break }
         page = following
       }
-      return try await self.trailer(after: tally, of: snapshot, watch)
+      return try await self.trailer(after: tally, of: snapshot)
     }
   }
 
-  func trailer(
-    after tally: BackupTally, of snapshot: StoreSnapshot, _ watch: StalledClientDetector
-  ) async throws -> Blocktree_V1_BackupTrailer {
+  func trailer(after tally: BackupTally, of snapshot: StoreSnapshot) async throws -> Blocktree_V1_BackupTrailer {
     let damaged: [UInt64] = try await tally.losses.inodes(in: snapshot, of: self.cluster.store) { cursor in
-      defer { watch.noteActivity() }
-      return try await self.readPage(snapshot, after: cursor, byteCountMax: 1, watch)
+      try await self.readPage(snapshot, after: cursor, byteCountMax: 1)
     }
     return tally.trailer(damaged.map { FileID(generation: self.cluster.generation, inode: InodeNumber($0)) })
   }
@@ -223,14 +213,12 @@ package struct BackupServiceHandler: Blocktree_V1_BackupService.SimpleServicePro
   }
 
   func readPage(
-    _ snapshot: StoreSnapshot, after cursor: SnapshotCursor?, byteCountMax: Int = SnapshotLimits.diskBatchByteCount,
-    _ watch: StalledClientDetector
+    _ snapshot: StoreSnapshot, after cursor: SnapshotCursor?, byteCountMax: Int = SnapshotLimits.diskBatchByteCount
   ) async throws(StoreError) -> BackupPage {
     let cluster = self.cluster
     do throws(StoreError) {
       return try await ReadHealing.readHealing { place in
-        defer { watch.noteActivity() }
-        return await cluster.healing.healForSnapshot(place)
+        await cluster.healing.healForSnapshot(place)
       } _: { (lostGroups) throws(StoreError) in
         try await self.readPageWithoutHealing(snapshot, after: cursor, byteCountMax: byteCountMax, lostGroups)
       }
@@ -271,13 +259,15 @@ struct BackupTally {
   private static let damagedFilesMax = 1_000
 
   let losses: BackupLosses = BackupLosses()
-  /// Nil once a page was skipped.
-  private var digest: RunningDigest? = RunningDigest()
+  /// Nil if the client does not need it, or once a page was skipped.
+  private var digest: RunningDigest?
   private var outlineDigest: RunningDigest = RunningDigest()
   private var itemCount: UInt64 = 0
   private var byteCount: UInt64 = 0
   private var counts = SnapshotCounts()
   private var lostRecordCount: UInt64 = 0
+
+  init(hashesBlocks: Bool = true) { self.digest = hashesBlocks ? RunningDigest() : nil }
 
   mutating func add(_ page: BackupPage) {
     self.losses.add(page)
@@ -338,23 +328,4 @@ private final class BackupLock: Sendable {
   }
 
   func unlock() { self.isLocked.withLock { $0 = false } }
-}
-
-/// Detects that the other side of a stream has stopped reading.
-final class StalledClientDetector: Sendable {
-  private let lastActivity = Mutex(ContinuousClock.now)
-
-  func noteActivity() { self.lastActivity.withLock { $0 = .now } }
-
-  /// Whether the other side has read nothing for this long.
-  func isIdle(_ time: Duration) -> Bool { self.lastActivity.withLock { $0 } + time <= .now }
-
-  /// Returns once the other side has read nothing for this long.
-  func waitUntilIdle(_ time: Duration) async throws {
-    while true {
-      let deadline = self.lastActivity.withLock { $0 } + time
-      if deadline <= .now { return }
-      try await Task.sleep(until: deadline, clock: .continuous)
-    }
-  }
 }

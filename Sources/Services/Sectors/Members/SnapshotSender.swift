@@ -6,6 +6,7 @@ internal import GRPCCore
 package import Raft
 package import SectorStore
 internal import SwiftProtobuf
+private import Synchronization
 package import Transport
 internal import Trust
 
@@ -53,10 +54,12 @@ package enum SnapshotSender {
       index: snapshot.index, term: snapshot.term, incarnation: incarnation)
     let connection = try await self.dial(peer, dialer)
     let watch = StalledClientDetector()
+    let hasStalled: Atomic<Bool> = Atomic(false)
     try await withThrowingTaskGroup(of: Void.self) { tasks in
       tasks.addTask { await connection.run() }
-      tasks.addTask {
+      tasks.addTask { @Sendable in
         try await watch.waitUntilIdle(stallTimeout)
+        hasStalled.store(true, ordering: .releasing)
         connection.close()
       }
       defer {
@@ -65,13 +68,12 @@ package enum SnapshotSender {
       }
       do {
         try await connection.onEventLoop {
-          try await self.send(snapshot, header, store, over: connection, heal) { present in
-            watch.noteActivity()
-            progress(present)
+          try await watch.waiting {
+            try await self.send(snapshot, header, store, over: connection, watch, heal, progress)
           }
         }
       } catch {
-        guard !Task.isCancelled, watch.isIdle(stallTimeout) else { throw error }
+        guard !Task.isCancelled, hasStalled.load(ordering: .acquiring) else { throw error }
         throw StatusDetails(code: .deadlineExceeded, message: "The member acknowledges nothing.")
       }
     }
@@ -93,7 +95,8 @@ package enum SnapshotSender {
   /// Sends the snapshot over an open connection, on its event loop.
   private static func send(
     _ snapshot: StoreSnapshot, _ header: SnapshotHeader, _ store: SectorStore, over connection: NodeConnection,
-    _ heal: @escaping @Sendable (DamagePlace) async -> Bool, _ progress: @escaping @Sendable (SnapshotProgress) -> Void
+    _ watch: StalledClientDetector, _ heal: @escaping @Sendable (DamagePlace) async -> Bool,
+    _ progress: @escaping @Sendable (SnapshotProgress) -> Void
   ) async throws {
     let flow = SnapshotFlowControl()
     let differences = DifferenceAnswers(snapshot, of: store, flow, heal: heal)
@@ -107,10 +110,11 @@ package enum SnapshotSender {
           })
         let start = try await flow.waitForResumePosition()
         if flow.isByDifferences { return try await differences.write(to: writer) }
-        try await self.write(snapshot, after: start, store, flow, heal, to: writer)
+        try await self.write(snapshot, after: start, store, flow, watch, heal, to: writer)
       } onResponse: { response in
         for try await message in response.messages {
           progress(try flow.receive(message))
+          watch.noteActivity()
           try await differences.receive(message)
         }
       }
@@ -128,13 +132,14 @@ package enum SnapshotSender {
 
   private static func write(
     _ snapshot: StoreSnapshot, after start: SnapshotCursor?, _ store: SectorStore, _ flow: SnapshotFlowControl,
-    _ heal: @escaping @Sendable (DamagePlace) async -> Bool, to writer: RPCWriter<Blocktree_V1_InstallRequest>
+    _ watch: StalledClientDetector, _ heal: @escaping @Sendable (DamagePlace) async -> Bool,
+    to writer: RPCWriter<Blocktree_V1_InstallRequest>
   ) async throws {
-    var page = try await self.readPage(snapshot, store, flow, heal, after: start)
+    var page = try await self.readPage(snapshot, store, flow, watch, heal, after: start)
     while true {
       let next = page.next
       // Read the next page from disk while this one is sent.
-      async let following = next == nil ? nil : self.readPage(snapshot, store, flow, heal, after: next)
+      async let following = next == nil ? nil : self.readPage(snapshot, store, flow, watch, heal, after: next)
       var requests = SnapshotInstallRequestBuilder(page.items)
       while let request = requests.next() {
         try await flow.waitToSend(request.items.count, isLast: next == nil && requests.isAtEnd)
@@ -148,13 +153,15 @@ package enum SnapshotSender {
 
   private static func readPage(
     _ snapshot: StoreSnapshot, _ store: SectorStore, _ flow: SnapshotFlowControl,
-    _ heal: @escaping @Sendable (DamagePlace) async -> Bool, after cursor: SnapshotCursor?
+    _ watch: StalledClientDetector, _ heal: @escaping @Sendable (DamagePlace) async -> Bool,
+    after cursor: SnapshotCursor?
   ) async throws(StoreError) -> Page {
     do throws(StoreError) {
       return try await ReadHealing.readHealing(heal) { (lostGroups) throws(StoreError) in
         try await store.runOnReaderThread { () throws(StoreError) in
-          let (items, next) = try snapshot.items(
-            after: cursor, byteCountMax: SnapshotLimits.diskBatchByteCount, lostGroups: lostGroups)
+          let (items, next) = try watch.working { () throws(StoreError) in
+            try snapshot.items(after: cursor, byteCountMax: SnapshotLimits.diskBatchByteCount, lostGroups: lostGroups)
+          }
           return Page(items: items.map { $0.encoded() }, next: next)
         }
       }
