@@ -139,8 +139,9 @@ package.targets += folder(
     module(
       "BlocktreeClient",
       [
-        "BlocktreeSchema", "Inodes", "JSONSyntax", "Links", "Resolver", "Routes", "SnapshotItems", "Support", "Traces",
-        "Transport", "Trust", .crypto, .cryptoExtras, .grpcCore, .grpcProtobuf, .nioCore, .nioPosix, .protobuf,
+        "BlocktreeSchema", "CLinux", "Inodes", "JSONSyntax", "Links", "Resolver", "Routes", "SnapshotItems", "Support",
+        "Traces", "Transport", "Trust", .crypto, .cryptoExtras, .grpcCore, .grpcProtobuf, .nioCore, .nioPosix,
+        .protobuf,
       ]),
   ])
 
@@ -178,7 +179,7 @@ package.targets += folder(
       "btnode",
       [
         "BlocktreeClient", "BlocktreeSchema", "CommandParsing", "FUSE", "Mount", "Node", "Signals", "Support",
-        "Transport", "Trust", .argumentParser, .logging, .nioPosix, .protobuf,
+        "Transport", "Trees", "Trust", .argumentParser, .logging, .nioPosix, .protobuf,
       ]),
     program(
       "btrpc",

@@ -5,6 +5,7 @@ internal import BlocktreeClient
 internal import Foundation
 internal import Node
 internal import Transport
+internal import Trees
 internal import Trust
 
 struct Restore: AsyncParsableCommand {
@@ -28,6 +29,8 @@ struct Restore: AsyncParsableCommand {
 
       If the only node's store is too damaged to start, name that store with --from. The command copies its intact \
       files into a new store, and names the lost ones. It keeps the damaged store, so the disk needs room for both.
+
+      If the command is interrupted, repeat it with the same backup. It keeps the data that it has already copied.
 
       DETAILS:
       The owner's old profile keeps working if it is beside the root key, or if you name it with --profile. Otherwise \
@@ -164,8 +167,12 @@ struct Restore: AsyncParsableCommand {
     restoration.skipsDamage = self.skipsDamage
     restoration.keyDirectories = self.keyDirectories
     restoration.setsStoreAside = self.setAside
+    let progress: ProgressLine? = .forWork()
+    defer { progress?.finish() }
+    restoration.progress = progress
     let source: RestoreSource = try self.from.map(RestoreSource.init(path:)) ?? .backup(self.backup ?? "")
     let report: RestoreReport = RestoreReport(result: try await restoration.run(from: source), directory: directory)
+    progress?.finish()
     report.printOutcome()
     let unit: SystemdUnit? = SystemdUnit.isAvailable ? SystemdUnit(of: directory.path) : nil
     var profile: OwnerProfileInstaller.LocationWithAdvice? = report.result.recreatedOwner.map { _ in

@@ -78,7 +78,6 @@ struct Run: AsyncParsableCommand {
   var logBytesBeforeCheckpoint: String?
 
   func run() async throws {
-    OpenFileLimit.raise()
     let directory = NodeDirectory(self.directoryOption.directory)
     let configuration = try await withUsageErrors(self.givenOptionsBySetting) {
       try NodeConfiguration(

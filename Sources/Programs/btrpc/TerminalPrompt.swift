@@ -24,12 +24,12 @@ enum TerminalPrompt {
     while self.isAsking.exchange(true, ordering: .acquiring) { try await Task.sleep(for: self.pollInterval) }
     defer { self.isAsking.store(false, ordering: .releasing) }
     CommandOutput.flushQuietly()
-    CommandOutput.writeError(Terminal.escaped(question) + " ")
+    Terminal.writeError(Terminal.escaped(question) + " ")
     // Ctrl-C cancels the task, which would not end a blocking read.
     var input: pollfd = pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)
     while poll(&input, 1, 0) <= 0 { try await Task.sleep(for: self.pollInterval) }
     let answer: String? = try await LocalFile.onThread { try BoundedInput.readLine(STDIN_FILENO) }
-    if answer == nil { CommandOutput.writeError("\n") }
+    if answer == nil { Terminal.writeError("\n") }
     return answer?.lowercased().filter { !$0.isWhitespace }
   }
 }

@@ -35,6 +35,10 @@ package enum NodeError: Error, Sendable {
   case setting(String, expected: String)
   /// The store could not be opened.
   case store(String, StoreError)
+  /// The system allows fewer open files than the store needs.
+  case openFileLimit(needed: UInt64, allowed: UInt64)
+  /// The node has no store yet, but this folder has a part of it.
+  case unfinishedRestore(String)
   /// The store failed while it ran, and the node stopped.
   case storeFailed(String)
   /// Damage was found in the store while the node ran, and the node stopped. Names the damaged part.
@@ -93,6 +97,11 @@ extension NodeError: CustomStringConvertible {
       "\(path) has format \(found); this release only knows formats up to \(supported); use a newer release"
     case .store(let path, .notAStore): "\(path) is not a store; \(Self.damageAdvice(for: path))"
     case .store(let path, .noSpace): "\(path) cannot be opened, as its disk is full; make room on it"
+    case .openFileLimit(let needed, let allowed):
+      "the store needs \(needed) open files, but the limit is \(allowed); \(Self.openFileAdvice)"
+    case .store(let path, .io(.failed(_, EMFILE))): "\(path) needs more open files than allowed; \(Self.openFileAdvice)"
+    case .unfinishedRestore(let path):
+      "\(path) is an unfinished restore; repeat 'btnode restore' to continue it, or delete that folder"
     case .store(let path, .io(.failed(_, let code))):
       "\(path) cannot be opened: \(String(cString: strerror(code)))"
     case .store(let path, .io(.notFound)):
@@ -121,6 +130,8 @@ extension NodeError: CustomStringConvertible {
     case .system(let call, let path, _, let text): "\(path): \(call): \(text)"
     }
   }
+
+  private static let openFileAdvice: String = "raise the hard limit, with 'ulimit -Hn' as root or systemd's LimitNOFILE"
 
   private static func damageAdvice(for store: String) -> String {
     "keep the store, and start the other members; if there are none, salvage it: btnode restore --dir "

@@ -59,6 +59,9 @@ struct BackupCheckTests {
     try await store.location.remove(missing)
     let damage = try await store.checkAndQuarantine(piecesPerPassMax: 50)
     #expect(damage.backups == ["a"] && damage.pieces == [missing])
+    // The data of a backup that was just restored is not read again.
+    #expect(try await store.checkAndQuarantine(except: store.backup("a"), piecesPerPassMax: 50).pieces == [])
+    #expect(try await store.checkAndQuarantine(except: store.backup("b"), piecesPerPassMax: 50).backups == ["a"])
     #expect(try await store.remove(["a"], piecesPerPassMax: 50).pieceCount == 4)
     #expect(try await store.checkAndQuarantine().backups.isEmpty)
   }

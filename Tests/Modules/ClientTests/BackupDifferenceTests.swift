@@ -77,6 +77,8 @@ struct BackupDifferenceTests {
     #expect(try await store.export(backup, toFile: "\(scratch.path)/saved") == backup.summary)
     trailer.outlineSha256[0] ^= 1
     let wrong = try StoredBackup(header, backup.listPieces, trailer)
-    await #expect(throws: BlocktreeError.self) { try await store.readItems(wrong) { _ in } }
+    for adds in [true, false] {
+      await #expect(throws: BlocktreeError.self) { try await store.readItems(wrong, addsItemDigest: adds) { _ in } }
+    }
   }
 }

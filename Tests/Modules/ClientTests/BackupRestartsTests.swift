@@ -23,6 +23,9 @@ struct BackupRestartsTests {
     check(lost, hasBegun: false, false)
     check(busy, hasBegun: false, after: .seconds(30), true)
     check(busy, hasBegun: false, after: .seconds(60), false)
+    restarts.noteStored(byteCount: 1 << 20)
     check(lost, hasBegun: true, false)
+    restarts.noteStored(byteCount: 1 << 30)
+    check(lost, hasBegun: true, true)
   }
 }

@@ -3,6 +3,7 @@
 import BlocktreeClient
 import Testing
 
+@testable import Trees
 @testable import btrpc
 
 @Suite("Texts for a terminal")

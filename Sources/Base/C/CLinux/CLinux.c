@@ -2,11 +2,16 @@
 #define _GNU_SOURCE
 #include "CLinux.h"
 
+#include <fcntl.h>
 #include <sched.h>
 #include <signal.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
+#include <sys/statfs.h>
+#include <sys/utsname.h>
+#include <unistd.h>
 
 int blocktree_adopt_orphans(void) { return prctl(PR_SET_CHILD_SUBREAPER, 1UL, 0UL, 0UL, 0UL); }
 
@@ -43,3 +48,31 @@ int blocktree_handle_signal(int number, void (*handler)(int, void *, void *)) {
 int blocktree_is_from_kernel(const void *info) { return ((const siginfo_t *)info)->si_code > 0; }
 
 int blocktree_open_memory_file(void) { return memfd_create("blocktree", MFD_CLOEXEC); }
+
+int blocktree_can_sync_filesystem(int folder) {
+  /* Before Linux 5.8, syncfs does not report failed writes. */
+  struct utsname system;
+  int major, minor;
+  if (uname(&system) != 0 || sscanf(system.release, "%d.%d", &major, &minor) != 2) return 0;
+  if (major < 5 || (major == 5 && minor < 8)) return 0;
+  struct statfs filesystem;
+  if (fstatfs(folder, &filesystem) != 0) return 0;
+  /* With FUSE and some network filesystems, syncfs succeeds without reaching the disk. */
+  switch ((unsigned)filesystem.f_type) {
+    case 0xEF53:     /* ext4 */
+    case 0x58465342: /* XFS */
+    case 0x9123683E: /* btrfs */
+    case 0x2011BAB0: /* exFAT */
+    case 0x4D44:     /* FAT */
+      return 1;
+    default:
+      return 0;
+  }
+}
+
+int blocktree_sync_filesystem(int folder) {
+  /* On filesystems without a journal, only fsync flushes the disk's cache after the last write. */
+  return syncfs(folder) == 0 ? fsync(folder) : -1;
+}
+
+void blocktree_start_writing(int file) { sync_file_range(file, 0, 0, SYNC_FILE_RANGE_WRITE); }

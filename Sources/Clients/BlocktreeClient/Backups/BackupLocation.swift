@@ -35,6 +35,14 @@ package protocol BackupLocation: Sendable {
   /// Writes a whole file like ``write(_:to:)``, unless it exists. Then another program may have locked it already.
   func writeIfMissing(_ bytes: [UInt8], to file: String) async throws
 
+  /// Writes a whole file like ``write(_:to:)``, but may wait for others to sync them together. Until the batch ends,
+  /// only ``describe(_:)`` and ``readWhole(_:limit:)`` need to see the file.
+  func writeInBatch(_ bytes: [UInt8], to file: String) async throws
+
+  /// No other call may run meanwhile.
+  func endBatchIfFull() async throws
+
+  /// Also ends the batch.
   func makeWritesDurable() async throws
 
   /// Removes a file. Does nothing if the file does not exist.
@@ -58,4 +66,9 @@ package protocol BackupLocation: Sendable {
   /// The domain and generation of the cluster that stores this location; nil for a local folder. The location need not
   /// exist yet.
   func storingCluster() async throws -> (domain: String, generation: UInt64)?
+}
+
+extension BackupLocation {
+  package func writeInBatch(_ bytes: [UInt8], to file: String) async throws { try await self.write(bytes, to: file) }
+  package func endBatchIfFull() async throws {}
 }

@@ -56,12 +56,22 @@ package struct StoredBackupReader: Sendable {
   package let backup: StoredBackup
   private var remainingPieceLists: ArraySlice<BackupPiece>
   private var remainingPieces: ArraySlice<BackupPiece> = []
-  private(set) var itemValidator = BackupItemValidator()
+  private(set) var itemValidator: BackupItemValidator
   private var hasBegun = false
+  /// The bytes of the remaining pieces whose items were skipped.
+  private(set) var skippedByteCount: Int = 0
 
-  package init(_ backup: StoredBackup) {
+  /// - Parameter addsItemDigest: whether to compute the digest of the whole items, even if the backup has none.
+  package init(_ backup: StoredBackup, addsItemDigest: Bool = false) {
     self.backup = backup
+    self.itemValidator = BackupItemValidator(hashesBlocks: addsItemDigest || !backup.hasOnlyOutlineDigest)
     self.remainingPieceLists = backup.listPieces[...]
+  }
+
+  /// Takes the next item from a caller that already has it. Call it before the first piece.
+  mutating func skip(_ item: [UInt8]) throws(BackupFault) {
+    try self.itemValidator.checkOrderAndCount(item)
+    self.skippedByteCount += MemoryLayout<UInt32>.size + item.count
   }
 
   /// The piece to read next; nil at the end, when the whole backup is verified.
@@ -69,6 +79,9 @@ package struct StoredBackupReader: Sendable {
     if !self.hasBegun {
       try self.itemValidator.begin(self.backup.header)
       self.hasBegun = true
+    }
+    while let piece = self.remainingPieces.first, piece.byteCount <= self.skippedByteCount {
+      self.skippedByteCount -= self.remainingPieces.removeFirst().byteCount
     }
     if let piece = self.remainingPieces.first ?? self.remainingPieceLists.first { return piece }
     if self.itemValidator.trailer == nil { try self.itemValidator.end(self.backup.trailer) }
@@ -83,7 +96,10 @@ package struct StoredBackupReader: Sendable {
       self.remainingPieces = try BackupPieceListBuilder.pieces(bytes)[...]
       return []
     }
-    guard let items = BackupPiece.items(bytes) else { throw BackupFault.itemMalformed }
+    let skipped: Int = exchange(&self.skippedByteCount, with: 0)
+    guard let items = BackupPiece.items(skipped == 0 ? bytes : Array(bytes.dropFirst(skipped))) else {
+      throw BackupFault.itemMalformed
+    }
     try self.itemValidator.receive(items: items)
     return items
   }

@@ -57,7 +57,7 @@ actor BackupSink {
     self.cache = try await BackupRangeCache(at: location, domain: domain, generation: header.generation)
     let isLocal = try await location.storingCluster() == nil
     // Below this level, a change means reading the skipped pieces from the store, which is too slow over a network.
-    var isWorthSkipping = isLocal || header.formatLevel >= BackupFormat.outlineFormatLevel
+    var isWorthSkipping = isLocal || header.formatLevel >= BackupPiece.outlineFormatLevel
     if !isWorthSkipping { isWorthSkipping = try await self.hasBackupOfSameState(as: header) }
     self.skipsRanges = isWorthSkipping && !self.isRepairing
   }
@@ -123,7 +123,10 @@ actor BackupSink {
   /// Writes pieces that were needed.
   func write(_ pieces: [(BackupPiece, [UInt8])]) async throws {
     let location = self.store.location
-    _ = try await Self.mapConcurrently(pieces) { try await location.write($1, to: StoredBackup.relativePath(of: $0)) }
+    _ = try await Self.mapConcurrently(pieces) {
+      try await location.writeInBatch($1, to: StoredBackup.relativePath(of: $0))
+    }
+    try await location.endBatchIfFull()
     self.newByteCount += pieces.reduce(0) { $0 + UInt64($1.0.byteCount) }
   }
 

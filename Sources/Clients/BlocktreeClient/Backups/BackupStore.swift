@@ -180,7 +180,7 @@ package struct BackupStore: Sendable {
     try await BackupHealing(self, suspects: suspects).prepare()
     var counts: (processed: UInt64, written: UInt64) = (0, 0)
     var backup: StoredBackup = try await self.receive(from: cluster, isRepairing: false, &counts, progress)
-    if backup.hasOnlyOutlineDigest, backup.header.formatLevel < BackupFormat.outlineFormatLevel {
+    if backup.hasOnlyOutlineDigest, backup.header.formatLevel < BackupPiece.outlineFormatLevel {
       do {
         backup = try await self.addingItemDigest(to: backup)
       } catch let error as BlocktreeError where error.isBackupDamage {
@@ -209,9 +209,14 @@ package struct BackupStore: Sendable {
       let former: UInt64 = counts.processed
       let sink: BackupSink = BackupSink(self, isRepairing: isRepairing) { progress?(former + $0) }
       var backup: StoredBackup?
-      do { backup = try await cluster.backup(to: sink) } catch let error as BlocktreeError {
+      do { backup = try await cluster.backup(to: sink) } catch {
+        // Keep the last batch for the next attempt, which writes it again if this fails.
+        try? await self.location.makeWritesDurable()
         let hasBegun: Bool = await sink.byteCount > 0
-        guard restarts.allowsRestart(after: error, hasBegun: hasBegun, now: .now) else { throw error }
+        restarts.noteStored(byteCount: await sink.newByteCount)
+        guard let failure = error as? BlocktreeError,
+          restarts.allowsRestart(after: failure, hasBegun: hasBegun, now: .now)
+        else { throw error }
       }
       counts.processed += await sink.byteCount
       counts.written += await sink.newByteCount
@@ -305,11 +310,11 @@ package struct BackupStore: Sendable {
 
   /// Reads a backup from start to end, and verifies all of it.
   ///
-  /// - Returns: the backup with the digest of its whole items.
+  /// - Returns: the backup. With `addsItemDigest`, it always has the digest of its whole items.
   package func readItems(
-    _ backup: StoredBackup, _ body: (_ items: [[UInt8]]) async throws -> Void
+    _ backup: StoredBackup, addsItemDigest: Bool = true, _ body: (_ items: [[UInt8]]) async throws -> Void
   ) async throws -> StoredBackup {
-    var reading = StoredBackupReader(backup)
+    var reading = StoredBackupReader(backup, addsItemDigest: addsItemDigest)
     do {
       while let piece = try reading.pieceToRead() {
         let items = try reading.receivePieceReturningItems(try await self.readVerifiedBytes(piece))
@@ -418,17 +423,17 @@ package struct BackupStore: Sendable {
   /// Reads each piece of each backup once, and moves damaged ones away. If the cluster still has their data, the next
   /// backup writes them again, which repairs all backups that need them. Call this inside ``withLock(_:)``.
   ///
-  /// - Parameter isReadOnly: whether to leave damaged pieces in place.
+  /// - Parameters:
+  ///   - isReadOnly: whether to leave damaged pieces in place.
+  ///   - verified: a backup that the caller has just read completely. Its data is not read again.
   package func checkAndQuarantine(
-    isReadOnly: Bool = false, piecesPerPassMax: Int = Self.piecesPerPassMax,
-    progress: (@Sendable (UInt64) -> Void)? = nil
+    isReadOnly: Bool = false, except verified: StoredBackup? = nil, piecesPerPassMax: Int = Self.piecesPerPassMax,
+    progress: (any WorkProgress)? = nil
   ) async throws -> Damage {
     var damage = Damage()
-    var byteCount: UInt64 = 0
     func check(_ piece: BackupPiece) async throws -> Bool {
       let isSound = try await isReadOnly ? self.isIntact(piece) : self.verifyOrQuarantine(piece)
-      byteCount += UInt64(piece.byteCount)
-      progress?(byteCount)
+      progress?.add(UInt64(piece.byteCount))
       if isSound { return true }
       damage.pieces.append(StoredBackup.relativePath(of: piece))
       await self.notes.record(piece.digest)
@@ -437,10 +442,22 @@ package struct BackupStore: Sendable {
     let backups = try await self.listBackups()
     var lists: Set<BackupPiece> = []
     for case .success(let backup) in backups.map(\.backup) { lists.formUnion(backup.listPieces) }
+    let verifiedLists: [BackupPiece] = verified?.listPieces ?? []
+    let passes: [Range<Int>] = try await self.passes(pieceCountMax: piecesPerPassMax)
+    lists.subtract(verifiedLists)
+    if let progress, !lists.isEmpty {
+      var total: Int = lists.reduce(0) { $0 + $1.byteCount }
+      for pass in passes {
+        total += try await self.pieces(inIntactOf: Array(lists), pass)
+          .subtracting(self.pieces(inIntactOf: verifiedLists, pass)).reduce(0) { $0 + $1.byteCount }
+      }
+      progress.begin("checking the other data", total: UInt64(total))
+    }
     for list in lists where try await !check(list) { lists.remove(list) }
-    var wholeLists = lists
-    for pass in try await self.passes(pieceCountMax: piecesPerPassMax) {
+    var wholeLists = lists.union(verifiedLists)
+    for pass in passes where !lists.isEmpty {
       var known: [Digest32: Bool] = [:]
+      for piece in try await self.pieces(inIntactOf: verifiedLists, pass) { known[piece.digest] = true }
       for list in lists {
         let pieces: [BackupPiece]
         do { pieces = try await self.pieces(in: list) } catch let error as BlocktreeError
@@ -462,6 +479,17 @@ package struct BackupStore: Sendable {
     damage.backups = backups.filter { (try? $0.backup.get())?.listPieces.allSatisfy(wholeLists.contains) != true }
       .map(\.id)
     return damage
+  }
+
+  /// The pieces of a pass that these lists name. Leaves out damaged lists.
+  private func pieces(inIntactOf lists: [BackupPiece], _ pass: Range<Int>) async throws -> Set<BackupPiece> {
+    var pieces: Set<BackupPiece> = []
+    for list in lists {
+      do {
+        pieces.formUnion(try await self.pieces(in: list).filter { $0.digest.isIn(pass) })
+      } catch let error as BlocktreeError where error.isBackupDamage {}
+    }
+    return pieces
   }
 
   private func isIntact(_ piece: BackupPiece) async throws -> Bool {

@@ -24,7 +24,8 @@ extension ClusterClient {
       // This stream holds at most two answers, because the process waits for them before it offers more pieces.
       let (answers, answer) = AsyncStream.makeStream(of: [Bool].self)
       return try await connection.backups.backupPieces(options: options) { requests in
-        try await requests.write(.with { ($0.comparesRanges, $0.acceptsEarlyOffers) = (true, true) })
+        try await requests.write(
+          .with { ($0.comparesRanges, $0.acceptsEarlyOffers, $0.acceptsOutlineDigest) = (true, true, true) })
         for await wanted in answers { try await requests.write(.with { $0.wanted = wanted }) }
       } onResponse: { response in
         defer { answer.finish() }
@@ -123,6 +124,7 @@ private struct PieceAssembler {
     guard let piece = self.wanted.first, !data.isEmpty, self.partialPiece.count + data.count <= piece.byteCount else {
       throw BlocktreeError.malformedAnswer("data")
     }
+    self.partialPiece.reserveCapacity(piece.byteCount)
     self.partialPiece.append(contentsOf: data)
     if self.partialPiece.count < piece.byteCount { return nil }
     guard piece.matches(self.partialPiece) else { throw BlocktreeError.malformedAnswer("data") }

@@ -10,12 +10,21 @@ package final class LocalBackupLocation: BackupLocation {
   package let storePath: String
   /// Folders with names that may not be durable yet.
   private let unsyncedFolders = Mutex(Set<String>())
+  /// Nil until the first write in a batch, and on filesystems that must sync each file.
+  private let batch: Mutex<(files: FileBatch, filesystem: FilesystemSync)?> = Mutex(nil)
 
   private static let partialSuffix = ".partial"
+  /// Syncing a whole filesystem also waits for other programs' writes, so it pays only for more folders than this.
+  private static let separateSyncsMax: Int = 8
 
   package init(_ path: String) { self.storePath = path }
 
   private func path(_ file: String) -> String { file.isEmpty ? self.storePath : "\(self.storePath)/\(file)" }
+
+  /// The path at which a file can be read now.
+  private func currentPath(_ file: String) -> String {
+    self.batch.withLock { $0 }?.files.temporaryPath(of: self.path(file)) ?? self.path(file)
+  }
 
   package func asFile() async throws -> (folder: any BackupLocation, name: String, byteCount: UInt64)? {
     let path = self.storePath
@@ -36,7 +45,7 @@ package final class LocalBackupLocation: BackupLocation {
   }
 
   package func describe(_ file: String) async throws -> (byteCount: UInt64, modified: Timestamp)? {
-    let path = self.path(file)
+    let path = self.currentPath(file)
     guard let found = try await Self.unlessMissing({ try LocalFile.describe(path) }) else { return nil }
     // The caller relies on this file, but an interrupted run may not have made its name or its folder's name durable.
     let folder = LocalFile.split(path).directory
@@ -45,7 +54,7 @@ package final class LocalBackupLocation: BackupLocation {
   }
 
   package func readWhole(_ file: String, limit: Int) async throws -> [UInt8]? {
-    let path = self.path(file)
+    let path = self.currentPath(file)
     return try await Self.unlessMissing {
       guard let bytes = try LocalFile.readWholeIfSmall(path, limit: limit) else {
         throw BlocktreeError.backupDamaged(path, .trailingBytes, at: UInt64(limit))
@@ -86,12 +95,35 @@ package final class LocalBackupLocation: BackupLocation {
     try await self.write(bytes, to: self.path(file), replaces: false)
   }
 
-  private func write(_ bytes: [UInt8], to path: String, replaces: Bool) async throws {
+  package func writeInBatch(_ bytes: [UInt8], to file: String) async throws {
+    try await self.write(bytes, to: self.path(file), replaces: true, isInBatch: true)
+  }
+
+  package func endBatchIfFull() async throws {
+    guard let files = self.batch.withLock({ $0 })?.files, files.isFull else { return }
+    try await LocalFile.onThread { try files.finish() }
+  }
+
+  /// Nil if the files of this folder must be synced one by one.
+  private func batch(for folder: String) throws -> FileBatch? {
+    try self.batch.withLock { batch in
+      if batch == nil, let filesystem = try FilesystemSync(of: folder) {
+        batch = (FileBatch { try filesystem.run() }, filesystem)
+      }
+      return batch?.filesystem.covers(folder) == true ? batch?.files : nil
+    }
+  }
+
+  private func write(_ bytes: [UInt8], to path: String, replaces: Bool, isInBatch: Bool = false) async throws {
     let (folder, _) = LocalFile.split(path)
     // Two programs may add a missing file at the same time, so each needs its own partial file.
     let partial = (replaces ? path : "\(path).\(UInt64.random(in: .min ... .max))") + Self.partialSuffix
     let made = try await LocalFile.onThread {
       let made = try Self.makeFolder(folder)
+      if isInBatch, let batch = try self.batch(for: folder) {
+        try batch.add(bytes, as: path, through: partial)
+        return made
+      }
       do {
         try LocalFile.Durable.write(bytes, to: path, through: partial, replaces: replaces, syncsName: false)
       } catch  where !replaces {
@@ -127,7 +159,11 @@ package final class LocalBackupLocation: BackupLocation {
   package func makeWritesDurable() async throws {
     let folders = self.unsyncedFolders.withLock { exchange(&$0, with: []) }
     try await LocalFile.onThread {
-      for folder in folders {
+      try self.batch.withLock { $0.take() }?.files.finish()
+      let filesystem: FilesystemSync? =
+        folders.count > Self.separateSyncsMax ? try FilesystemSync(of: self.storePath) : nil
+      try filesystem?.run()
+      for folder in folders where filesystem?.covers(folder) != true {
         do throws(BlocktreeError) { try LocalFile.Durable.synchronize(directory: folder) } catch {
           // Some filesystems do not support `fsync` for folders, and do not need it.
           guard error.metadata["errno"] == "\(EINVAL)" else { throw error }

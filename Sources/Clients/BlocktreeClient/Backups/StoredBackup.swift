@@ -14,7 +14,7 @@ package struct StoredBackup: Sendable {
   package let listPieces: [BackupPiece]
   let trailer: Blocktree_V1_BackupTrailer
   package let summary: BackupSummary
-  /// Whether the process has skipped ranges, and so could not compute the digest of the whole items.
+  /// Whether only the digests of the pieces, and the blocks' checksums, cover the bytes of blocks.
   var hasOnlyOutlineDigest: Bool { !self.trailer.outlineSha256.isEmpty }
 
   /// The folder that contains the pieces.

@@ -17,8 +17,6 @@ enum BackupFormat {
   static let storeFileVersion: UInt32 = 2
   /// Version of a file in a backup store whose trailer has only the digest of the items' outlines.
   static let outlineFileVersion: UInt32 = 3
-  /// The format level of a cluster from which no release that can restore it needs the digest of whole items.
-  static let outlineFormatLevel: UInt32 = 3
   /// The maximum number of bytes in one message.
   static let messageByteCountMax = 256 << 10
 
@@ -224,6 +222,7 @@ package final class BackupFileReader {
   private var offset: UInt64 = 0
   /// Set only for a file in a backup store.
   private var separatePiecesReader: StoredBackupReader?
+  private var progress: (any WorkProgress)?
 
   /// Describes the source of the backup.
   package private(set) var header: Blocktree_V1_BackupHeader
@@ -273,6 +272,32 @@ package final class BackupFileReader {
 
   private static func wrongFileError(_ path: String, _ problem: String) -> BlocktreeError {
     BlocktreeError(code: .failedPrecondition, reason: .localFile, message: "\(path) \(problem)")
+  }
+
+  /// The size of the whole backup; nil for a pipe.
+  package var byteCount: UInt64? {
+    guard let backup = self.storedBackup else {
+      return (try? LocalFile.describe(self.descriptor, self.path)).flatMap { $0.kind == .file ? $0.size : nil }
+    }
+    let lists: UInt64 = backup.listPieces.reduce(0) { $0 + UInt64($1.byteCount) }
+    return lists &+ backup.summary.itemByteCount &+ 4 &* backup.summary.itemCount
+  }
+
+  /// Begins a step, and counts all further reads in it.
+  package func report(to progress: (any WorkProgress)?, as step: String) {
+    self.progress = progress
+    let skipped: UInt64 = UInt64(self.separatePiecesReader?.skippedByteCount ?? 0)
+    progress?.begin(step, total: self.byteCount.map { $0 - min(skipped, $0) })
+  }
+
+  /// False for a complete file, whose checksums need all bytes.
+  package var canSkipItems: Bool { self.separatePiecesReader != nil }
+
+  /// Takes the next item from a caller that already has it. Call it before ``next()``, which verifies it at the end.
+  package func skip(_ item: [UInt8]) throws {
+    do { try self.separatePiecesReader?.skip(item) } catch {
+      throw BlocktreeError.backupDamaged(self.path, error, at: 0)
+    }
   }
 
   /// The next encoded items, possibly none; nil at the end. Do not use any items before nil was returned: only then is
@@ -326,7 +351,9 @@ package final class BackupFileReader {
   /// Reads a file of the store; nil if it is missing or too large, or the disk cannot read it.
   func readPieceFile(_ file: String) throws -> [UInt8]? {
     do {
-      return try LocalFile.readWholeIfSmall("\(self.folder)/\(file)", limit: BackupPiece.byteCountMax)
+      let bytes: [UInt8]? = try LocalFile.readWholeIfSmall("\(self.folder)/\(file)", limit: BackupPiece.byteCountMax)
+      self.progress?.add(UInt64(bytes?.count ?? 0))
+      return bytes
     } catch let error as BlocktreeError where error.code == .notFound || error.isBackupDamage {
       return nil
     }
@@ -350,6 +377,7 @@ package final class BackupFileReader {
       if piece.isEmpty { break }
       bytes.append(contentsOf: piece)
       self.offset += UInt64(piece.count)
+      self.progress?.add(UInt64(piece.count))
     }
     return bytes
   }

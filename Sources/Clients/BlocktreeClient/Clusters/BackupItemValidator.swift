@@ -53,12 +53,12 @@ public enum BackupFault: String, Error, Hashable, Sendable {
 /// Checksums inside items are not verified, because the checksum of the whole backup covers them.
 struct BackupItemValidator: Sendable {
   private(set) var header: Blocktree_V1_BackupHeader?
-  /// Set once the backup is complete. It always has the digest of the whole items.
+  /// Set once the backup is complete. With `hashesBlocks`, it always has the digest of the whole items.
   private(set) var trailer: Blocktree_V1_BackupTrailer?
   private(set) var totalItemByteCount: UInt64 = 0
   private var itemCount: UInt64 = 0
   private var receivedCounts = SnapshotCounts()
-  private var digest = RunningDigest()
+  private var digest: RunningDigest?
   private var outlineDigest: RunningDigest = RunningDigest()
   private var assembler: ItemAssembler = ItemAssembler()
   private var lastSortKey: [UInt8] = []
@@ -67,6 +67,9 @@ struct BackupItemValidator: Sendable {
 
   static let itemsPerResponseMax = 4_096
   static let responseByteCountMax = 128 << 10
+
+  /// - Parameter hashesBlocks: false if the trailer has only the digest of the outlines, and the caller needs no other.
+  init(hashesBlocks: Bool = true) { self.digest = hashesBlocks ? RunningDigest() : nil }
 
   /// Takes a response, and returns the encoded items that it completes, in order.
   mutating func receive(_ response: Blocktree_V1_BackupResponse) throws(BackupFault) -> [[UInt8]] {
@@ -112,7 +115,7 @@ struct BackupItemValidator: Sendable {
     return items
   }
 
-  private mutating func checkOrderAndCount(_ bytes: [UInt8]) throws(BackupFault) {
+  mutating func checkOrderAndCount(_ bytes: [UInt8]) throws(BackupFault) {
     guard self.expectedCounts == nil else { throw .orderWrong }
     guard let item = EncodedItem(bytes) else { throw .itemMalformed }
     let key: [UInt8] = item.sortKey
@@ -120,7 +123,7 @@ struct BackupItemValidator: Sendable {
     self.lastSortKey = key
     if item.kind != .blocks || item.completesGroup { self.receivedCounts.countRow(item.kind) }
     if case .end(let counts) = item.head { self.expectedCounts = counts }
-    self.digest.update(bytes)
+    self.digest?.update(bytes)
     self.outlineDigest.update(BackupPiece.outline(of: bytes))
     self.itemCount += 1
     self.totalItemByteCount += UInt64(bytes.count)
@@ -137,10 +140,11 @@ struct BackupItemValidator: Sendable {
     else { throw .countsDiffer }
     var trailer = trailer
     if trailer.sha256.isEmpty, Digest32(bytes: trailer.outlineSha256) == self.outlineDigest.digest {
-      // The process has not read all blocks. The digests of the pieces cover their bytes.
-      (trailer.sha256, trailer.outlineSha256) = (Data(self.digest.digest.bytes), Data())
+      // The digests of the pieces cover the bytes of blocks.
+      if let whole = self.digest?.digest { (trailer.sha256, trailer.outlineSha256) = (Data(whole.bytes), Data()) }
+    } else {
+      guard let whole = self.digest?.digest, Digest32(bytes: trailer.sha256) == whole else { throw .digestWrong }
     }
-    guard Digest32(bytes: trailer.sha256) == self.digest.digest else { throw .digestWrong }
     self.trailer = trailer
   }
 }

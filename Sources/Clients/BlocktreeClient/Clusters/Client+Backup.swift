@@ -56,8 +56,13 @@ extension ClusterClient {
   /// - Returns: a summary of the backup.
   /// - Throws: `BlocktreeError`: ``BlocktreeError/Reason/backupDamaged`` with the damage found.
   public static func verifyBackup(_ path: String) async throws -> BackupSummary {
+    try await self.verifyBackup(path, progress: nil)
+  }
+
+  package static func verifyBackup(_ path: String, progress: (any WorkProgress)?) async throws -> BackupSummary {
     try await LocalFile.onThread {
       let reader = try BackupFileReader(path)
+      reader.report(to: progress, as: "verifying")
       while try reader.next() != nil {}
       guard let summary = reader.summaryAtEnd else { throw BlocktreeError.backupDamaged(path, .truncated, at: 0) }
       return summary

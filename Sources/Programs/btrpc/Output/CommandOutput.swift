@@ -47,29 +47,6 @@ enum CommandOutput {
 
   /// Prints a line on standard error.
   static func printError(_ line: String) {
-    self.writeError(line + "\n")
+    Terminal.writeError(line + "\n")
   }
-
-  static func writeError(_ text: String) {
-    let bytes = Array(text.utf8)
-    // A failure cannot be reported anywhere.
-    _ = Glibc.write(STDERR_FILENO, bytes, bytes.count)
-  }
-}
-
-/// The properties of this process's terminals.
-extension Terminal {
-  static var isOutputTerminal: Bool { isatty(STDOUT_FILENO) == 1 }
-  static var isErrorTerminal: Bool { isatty(STDERR_FILENO) == 1 }
-
-  /// Whether the terminal understands no escape sequences.
-  static var isDumb: Bool { getenv("TERM").map { String(cString: $0) } == "dumb" }
-
-  /// The width in columns of the terminal on standard error.
-  static var width: Int {
-    var size = winsize()
-    guard ioctl(STDERR_FILENO, UInt(TIOCGWINSZ), &size) == 0, size.ws_col > 0 else { return 80 }
-    return Int(size.ws_col)
-  }
-
 }

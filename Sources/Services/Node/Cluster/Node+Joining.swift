@@ -14,6 +14,8 @@ internal import Trust
 extension Node {
   /// Waits until the cluster makes this process a member and sends it a snapshot.
   func serveWithoutStore(_ context: NodeContext, _ storage: MemberStorage) async throws {
+    let restore: UnfinishedRestore = UnfinishedRestore(path: storage.storeLocation.restoringStorePath)
+    if restore.exists { throw NodeError.unfinishedRestore(restore.path) }
     // A store without its header is damaged, and an only member would wait forever for a new one.
     if storage.storeLocation.hasIndex, MemberListFile.listsNoOtherMember(self.directory) {
       throw NodeError.store(storage.storeLocation.path, .io(.notFound))

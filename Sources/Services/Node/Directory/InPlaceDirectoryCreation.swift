@@ -7,7 +7,7 @@ internal import Support
 /// to another user, or the path is a symbolic link.
 enum InPlaceDirectoryCreation {
   /// The directory for new content until it is complete.
-  private static let temporaryName = ".incomplete"
+  static let temporaryName = ".incomplete"
   /// The directory counts as a node or a store only when these exist, so they are moved last.
   private static let namesMovedLast = ["node.json", "store"]
 
@@ -64,10 +64,10 @@ enum InPlaceDirectoryCreation {
 
   /// Fills the directory, completely or not at all, and makes it private.
   static func fillDirectory<Result>(
-    _ path: String, _ fill: (_ temporary: String) async throws -> Result
+    _ path: String, keeping kept: String?, _ fill: (_ temporary: String) async throws -> Result
   ) async throws -> Result {
     let temporary = "\(path)/\(self.temporaryName)"
-    let lock = try OwnerOnlyFiles.makeLockedDirectory(temporary, for: path)
+    let lock = try OwnerOnlyFiles.makeLockedDirectory(temporary, for: path, keeping: kept)
     defer { OwnerOnlyFiles.unlock(lock) }
     var moved: [String] = []
     do {
@@ -86,7 +86,7 @@ enum InPlaceDirectoryCreation {
       return result
     } catch {
       for name in moved.reversed() { OwnerOnlyFiles.removeTree("\(path)/\(name)") }
-      OwnerOnlyFiles.removeTree(temporary)
+      OwnerOnlyFiles.removeTree(temporary, keeping: kept)
       throw error
     }
   }

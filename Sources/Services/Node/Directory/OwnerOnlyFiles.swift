@@ -14,7 +14,7 @@ extension OwnerOnlyFiles {
   /// Throws unless this is a private directory of the present user.
   static func requirePrivate(directory path: String) throws(NodeError) {
     do throws(NodeError) { try Self.requirePrivate(directory: path, markers: ["node.json"]) } catch {
-      if case .missing = error { throw .notANode(path) }
+      if case .missing = error { throw UnfinishedRestore.error(forMissingNodeAt: path) }
       throw error
     }
   }
@@ -27,34 +27,49 @@ extension OwnerOnlyFiles {
   /// returned and everything is on the disk. A crash leaves a directory named `.<name>.incomplete`, which the next call
   /// removes. If `.<name>.incomplete` is something else, such as a file, this throws and leaves it alone.
   ///
-  /// - Parameter path: must not exist, or be an empty directory; its parent must exist.
+  /// - Parameters:
+  ///   - path: must not exist, or be an empty directory; its parent must exist.
+  ///   - kept: a name in the temporary directory that survives a crash or a failure, for the next call.
   static func createDirectoryAtomically<Result>(
-    _ path: String, _ fill: (_ temporary: String) async throws -> Result
+    _ path: String, keeping kept: String? = nil, _ fill: (_ temporary: String) async throws -> Result
   ) async throws -> Result {
     if let names = try Self.list(path) {
       guard InPlaceDirectoryCreation.isVacant(names) else { throw NodeError.directoryInUse(path) }
       if InPlaceDirectoryCreation.mustFillInPlace(path, names) {
-        return try await InPlaceDirectoryCreation.fillDirectory(path, fill)
+        return try await InPlaceDirectoryCreation.fillDirectory(path, keeping: kept, fill)
       }
     }
-    let (parent, name) = Self.split(path)
-    let temporary = "\(parent)/.\(name).incomplete"
-    let lock = try Self.makeLockedDirectory(temporary, for: path)
+    let temporary = Self.incompletePath(beside: path)
+    let lock = try Self.makeLockedDirectory(temporary, for: path, keeping: kept)
     defer { Self.unlock(lock) }
     let result: Result
     do { result = try await fill(temporary) } catch {
-      Self.removeTree(temporary)
+      Self.removeTree(temporary, keeping: kept)
       throw error
     }
     try Self.publish(directory: temporary, as: path)
     return result
   }
 
-  /// Makes an empty temporary directory and locks it. Returns the open directory, which holds the lock.
+  static func incompletePath(beside path: String) -> String {
+    let (parent, name) = Self.split(path)
+    return "\(parent)/.\(name).incomplete"
+  }
+
+  /// Removes a directory with its content. If it has the name `kept`, removes only the other content.
+  static func removeTree(_ path: String, keeping kept: String?) {
+    for name in (try? Self.list(path)) ?? [] where name != kept { Self.removeTree("\(path)/\(name)") }
+    rmdir(path)
+  }
+
+  /// Makes a temporary directory that is empty except for `kept`, and locks it. Returns the open directory, which holds
+  /// the lock.
   ///
   /// Its name can be guessed, and in a location like `/tmp` any user may have created something there. So an existing
   /// directory is used only if it looks exactly like one that this function makes.
-  static func makeLockedDirectory(_ temporary: String, for path: String) throws(NodeError) -> Int32 {
+  static func makeLockedDirectory(_ temporary: String, for path: String, keeping kept: String?) throws(NodeError)
+    -> Int32
+  {
     guard mkdir(temporary, 0o700) == 0 || errno == EEXIST else { throw NodeError.systemError("mkdir", temporary) }
     let lock = open(temporary, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
     guard lock >= 0 else {
@@ -63,7 +78,10 @@ extension OwnerOnlyFiles {
     do throws(NodeError) {
       if let problem = try Self.privacyProblem(of: lock, temporary) { throw .refusal(problem, temporary) }
       guard flock(lock, LOCK_EX | LOCK_NB) == 0 else { throw .beingMade(path) }
-      for name in try Self.list(temporary) ?? [] { Self.removeTree("\(temporary)/\(name)") }
+      if kept == nil, Self.exists("\(temporary)/\(UnfinishedRestore.nameInNewDirectory)") {
+        throw .unfinishedRestore(temporary)
+      }
+      for name in try Self.list(temporary) ?? [] where name != kept { Self.removeTree("\(temporary)/\(name)") }
     } catch {
       Self.unlock(lock)
       throw error

@@ -47,13 +47,20 @@ struct BackupSalvage: Sendable {
   var hasRootDirectory: Bool { self.files[Inodes.FileID.rootDirectory.inode.rawValue] != nil }
 
   /// Adds the remains of a backup to a new store. Blocks.
-  mutating func copy(_ file: BackupFileReader, sectorSize: Int, to store: StoreFromSnapshotBuilder) throws
-    -> BackupSummary
-  {
+  ///
+  /// - Parameter last: the last item that was added before.
+  mutating func copy(
+    _ file: BackupFileReader, after last: SnapshotCursor? = nil, sectorSize: Int, to store: StoreFromSnapshotBuilder
+  ) throws -> BackupSummary {
     let remains: BackupRemains = BackupRemains(file)
     var scanner: SnapshotItemScanner = .init(sectorSize: sectorSize, prefixByteCount: remains.itemPrefixByteCount)
-    let summary: BackupSummary? = try remains.read { try store.add(try self.add(scanner.add($0))) }
-    try store.add(try self.add(scanner.add(.gap)))
+    func copy(_ stretch: BackupRemains.Stretch) throws {
+      let found: [SnapshotItem] = scanner.add(stretch).filter { item in last.map { $0 < item.cursor } ?? true }
+      let items: [SnapshotItem] = try self.add(found)
+      try store.add(items, areOriginal: !scanner.mayHaveMissedItems && self.damagedInodes.isEmpty)
+    }
+    let summary: BackupSummary? = try remains.read(copy)
+    try copy(.gap)
     guard let summary, self.lostRecordCount != nil,
       summary.generation != Generation.root.rawValue || self.hasRootDirectory
     else { throw Self.lostState }

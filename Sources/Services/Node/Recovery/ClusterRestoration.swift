@@ -14,7 +14,7 @@ package import Trust
 /// Makes the store of a node from a backup or from a damaged store, as the only member of its cluster.
 ///
 /// The root principal's key issues whatever the node's directory lacks. The store gets its final name when it is
-/// complete and verified, so a failure leaves the directory as it was.
+/// complete and verified, so a failure leaves the directory as it was, except for an ``UnfinishedRestore``.
 ///
 /// All changes after the backup are lost. The other processes of the cluster must not continue with their stores, which
 /// belong to another history. With the root principal's key, the restored store begins another incarnation of the
@@ -37,6 +37,7 @@ package struct ClusterRestoration: Sendable {
   package var setsStoreAside: Bool = false
   /// Profiles and directories of processes, whose keys may open cut-off directories.
   package var keyDirectories: [String] = []
+  package var progress: (any WorkProgress)?
 
   /// The settings of a process that is recreated.
   package struct RecreatedProcessSettings: Sendable {
@@ -157,7 +158,9 @@ package struct ClusterRestoration: Sendable {
         // The next step reports a failure.
         try? FileManager.default.createDirectory(
           atPath: OwnerOnlyFiles.split(self.directory.path).parent, withIntermediateDirectories: true)
-        return try await OwnerOnlyFiles.createDirectoryAtomically(self.directory.path) { temporary in
+        return try await OwnerOnlyFiles.createDirectoryAtomically(
+          self.directory.path, keeping: UnfinishedRestore.nameInNewDirectory
+        ) { temporary in
           try await self.restore(source, in: NodeDirectory(temporary))
         }
       }
@@ -198,17 +201,26 @@ package struct ClusterRestoration: Sendable {
     // Ask now, too, so that a refusal does not come after hours.
     if source.isStore { _ = try await self.answeringMembers(among: MemberListFile.read(directory), source, node) }
     let temporary: String = location.restoringStorePath
-    OwnerOnlyFiles.removeTree(temporary)
     do {
       var (result, reissued): (Result, CredentialReissue.Outcome?) = try await self.build(source, at: temporary, node)
-      result.storeSetAside = try location.installRestoredStore {
-        try reissued?.write(to: directory, sectorSize: result.backup.sectorSize)
+      let sectorSize: Int = result.backup.sectorSize
+      func writeNodeFiles() throws {
+        try reissued?.write(to: directory, sectorSize: sectorSize)
         try Self.saveGenerationNumber(node.generation, in: directory)
       }
+      // A new directory is not visible yet, so the import can stay resumable until these files are written.
+      let isNew: Bool = directory.path != self.directory.path
+      if isNew { try writeNodeFiles() }
+      try ImportSavepoint(in: temporary).remove()
+      result.storeSetAside = try location.installRestoredStore { if !isNew { try writeNodeFiles() } }
       return result
     } catch {
-      OwnerOnlyFiles.removeTree(temporary)
-      throw Self.userFacingError(error, source.path, location.path)
+      let failure: any Error = Self.userFacingError(error, source.path, location.path)
+      let unfinished: UnfinishedRestore = UnfinishedRestore(path: temporary)
+      if UnfinishedRestore.isDoubtful(after: error) { unfinished.remove() }
+      guard unfinished.keepIfWorthwhile() else { throw failure }
+      throw NodeError.restoreFailed(
+        "\(failure); the copied data stays in \(temporary) for the next attempt; delete it to start again")
     }
   }
 
@@ -284,8 +296,9 @@ package struct ClusterRestoration: Sendable {
     var former: FormerCredentials = try list.read()
     let copy: RestoreImport = RestoreImport(
       source: source, directory: place, generation: node.generation, domain: node.root.domain,
-      skipsDamage: self.skipsDamage)
+      skipsDamage: self.skipsDamage, progress: self.progress)
     let imported: RestoreImport.Outcome = try await LocalFile.onThread { try copy.run() }
+    self.progress?.begin("preparing the restored store", total: 0)
     let review: ImportedStoreReview = try await .run(at: place, imported, home: node.home.path)
     let answering: [TreePath] = try await self.answeringMembers(
       among: review.members + MemberListFile.read(node.directory), source, node)

@@ -50,8 +50,33 @@ struct RestoreImport: Sendable {
   let generation: UInt64
   let domain: DomainID
   let skipsDamage: Bool
+  let progress: (any WorkProgress)?
 
-  func run() throws -> Outcome { self.source.isStore ? try self.salvageStore() : try self.importBackup() }
+  /// Continues an interrupted import of the same source, or starts again if that proves impossible.
+  func run() throws -> Outcome {
+    let unfinished: UnfinishedRestore = UnfinishedRestore(path: self.directory)
+    let wasInterrupted: Bool = unfinished.exists
+    // A wrong file name must not cost the imported data.
+    let reader: BackupFileReader?
+    do { reader = self.source.isStore ? nil : try BackupFileReader(self.source.path) } catch {
+      throw ClusterRestoration.userFacingError(error, self.source.path, self.directory)
+    }
+    do {
+      return try reader.map(self.importBackup) ?? self.salvageStore()
+    } catch {
+      if UnfinishedRestore.isDoubtful(after: error) {
+        unfinished.remove()
+        if wasInterrupted, !unfinished.exists {
+          if try self.source.canBeReadAgain() { return try self.run() }
+          throw NodeError.restoreFailed("the interrupted restore cannot continue; repeat the command to start again")
+        }
+      }
+      guard let damage = error as? BlocktreeError, damage.reason == .backupDamaged else { throw error }
+      throw NodeError.malformed(
+        damage.metadata["path"] ?? self.source.path,
+        why: "\(BackupFault.sentence(of: damage)); to restore the intact files, add --accept-loss")
+    }
+  }
 
   private func begin(_ header: Blocktree_V1_BackupHeader) throws -> (StoreFromSnapshotBuilder, term: UInt64) {
     let name: String = "\(self.source.path) is a \(self.source.noun)"
@@ -65,28 +90,49 @@ struct RestoreImport: Sendable {
     // The header is only checked at the end of the file. If it is damaged, it can contain any term.
     let term: UInt64 = try SoleMemberTransition.firstTerm(after: header.term, of: self.source.path)
     let configuration: StoreConfiguration = .init(generation: self.generation, sectorSize: Int(header.sectorSize))
+    try UnfinishedRestore(path: self.directory).returnToImport()
+    // The header names the node that made the backup, and the nanosecond.
     let builder: StoreFromSnapshotBuilder = try .beginOrResume(
-      at: self.directory, configuration, index: LogIndex(header.index), term: header.term)
+      at: self.directory, configuration, index: LogIndex(header.index), term: header.term,
+      source: Digest32(sha256: try header.serializedBytes() as [UInt8]).bytes)
     return (builder, term)
+  }
+
+  /// Reads back an interrupted import, and passes the items that no salvage has changed to `body`.
+  private func verifyImportedItems(of builder: StoreFromSnapshotBuilder, _ body: (SnapshotItem) throws -> Void) throws {
+    guard builder.cursor != nil else { return }
+    let imported: ImportedItems = builder.importedItems
+    self.progress?.begin("checking the copied data", total: imported.blockByteCount)
+    do {
+      try imported.read { item, isOriginal in
+        if case .blocks(let blocks) = item { self.progress?.add(UInt64(blocks.bytes.count)) }
+        if isOriginal { try body(item) }
+      }
+    } catch let error as StoreError {
+      // The error is not about the source.
+      throw SnapshotImportError.store(error)
+    }
   }
 
   // MARK: Backups
 
-  private func importBackup() throws -> Outcome {
-    let reader: BackupFileReader = try BackupFileReader(self.source.path)
+  private func importBackup(_ reader: BackupFileReader) throws -> Outcome {
+    try OpenFileLimit.require(forStoreOf: reader.byteCount ?? 0)
     let (builder, term): (StoreFromSnapshotBuilder, UInt64) = try self.begin(reader.header)
     defer { builder.releaseDirectory() }
     var salvage: BackupSalvage? = self.skipsDamage ? BackupSalvage() : nil
-    let summary: BackupSummary
-    do {
-      summary =
-        try salvage?.copy(reader, sectorSize: Int(reader.header.sectorSize), to: builder)
-        ?? self.copy(reader, to: builder)
-    } catch let error as BlocktreeError where error.reason == .backupDamaged {
-      throw NodeError.malformed(
-        error.metadata["path"] ?? self.source.path,
-        why: "\(BackupFault.sentence(of: error)); to restore the intact files, add --accept-loss")
+    // Prefer the imported items to those of the backup, which may have decayed meanwhile.
+    var lastKept: SnapshotCursor?
+    try self.verifyImportedItems(of: builder) { item in
+      guard self.skipsDamage || reader.canSkipItems else { return }
+      if !self.skipsDamage { try reader.skip(item.encoded()) }
+      try builder.add(try salvage?.add([item]) ?? [item])
+      lastKept = item.cursor
     }
+    reader.report(to: self.progress, as: "restoring")
+    let summary: BackupSummary =
+      try salvage?.copy(reader, after: lastKept, sectorSize: Int(reader.header.sectorSize), to: builder)
+      ?? self.copy(reader, to: builder)
     try builder.finish(hardState: LogTermAndVote(term: term))
     return Outcome(header: reader.header, summary: summary, term: term, salvage: salvage)
   }
@@ -95,7 +141,7 @@ struct RestoreImport: Sendable {
     while let encoded = try reader.next() {
       let items: [SnapshotItem] = encoded.compactMap { SnapshotItem(encoded: $0) }
       guard items.count == encoded.count else { throw NodeError.malformed(self.source.path, why: "an item is damaged") }
-      try builder.add(items)
+      try builder.add(items, areOriginal: true)
     }
     // Only a file that was read to its end has a summary. Without one, the backup is incomplete.
     guard let summary = reader.summaryAtEnd else {
@@ -107,6 +153,7 @@ struct RestoreImport: Sendable {
   // MARK: Stores
 
   private func salvageStore() throws -> Outcome {
+    try OpenFileLimit.require(forStoreAt: self.source.path)
     let scratch: String = self.directory + "-rows"
     OwnerOnlyFiles.removeTree(scratch)
     try OwnerOnlyFiles.makeDirectory(scratch)
@@ -115,7 +162,8 @@ struct RestoreImport: Sendable {
       var store: StoreSalvage = try StoreSalvage(of: self.source.path, scratch: scratch) {
         (try? InodeRecord(serialized: $0.bytes))?.acceptance?.accepted
       }
-      try store.readRows()
+      try store.readRows(
+        begin: { self.progress?.begin("reading the index", total: $0) }, progress: { self.progress?.add($0) })
       return try self.copy(&store)
     } catch StoreError.damaged(.index(let reason)) {
       throw self.refusal(reason)
@@ -137,12 +185,16 @@ struct RestoreImport: Sendable {
     let header: Blocktree_V1_BackupHeader = self.header(of: store)
     let (builder, term): (StoreFromSnapshotBuilder, UInt64) = try self.begin(header)
     defer { builder.releaseDirectory() }
+    try self.verifyImportedItems(of: builder) { _ in }
+    self.progress?.begin("salvaging", total: store.blockByteCount)
     var (salvage, state, counts): (BackupSalvage, SalvagedState, SnapshotCounts) = (.init(), .init(), .init())
     try store.forEachItem { item in
       if case .record(let stored) = item {
         counts.records += 1
         if let record = try? InodeRecord(serialized: stored.bytes) { state.add(try self.requiringDomain(record)) }
-      } else if item.cursor.kind != .blocks {
+      } else if case .blocks(let blocks) = item {
+        self.progress?.add(UInt64(blocks.bytes.count))
+      } else {
         return state.add(item)
       }
       try builder.add(try salvage.add([item]))

@@ -82,12 +82,16 @@ package enum RestoreSource: Hashable, Sendable {
     return last.id
   }
 
+  /// False for standard input and pipes.
+  func canBeReadAgain() throws -> Bool {
+    try self.path != "-" && LocalFile.describe(self.path, followsLink: true).kind != .other
+  }
+
   /// Nil if it cannot be read in advance.
   func generation() async throws -> UInt64? {
     try await LocalFile.onThread { () throws -> UInt64? in
       if case .store(let path) = self { return try StoreSalvage.generation(ofStoreAt: path) }
-      // Standard input and pipes can be read only once.
-      guard self.path != "-", try LocalFile.describe(self.path, followsLink: true).kind != .other else { return nil }
+      guard try self.canBeReadAgain() else { return nil }
       return try BackupFileReader(self.path).header.generation
     }
   }

@@ -43,6 +43,7 @@ package struct SiteReattachment: Sendable {
     }
     let generation: UInt64 = try self.onlyStoredGeneration()
     let place: String = self.directory.store(generation: generation)
+    try OpenFileLimit.require(forStoreAt: place)
     let keys = RestoredKeys(
       process: identity.file, keys: identity.keys, holders: [rootKeys.agreement], home: home.clusterHome,
       isOnNewMachine: false)

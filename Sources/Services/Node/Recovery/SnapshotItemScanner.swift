@@ -11,6 +11,8 @@ struct SnapshotItemScanner {
   private var buffer: [UInt8] = []
   /// Whether the next item can begin at any byte.
   private var isSearching: Bool = false
+  /// Whether there was a gap, or bytes that belong to no intact item.
+  private(set) var mayHaveMissedItems: Bool = false
 
   /// More than the fields of any item.
   private static let fieldByteCountMax: Int = 80 << 10
@@ -25,7 +27,7 @@ struct SnapshotItemScanner {
   /// Takes the next stretch. The last items are returned only after a gap.
   mutating func add(_ stretch: BackupRemains.Stretch) -> [SnapshotItem] {
     guard case .bytes(let bytes) = stretch else {
-      defer { self.isSearching = false }
+      defer { (self.isSearching, self.mayHaveMissedItems) = (false, true) }
       return self.scan(leaving: 0)
     }
     self.buffer += bytes
@@ -43,7 +45,7 @@ struct SnapshotItemScanner {
         found.append(item)
         (index, self.isSearching) = (min(rest.startIndex + encoded.count, self.buffer.count), false)
       } else {
-        (index, self.isSearching) = (index + 1, true)
+        (index, self.isSearching, self.mayHaveMissedItems) = (index + 1, true, true)
       }
     }
     self.buffer.removeFirst(index)

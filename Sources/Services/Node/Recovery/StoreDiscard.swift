@@ -29,6 +29,7 @@ package enum StoreDiscard {
     let location = StoreLocation(directory.store(generation: generation.rawValue), files: HostFiles())
     try location.installIncomingStore()
     guard location.hasStore else { throw NodeError.missing(location.path) }
+    if !acceptsLoss { try OpenFileLimit.require(forStoreAt: location.path) }
 
     let members = MemberListFile.read(directory)
     let (loop, limits) = (MultiThreadedEventLoopGroup.singleton.next(), MemberLimits.transport())

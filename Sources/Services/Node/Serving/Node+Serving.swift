@@ -37,6 +37,7 @@ extension Node {
     _ generation: Generation, _ pool: NIOThreadPool, appliesLog: Bool = false
   ) async throws -> SectorStore {
     let place = self.directory.store(generation: generation.rawValue)
+    try OpenFileLimit.require(forStoreAt: place)
     var configuration = StoreConfiguration(generation: generation.rawValue)
     configuration.checkpointThresholdBytes = self.configuration.checkpointBytes
     configuration.readerThreadCount = Self.workerThreadCount

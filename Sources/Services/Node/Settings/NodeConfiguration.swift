@@ -73,7 +73,9 @@ package struct NodeConfiguration: Sendable {
   ) throws(NodeError) {
     var files: [SettingsFile] = []
     if let file { files.append(try SettingsFile(file, hasState: false)) }
-    guard OwnerOnlyFiles.exists(directory.stateFile) else { throw .notANode(directory.path) }
+    guard OwnerOnlyFiles.exists(directory.stateFile) else {
+      throw UnfinishedRestore.error(forMissingNodeAt: directory.path)
+    }
     files.append(try SettingsFile(directory.stateFile, hasState: true))
     self.unknownSettings = UnknownSetting.find(in: environment) + files.flatMap(\.unknownSettings)
     let reader = SettingsReader(flags: flags, environment: environment, files: files)

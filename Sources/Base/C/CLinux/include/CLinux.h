@@ -32,6 +32,15 @@ int blocktree_is_from_kernel(const void *info);
 /* Opens a new file that exists only in memory, and is closed on exec. */
 int blocktree_open_memory_file(void);
 
+/* Whether blocktree_sync_filesystem makes all files durable, and reports errors, on the filesystem of this folder. */
+int blocktree_can_sync_filesystem(int folder);
+
+/* Waits until all writes to the filesystem of an open folder are durable. */
+int blocktree_sync_filesystem(int folder);
+
+/* Asks the disk to start writing a file. Makes nothing durable. */
+void blocktree_start_writing(int file);
+
 struct blocktree_limits {
   unsigned long memory_bytes, output_bytes, processor_seconds;
   int milliseconds;

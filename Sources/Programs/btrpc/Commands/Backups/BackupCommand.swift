@@ -76,7 +76,7 @@ struct BackupCreate: ClientCommand {
   }
 
   func run(_ client: Client) async throws {
-    let progress = Progress("backup", total: nil, isQuiet: self.quiet)
+    let progress = ProgressLine("backup", total: nil, isQuiet: self.quiet)
     defer { progress.finish() }
     let note = progress.makeFileCallback()
     let cluster = try await self.scope.cluster(client)
@@ -306,9 +306,9 @@ struct BackupVerify: AsyncParsableCommand {
   }
 
   func run() async throws {
-    let progress = Progress("verify", total: nil, isQuiet: self.quiet)
-    defer { progress.finish() }
-    let (note, wanted, temporary) = (progress.makeFileCallback(), self.id, self.temporary)
+    let progress: ProgressLine? = .forWork(isQuiet: self.quiet)
+    defer { progress?.finish() }
+    let (wanted, temporary) = (self.id, self.temporary)
     let keys: BackupReaderKeys? = try self.rootKey.map { try BackupReaderKeys(rootKey: $0) }
     let (summary, stale, (trialResult, damage)) = try await self.target.withStore(self.options) { store in
       try await store.withLockEvenIfReadOnly { isReadOnly in
@@ -316,13 +316,13 @@ struct BackupVerify: AsyncParsableCommand {
         if let keys { try await Self.require(keys, toOpen: id, in: store) }
         let stale = try await store.readableBackups().filter(\.backup.summary.mayBeStale).map(\.id)
         let result = try await store.verifyAndTestRestore(
-          id, backup, in: temporary, isReadOnly: isReadOnly, progress: note)
+          id, backup, in: temporary, isReadOnly: isReadOnly, progress: progress)
         let identity: String? = try? await BackupStoreIdentity.read(at: store.location)
         self.target.remembered(self.options).setHasDamage(!result.damage.backups.isEmpty, of: identity)
         return (backup.summary, stale, result)
       }
     }
-    progress.finish()
+    progress?.finish()
     self.recordTrialInPlans(trialResult)
     let report = Report(
       restored: trialResult.id, isWell: trialResult.problem == nil,

@@ -82,7 +82,7 @@ struct BackupGet: AsyncParsableCommand {
     let results = CopyResults(note: CommandOutput.printNote, failed: FailureOutput.print) { file in
       tree.usedBackups.first { $0.generation == file.generation }?.id
     }
-    let progress = Progress(sources.count == 1 ? sources[0].name ?? "/" : "get", total: nil, isQuiet: self.quiet)
+    let progress = ProgressLine(sources.count == 1 ? sources[0].name ?? "/" : "get", total: nil, isQuiet: self.quiet)
     try await Interruption.removingIncompleteFiles {
       defer { progress.finish() }
       let copy = DownloadCopy(

@@ -110,27 +110,29 @@ extension BackupStore {
     return (removed, removal)
   }
 
-  /// Checks all stored data, and restores one backup as a trial. Call it within ``withLock(_:)``.
+  /// Restores one backup as a trial, and checks all other stored data. Call it within ``withLock(_:)``.
   ///
   /// - Parameter isReadOnly: whether to leave damaged pieces in place, and the result unrecorded.
   func verifyAndTestRestore(
     _ id: String, _ backup: StoredBackup, in directory: String?, isReadOnly: Bool = false,
-    progress: (@Sendable (UInt64) -> Void)? = nil
+    progress: (any WorkProgress)? = nil
   ) async throws -> (proof: BackupTrialResult, damage: Damage) {
-    let damage = try await self.checkAndQuarantine(isReadOnly: isReadOnly, progress: progress)
     var problem: String?
-    if !damage.backups.contains(id) {
-      do {
-        try await BackupTrial(store: self, directory: directory ?? BackupTrial.defaultDirectory).run(backup)
-      } catch let error as BackupTrial.Mismatch {
-        problem = "\(id): \(error.reason)"
-      } catch let error as BlocktreeError where error.reason == .backupDamaged {
-        problem = "\(id): \(BackupFault.sentence(of: error))"
-      } catch  where !(error is CancellationError) {
-        // Report the damage that the check has found even if the trial fails.
-        problem = "\(id) was not restored: \(ErrorText.sentence(for: error))"
-      }
+    do {
+      try await BackupTrial(store: self, directory: directory ?? BackupTrial.defaultDirectory, progress: progress)
+        .run(backup)
+    } catch let error as BackupTrial.Mismatch {
+      problem = "\(id): \(error.reason)"
+    } catch let error as BlocktreeError where error.reason == .backupDamaged {
+      problem = "\(id): \(BackupFault.sentence(of: error))"
+    } catch  where !(error is CancellationError) {
+      // Check the stored data even if the trial fails.
+      problem = "\(id) was not restored: \(ErrorText.sentence(for: error))"
     }
+    let damage = try await self.checkAndQuarantine(
+      isReadOnly: isReadOnly, except: problem == nil ? backup : nil, progress: progress)
+    // Damaged pieces explain a failed trial, and the next backup may repair them.
+    if damage.backups.contains(id) { problem = nil }
     if !damage.backups.isEmpty {
       let lost = "\(Diagnosis.list(damage.backups))\(BackupTrialResult.damageSuffix)"
       problem = problem.map { "\($0); \(lost)" } ?? lost

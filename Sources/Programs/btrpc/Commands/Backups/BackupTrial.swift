@@ -14,6 +14,7 @@ struct BackupTrial: Sendable {
   let store: BackupStore
   /// An existing directory. The restored store is removed at the end.
   let directory: String
+  var progress: (any WorkProgress)?
 
   /// Space that the store needs besides the rows of its index, in bytes.
   private static let storeOverheadByteCount: UInt64 = 16 << 20
@@ -42,9 +43,13 @@ struct BackupTrial: Sendable {
     // This store takes no changes, so it needs no space in advance.
     (configuration.diskReserveBytes, configuration.logSegmentBytes) = (0, 1 << 20)
     configuration.checkpointThresholdBytes = 4 << 20
+    // Blocks are discarded, so they need no syncs.
+    configuration.batchBytesMax = .max
     let files = BlockDiscardingFiles(store: place)
     do {
+      self.progress?.begin("restoring as a trial", total: summary.itemByteCount)
       let expected = try await self.restore(backup, to: place, configuration, files)
+      self.progress?.begin("comparing the restored index", total: 0)
       // The trailer lists only some files if there are very many.
       let unreported: [UInt64] = expected.incompleteInodes.filter { inode in
         !summary.damagedFiles.contains { $0.inode == inode }
@@ -98,7 +103,8 @@ struct BackupTrial: Sendable {
     var lostItems: Set<SnapshotCursor> = []
     var digest = RunningDigest()
     var census: BlockCensus = BlockCensus()
-    _ = try await self.store.readItems(backup) { encoded in
+    _ = try await self.store.readItems(backup, addsItemDigest: false) { encoded in
+      self.progress?.add(encoded.reduce(0) { $0 + UInt64($1.count) })
       let items = try await LocalFile.onThread {
         let items = try encoded.map { bytes in
           guard let item = SnapshotItem(encoded: bytes) else { throw Mismatch(reason: "an item is damaged") }

@@ -53,7 +53,7 @@ struct ClusterBackup: ClientCommand {
   }
 
   func run(_ client: Client) async throws {
-    let progress = Progress(self.file, total: nil, isQuiet: self.quiet)
+    let progress = ProgressLine(self.file, total: nil, isQuiet: self.quiet)
     defer { progress.finish() }
     let note = progress.makeFileCallback()
     let summary = try await self.scope.cluster(client).backup(toFile: self.file, progress: note)
@@ -88,7 +88,11 @@ struct ClusterVerifyBackup: AsyncParsableCommand {
   var file: String
 
   func run() async throws {
-    try BackupReport(try await ClusterClient.verifyBackup(self.file)).print(asJSON: self.options.json)
+    let progress: ProgressLine? = .forWork()
+    defer { progress?.finish() }
+    let summary: BackupSummary = try await ClusterClient.verifyBackup(self.file, progress: progress)
+    progress?.finish()
+    try BackupReport(summary).print(asJSON: self.options.json)
   }
 }
 

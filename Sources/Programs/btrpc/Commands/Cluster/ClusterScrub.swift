@@ -48,8 +48,8 @@ struct ClusterScrub: ClientCommand {
   @Flag(name: .shortAndLong, help: "Show no progress.")
   var quiet = false
 
-  /// How long `--wait` waits for a process that does not answer, before it reports a problem. A process does not answer
-  /// while it gets a new store.
+  /// How long `--wait` waits for a process that does not answer, before it reports a problem. The time does not count
+  /// while the process gets a new store.
   private static let silenceTimeout = Duration.seconds(300)
 
   func run(_ client: Client) async throws {
@@ -90,11 +90,18 @@ struct ClusterScrub: ClientCommand {
     }
   }
 
+  private static func isGettingStore(_ member: Blocktree_V1_ClusterMember, _ cluster: ClusterClient) async -> Bool {
+    let members: [Blocktree_V1_ClusterMember] = (try? await cluster.overview())?.view.members ?? []
+    return members.contains {
+      $0.process == member.process && $0.progress.hasCatchUp && !$0.progress.catchUp.lacksSpace
+    }
+  }
+
   /// Polls the members until all have finished.
   private func waitForScrubs(
     _ members: [Blocktree_V1_ClusterMember], _ results: inout [Int: ScrubResult], _ cluster: ClusterClient
   ) async {
-    let progress = Progress("verifying", total: nil, isQuiet: self.quiet || self.options.json)
+    let progress = ProgressLine("verifying", total: nil, isQuiet: self.quiet || self.options.json)
     defer { progress.finish() }
     let notes = members.map { _ in progress.makeFileCallback() }
     var waiting = Set(members.indices.filter { results[$0]?.pass != nil })
@@ -103,7 +110,11 @@ struct ClusterScrub: ClientCommand {
       for number in waiting.sorted() {
         // A process does not answer while its store is being replaced.
         guard let status = try? await cluster.status(of: members[number]), status.hasScrub else {
-          if lastHeard[number] + Self.silenceTimeout < .now {
+          guard lastHeard[number] + Self.silenceTimeout < .now else { continue }
+          if await Self.isGettingStore(members[number], cluster) {
+            // Also allow for opening the store afterwards.
+            lastHeard[number] = .now + Self.silenceTimeout
+          } else {
             results[number]?.problem = "it has stopped answering"
             waiting.remove(number)
           }

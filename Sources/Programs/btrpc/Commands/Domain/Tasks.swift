@@ -289,10 +289,10 @@ private struct TaskProgressLine {
 
   func draw(_ task: BackgroundTask) {
     guard self.isEnabled else { return }
-    CommandOutput.writeError("\r\u{1b}[K\(TaskText.progress(task).prefix(max(8, Terminal.width - 1)))")
+    Terminal.writeError("\r\u{1b}[K\(TaskText.progress(task).prefix(max(8, Terminal.width - 1)))")
   }
 
   func finish() {
-    if self.isEnabled { CommandOutput.writeError("\r\u{1b}[K") }
+    if self.isEnabled { Terminal.writeError("\r\u{1b}[K") }
   }
 }

@@ -44,7 +44,7 @@ struct CopySelectionOptions: ParsableArguments {
     do { _ = try Exclusions(self.patterns) } catch { throw ValidationError("--exclude: \(error.message).") }
   }
 
-  func selection(_ options: GlobalOptions, _ progress: Progress) throws -> CopySelection {
+  func selection(_ options: GlobalOptions, _ progress: ProgressLine) throws -> CopySelection {
     var selection: CopySelection = CopySelection()
     (selection.skipsUnchanged, selection.keepsNewer) = (self.skipsUnchanged, self.keepNewer)
     selection.isDryRun = self.dryRun
@@ -68,10 +68,10 @@ struct CopySelectionOptions: ParsableArguments {
 
 /// Asks whether to replace a newer file, until the user answers for all of them.
 private final class NewerFileQuestion: Sendable {
-  private let progress: Progress
+  private let progress: ProgressLine
   private let answerForAll: Mutex<Bool?> = Mutex(nil)
 
-  init(_ progress: Progress) { self.progress = progress }
+  init(_ progress: ProgressLine) { self.progress = progress }
 
   func mayReplace(_ path: String) async throws -> Bool {
     if let replaces = self.answerForAll.withLock({ $0 }) {

@@ -79,7 +79,7 @@ struct Cp: ClientCommand {
         pairs.append((source, intoDirectory ? source.name.map(destination.appending) ?? destination : destination))
       }
     }
-    let progress: Progress = Progress(destination.text, total: nil, isQuiet: self.quiet)
+    let progress: ProgressLine = ProgressLine(destination.text, total: nil, isQuiet: self.quiet)
     let copies: Mutex<[(path: String, info: FileInfo)]> = Mutex([])
     var copy: TreeCopy = TreeCopy(client) { event in
       switch event {

@@ -141,7 +141,7 @@ struct Get: ClientCommand {
     let isOneFile: Bool = sources.count == 1 && !self.recursive
     let isQuiet: Bool = self.quiet || self.selecting.dryRun
     let total = isOneFile && !isQuiet && Terminal.isErrorTerminal ? try await Self.size(of: sources[0], client) : nil
-    let progress = Progress(sources.count == 1 ? sources[0].name ?? "/" : "get", total: total, isQuiet: isQuiet)
+    let progress = ProgressLine(sources.count == 1 ? sources[0].name ?? "/" : "get", total: total, isQuiet: isQuiet)
     defer { progress.finish() }
     let selection: CopySelection = try self.selecting.selection(self.options, progress)
     var copy = DownloadCopy(
@@ -174,7 +174,7 @@ struct Get: ClientCommand {
   private func copyDecryptingLocally(
     _ pairs: [(remote: RemotePath, local: String)], _ results: CopyResults, _ client: Client
   ) async throws {
-    let progress = Progress(pairs.count == 1 ? pairs[0].remote.name ?? "/" : "get", total: nil, isQuiet: self.quiet)
+    let progress = ProgressLine(pairs.count == 1 ? pairs[0].remote.name ?? "/" : "get", total: nil, isQuiet: self.quiet)
     defer { progress.finish() }
     let written: OverwriteProtectedFiles = OverwriteProtectedFiles()
     let unchanged: UnchangedLocalFiles = UnchangedLocalFiles(written: written)

@@ -110,7 +110,7 @@ struct Put: ClientCommand {
     let results = CopyResults(note: CommandOutput.printNote, failed: FailureOutput.print)
     if sources == ["-"] {
       let mode = self.mode?.applied(to: 0o644, isDirectory: false) ?? 0o644
-      let progress = Progress("standard input", total: nil, isQuiet: self.quiet)
+      let progress = ProgressLine("standard input", total: nil, isQuiet: self.quiet)
       defer { progress.finish() }
       let info = try await withErrorPath(destination.text, isNew: true) {
         try await client.upload(
@@ -188,7 +188,7 @@ struct Put: ClientCommand {
     }
   }
 
-  private func progress(_ sources: [String]) async throws -> Progress {
+  private func progress(_ sources: [String]) async throws -> ProgressLine {
     var total: UInt64? = 0
     for source in sources {
       let description = try? await LocalFile.onThread { try LocalFile.describe(source, followsLink: true) }
@@ -199,6 +199,6 @@ struct Put: ClientCommand {
       }
     }
     let label = sources.count == 1 ? LocalPath.name(of: sources[0]) ?? sources[0] : "put"
-    return Progress(label, total: total, isQuiet: self.quiet || self.selecting.dryRun)
+    return ProgressLine(label, total: total, isQuiet: self.quiet || self.selecting.dryRun)
   }
 }

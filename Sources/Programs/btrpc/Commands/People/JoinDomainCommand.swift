@@ -72,7 +72,7 @@ struct JoinDomainCommand: AsyncParsableCommand {
       throw ValidationError("Use --code, as there is no terminal to ask for the code.")
     }
     while true {
-      CommandOutput.writeError("The code that 'btrpc user invite' shows: ")
+      Terminal.writeError("The code that 'btrpc user invite' shows: ")
       guard let line = try BoundedInput.readLine(STDIN_FILENO) else { throw ExitCode.failure }
       do { return try InvitationTicket(parsing: line) } catch {
         CommandOutput.printError(Terminal.escaped("\(error)."))

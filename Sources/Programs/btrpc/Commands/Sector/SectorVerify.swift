@@ -69,7 +69,7 @@ struct SectorVerify: ClientCommand {
   private func verify(
     _ id: BlocktreeClient.FileID, _ name: String, _ verifier: StoredFileVerifier
   ) async throws -> VerificationReport {
-    let progress = Progress(name, total: nil, isQuiet: self.quiet)
+    let progress = ProgressLine(name, total: nil, isQuiet: self.quiet)
     defer { progress.finish() }
     for attempt in 1... {
       do {

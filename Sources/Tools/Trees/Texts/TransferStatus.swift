@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Trees
-
 /// The counters of a transfer, and their text for a terminal.
 struct TransferStatus {
   var byteCount: UInt64 = 0

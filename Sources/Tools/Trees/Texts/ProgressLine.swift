@@ -1,23 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Trees
+internal import BlocktreeClient
 internal import Synchronization
 
 /// A progress line on the terminal for long transfers. Prints nothing if standard error is not a terminal, or if the
 /// transfer takes less than half a second.
-final class Progress: CopyProgress {
+package final class ProgressLine: CopyProgress, WorkProgress {
   private struct State {
+    var label: String
+    var start: ContinuousClock.Instant = .now
     var status: TransferStatus
     var lastDrawn: ContinuousClock.Instant
     var isVisible = false
     var isSuspended: Bool = false
   }
 
-  private let label: String
   private let isEnabled: Bool
   /// False also at a terminal that cannot erase a line.
   private let drawsLine: Bool
-  private let start = ContinuousClock.now
   private let state: Mutex<State>
 
   private static let redrawInterval: Duration = .milliseconds(200)
@@ -25,24 +25,38 @@ final class Progress: CopyProgress {
   private static let countingDelay: Duration = .milliseconds(300)
 
   /// - Parameter total: the number of bytes to transfer; nil if unknown.
-  init(_ label: String, total: UInt64?, isQuiet: Bool) {
-    self.label = label
+  package init(_ label: String, total: UInt64?, isQuiet: Bool) {
     self.isEnabled = !isQuiet && Terminal.isErrorTerminal
     self.drawsLine = self.isEnabled && !Terminal.isDumb
-    self.state = Mutex(State(status: TransferStatus(totalByteCount: total), lastDrawn: self.start + .milliseconds(300)))
+    self.state = Mutex(
+      State(label: label, status: TransferStatus(totalByteCount: total), lastDrawn: .now + .milliseconds(300)))
+  }
+
+  /// Nil if no line would be shown, so that the work need not compute its totals.
+  package static func forWork(isQuiet: Bool = false) -> ProgressLine? {
+    let line: ProgressLine = ProgressLine("", total: nil, isQuiet: isQuiet)
+    return line.drawsLine ? line : nil
+  }
+
+  package func begin(_ step: String, total: UInt64?) {
+    let isVisible: Bool = self.state.withLock { state in
+      (state.label, state.start, state.status) = (step, .now, TransferStatus(totalByteCount: total))
+      return state.isVisible
+    }
+    if isVisible { Terminal.writeError("\r\u{1b}[K\(step.prefix(Terminal.width - 1))") }
   }
 
   /// Adds transferred bytes.
-  func add(_ byteCount: UInt64) {
+  package func add(_ byteCount: UInt64) {
     self.update { $0.byteCount &+= byteCount }
   }
 
   /// Adds a completed file.
-  func addFile() {
+  package func addFile() {
     self.update { $0.fileCount += 1 }
   }
 
-  func skip(fileCount: Int, byteCount: UInt64) {
+  package func skip(fileCount: Int, byteCount: UInt64) {
     self.update {
       $0.skippedFileCount += fileCount
       $0.skippedByteCount &+= byteCount
@@ -54,7 +68,7 @@ final class Progress: CopyProgress {
   /// - Parameters:
   ///   - maySkipFiles: whether the copy skips unchanged files.
   ///   - total: if it fails, the total stays unknown.
-  func copyingTree(
+  package func copyingTree(
     maySkipFiles: Bool = false, total: @escaping @Sendable () async throws -> CopyTotal,
     copy: () async throws -> Void
   ) async throws {
@@ -73,15 +87,15 @@ final class Progress: CopyProgress {
   }
 
   /// Replaces the progress line with the result of a copy.
-  func printSummary(hasFailures: Bool) {
+  package func printSummary(hasFailures: Bool) {
     guard self.isEnabled else { return }
     self.finish()
-    let status: TransferStatus = self.state.withLock { $0.status }
-    CommandOutput.printError(status.summary(elapsed: self.start.duration(to: .now), hasFailures: hasFailures))
+    let state: State = self.state.withLock { $0 }
+    Terminal.writeError(state.status.summary(elapsed: state.start.duration(to: .now), hasFailures: hasFailures) + "\n")
   }
 
   /// Makes a progress callback for one file. It takes the total of copied bytes, which a retry may reset.
-  func makeFileCallback() -> @Sendable (UInt64) -> Void {
+  package func makeFileCallback() -> @Sendable (UInt64) -> Void {
     let last = Mutex<UInt64>(0)
     return { byteCount in
       let before = last.withLock { last in
@@ -100,13 +114,13 @@ final class Progress: CopyProgress {
       }
       state.lastDrawn = .now
       state.isVisible = true
-      return state.status.line(label: self.label, elapsed: self.start.duration(to: .now), width: Terminal.width)
+      return state.status.line(label: state.label, elapsed: state.start.duration(to: .now), width: Terminal.width)
     }
-    if let line { CommandOutput.writeError("\r\u{1b}[K\(line)") }
+    if let line { Terminal.writeError("\r\u{1b}[K\(line)") }
   }
 
   /// Runs `body` without the progress line, which would overwrite a question.
-  func whileHidden<Result>(_ body: () async throws -> Result) async rethrows -> Result {
+  package func whileHidden<Result>(_ body: () async throws -> Result) async rethrows -> Result {
     self.state.withLock { $0.isSuspended = true }
     defer { self.state.withLock { $0.isSuspended = false } }
     self.finish()
@@ -114,11 +128,11 @@ final class Progress: CopyProgress {
   }
 
   /// Removes the progress line.
-  func finish() {
+  package func finish() {
     let isVisible = self.state.withLock { state in
       defer { state.isVisible = false }
       return state.isVisible
     }
-    if isVisible { CommandOutput.writeError("\r\u{1b}[K") }
+    if isVisible { Terminal.writeError("\r\u{1b}[K") }
   }
 }
