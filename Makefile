@@ -23,7 +23,7 @@ CLUSTER_BENCH_PACKAGES := golang-etcd-server-dev golang-go golang-google-grpc-de
 # sshd is only unpacked, so the library that it needs, libwrap0, is listed here.
 EVERYDAY_BENCH_PACKAGES := fuse3 iproute2 libwrap0 linux-perf openssh-client protobuf-compiler python3 python3-venv rclone sshfs
 EFFICIENCY_BENCH_PACKAGES := gcc golang-go golang-google-grpc-dev iproute2 openssl protobuf-compiler python3 python3-venv
-UPKEEP_BENCH_PACKAGES := iproute2 python3 util-linux-extra
+UPKEEP_BENCH_PACKAGES := iproute2 libxxhash0 python3 restic util-linux-extra
 MESSAGE_BENCH_PACKAGES := golang-github-nats-io-go-nats-dev golang-go openssl
 
 FORMATTED := Package.swift Sources Tests scripts/benchmarks scripts/compiler
@@ -231,10 +231,10 @@ bench-efficiency: ## Builds for release, and measures the costs of small calls a
 		$(BLOCKTREE_PYTHON) -B -m scripts.benchmarks.efficiency --former $(FORMER) $(BENCH_OPTIONS)
 
 .PHONY: bench-upkeep
-bench-upkeep: ## Builds for release, and measures starts, backups, first copies and catching up, at two sizes.
+bench-upkeep: ## Builds for release, and measures backups beside restic, starts, copies and a generated terabyte.
 	@scripts/install-packages $(SHIPPED_PACKAGES) $(UPKEEP_BENCH_PACKAGES)
 	$(build-shipped) btnode btrpc
-	python3 -B -m scripts.benchmarks.upkeep $(BENCH_OPTIONS)
+	python3 -B -m scripts.benchmarks.upkeep --former $(FORMER) $(BENCH_OPTIONS)
 
 .PHONY: bench-scale
 bench-scale: ## Builds for release, and counts the work in a domain with sites, at two sizes.

@@ -23,14 +23,17 @@ class Member:
         self._btnode: list[Argument] = [*network.enter, btnode]
         self._process: subprocess.Popen[bytes] | None = None
 
+    def command(self, name: str, *options: Argument) -> list[Argument]:
+        return [*self._btnode, name, "--dir", self.folder, *options]
+
     def btnode(self, command: str, *options: Argument) -> str:
-        return run(*self._btnode, command, "--dir", self.folder, *options)
+        return run(*self.command(command, *options))
 
     def start(self, **settings: str) -> None:
         """Starts the process, without scrubs: their reads would count as those of a job."""
         with self.log.open("wb") as log:
             self._process = subprocess.Popen(
-                [*self._btnode, "run", "--dir", self.folder],
+                self.command("run"),
                 stdout=log,
                 stderr=log,
                 env={**os.environ, "BLOCKTREE_SCRUB_RATE_BYTES": "0", **settings},
@@ -63,6 +66,9 @@ class Member:
 
     def read_bytes(self) -> int:
         return self._counter("io", "rchar:")
+
+    def disk_read_bytes(self) -> int:
+        return self._counter("io", "read_bytes:")
 
     def peak_mib(self) -> float:
         return self._counter("status", "VmHWM:") / 1024

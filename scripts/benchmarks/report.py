@@ -69,8 +69,11 @@ class Report:
     def __init__(self, shows_ratios: bool = False) -> None:
         self._shows_ratios: bool = shows_ratios
         self._tables: dict[str, dict[str, Column]] = {}
+        self._tables_with_ratios: set[str] = set()
 
-    def column(self, table: str, name: str) -> Column:
+    def column(self, table: str, name: str, shows_ratios: bool = False) -> Column:
+        if shows_ratios or self._shows_ratios:
+            self._tables_with_ratios.add(table)
         return self._tables.setdefault(table, {}).setdefault(name, Column(f"{table}, {name}"))
 
     def __enter__(self) -> "Report":
@@ -79,7 +82,7 @@ class Report:
     def __exit__(self, error: type[BaseException] | None, *_: object) -> None:
         failures: list[str] = []
         for title, table in self._tables.items():
-            if self._shows_ratios:
+            if title in self._tables_with_ratios:
                 table.update(ratios(table))
             columns = table.values()
             print(f"\n| {title} | {' | '.join(table)} |\n|{' --- |' * (len(table) + 1)}")
