@@ -38,7 +38,7 @@ struct ClientScenarioTests {
     let script = Built.package.appending(path: "Tests/System/Clients/examples.py").path()
     let end = try await Program(
       Installed.python, [script, programs, usually("400", soak: "1000"), Program.path(of: "hello")],
-      environment: ["PYTHONDONTWRITEBYTECODE": "1"]
+      environment: ["PYTHONDONTWRITEBYTECODE": "1"], isStoppable: true
     ).end(within: .seconds(10 * 60))
     #expect(end.status == 0, "\(end.errors.suffix(4_000))")
   }
