@@ -26,6 +26,13 @@ package struct ContentToken: Hashable, Sendable, CustomStringConvertible {
     self.words = Array(bytes).withUnsafeBytes { $0.loadUnaligned(as: Words.self) }
   }
 
+  private init(_ words: Words) { self.words = words }
+
+  /// A token that matches no content.
+  package static func random() -> ContentToken {
+    ContentToken(Words(first: .random(in: 0 ... .max), second: .random(in: 0 ... .max)))
+  }
+
   /// - Parameter credential: the bytes of a credential file, which are not in its content part.
   init(_ content: ContentPart, credential: [UInt8] = []) {
     if let kept = content.plainToken, credential.isEmpty {

@@ -67,23 +67,13 @@ package struct FileInfo: Hashable, Sendable {
     self.directoryCount = record.content.part.directoryCount
   }
 
-  /// Describes a file as written, although its name has been removed since.
-  ///
-  /// - Parameter content: the content that was written.
-  package init(nameless file: FileID, content: ContentPart, rules: AccessRules) {
-    self.fileID = file
-    self.type = .file
-    self.size = content.size
-    self.version = 1
-    self.contentToken = ContentToken(content)
-    self.linkCount = 0
-    self.rules = rules
-    (self.modified, self.accessed) = (content.modified, content.modified)
-    self.changed = content.modified.nanoseconds
-    self.created = self.changed
-    self.sectorBytesWithHoles = content.sectorCount * UInt64(content.sectorSize)
-    self.holeBytes = content.holesByteCount
-    self.keyEpoch = content.keyEpoch
+  /// Describes a file whose record is gone, or hidden from the caller.
+  package init(nameless file: FileID, type: FileType, size: UInt64, rules: AccessRules, at time: Int64) {
+    (self.fileID, self.type, self.size, self.rules) = (file, type, size, rules)
+    (self.version, self.contentToken, self.linkCount) = (1, .random(), 0)
+    (self.modified, self.accessed) = (FileTime(nanoseconds: time), FileTime(nanoseconds: time))
+    (self.changed, self.created) = (time, time)
+    (self.sectorBytesWithHoles, self.holeBytes, self.keyEpoch) = (0, 0, 1)
     self.readcapHolders = []
     self.isCutOff = false
   }

@@ -16,6 +16,7 @@ import Trust
 struct RequestSender {
   let process: OpenFilesTests.Process
   let session: [UInt8]
+  var caller = InProcessDomain.owner
 
   var filesystem: Filesystem { self.process.filesystem }
 
@@ -39,17 +40,20 @@ struct RequestSender {
   }
 
   /// Performs an operation of a session stream. `ID` in the text stands for the operation id.
-  func send(_ text: String, id: UInt64 = 1) async throws {
+  @discardableResult
+  func send(_ text: String, id: UInt64 = 1) async throws -> Blocktree_V1_FileInfo {
     let message = try Blocktree_V1_FilesystemOperation(textFormatString: self.numbered(text, id))
     var method: MethodDescriptor?
-    _ = try await self.handler.performOperation(message.operation, InProcessDomain.owner, with: nil, method: &method)
+    let result = try await self.handler.performOperation(message.operation, self.caller, with: nil, method: &method)
+    return if case .info(let info) = result { info } else { .init() }
   }
 
-  func stream(_ texts: [String], id: UInt64 = 1) async throws {
+  @discardableResult
+  func stream(_ texts: [String], id: UInt64 = 1) async throws -> Blocktree_V1_FileInfo {
     let (messages, writer) = AsyncThrowingStream<Blocktree_V1_WriteRequest, any Error>.makeStream()
     for text in texts { writer.yield(try .init(textFormatString: self.numbered(text, id))) }
     writer.finish()
-    _ = try await self.handler.write(RPCAsyncSequence(wrapping: messages), InProcessDomain.owner)
+    return try await self.handler.write(RPCAsyncSequence(wrapping: messages), self.caller).info
   }
 
   private func numbered(_ text: String, _ sequence: UInt64) -> String {

@@ -260,10 +260,10 @@ package final class Filesystem: Sendable {
     try await self.hooks.requireRoom(for: request, ownedBy: owner, in: self)
   }
 
-  /// Changes a directory, sharing a commit with other pending requests. Returns the record of the request's inode.
+  /// Changes a directory, sharing a commit with other pending requests.
   func commitDirectoryChange(
     _ directory: InodeState, _ request: DirectoryChangeRequest
-  ) async throws(FilesystemError) -> InodeRecord? {
+  ) async throws(FilesystemError) -> DirectoryChangeResult {
     let directory = self.inodes.cachedState(directory)
     let response = await directory.changes.submit(request) { requests in
       await self.performRequests(requests, on: directory)
@@ -276,7 +276,7 @@ package final class Filesystem: Sendable {
   /// Changes a directory, while no other request of this process changes it or `others`.
   func commitExclusiveDirectoryChange(
     _ directory: InodeState, together others: [InodeState], _ request: DirectoryChangeRequest
-  ) async throws(FilesystemError) -> InodeRecord? {
+  ) async throws(FilesystemError) -> DirectoryChangeResult {
     let directory = self.inodes.cachedState(directory)
     var turns = [directory]
     for state in others where !turns.contains(where: { $0.fileID == state.fileID }) {
@@ -287,7 +287,9 @@ package final class Filesystem: Sendable {
     let responses = await self.runLockingDirectories(turns[...]) {
       await self.performRequests([request], on: directory)
     }
-    do { return try responses.first?.get() ?? nil } catch { throw self.convertToParentUnreachable(error, about: turns) }
+    do { return try responses.first?.get() ?? .performed(nil) } catch {
+      throw self.convertToParentUnreachable(error, about: turns)
+    }
   }
 
   private func runLockingDirectories(
@@ -430,19 +432,21 @@ package final class Filesystem: Sendable {
         // An inode that the commit did not change already had the requested state. Return the record that was read,
         // because the inode may have been removed since.
         if let file, let record = committed[file] ?? edit.recordIfUnchanged(asRead: file) {
-          responses.append(.success(record))
+          responses.append(.success(.performed(record)))
         } else {
           responses.append(await self.currentRecordResponse(file))
         }
-      case .repeated(let file): responses.append(await self.currentRecordResponse(file))
+      case .repeated(let file): responses.append(.success(.repeated(file)))
       }
     }
     return .done(responses)
   }
 
   private func currentRecordResponse(_ file: FileID?) async -> DirectoryChangeResponse {
-    guard let file else { return .success(nil) }
-    do throws(FilesystemError) { return .success(try await self.newestRecord(file)) } catch { return .failure(error) }
+    guard let file else { return .success(.performed(nil)) }
+    do throws(FilesystemError) { return .success(.performed(try await self.newestRecord(file))) } catch {
+      return .failure(error)
+    }
   }
 
   /// Commits an edit. Returns nil if this changed nothing, because another change conflicted, or because an earlier

@@ -181,7 +181,8 @@ extension FilesystemError: StatusConvertible {
     case .loop: .init(.failedPrecondition, "The path has a loop, or too many symbolic links.", reason: "LOOP")
     case .crossGeneration:
       .init(
-        .failedPrecondition, "The two names belong to different clusters; copy instead.", reason: "CROSS_GENERATION")
+        .failedPrecondition, "The two names belong to different clusters; read the file and write it instead.",
+        reason: "CROSS_GENERATION")
     case .wrongType: .init(.failedPrecondition, "The file is of another type.", reason: "WRONG_TYPE")
     case .noSuchAttribute:
       .init(.notFound, "The file has no such extended attribute.", reason: "NO_SUCH_ATTRIBUTE")

@@ -71,9 +71,7 @@ extension AttributeOperations {
     _ change: ExtendedAttributes.Change, of name: String, in record: InodeRecord, _ inode: InodeState,
     _ request: OperationContext
   ) async throws(FilesystemError) -> FileInfo? {
-    if try await self.core.results.find(request.identifiedOperation, in: record.fileID.generation) != nil {
-      return self.core.info(of: record, key: inode.key)
-    }
+    if let info = try await RepeatedOperation(request, in: self.core).answer(at: inode) { return info }
     var values = try Self.decryptExtendedAttributes(of: inode, record)
     try values.apply(change, to: name)
     var edit = Edit(self.core, caller: request.caller)

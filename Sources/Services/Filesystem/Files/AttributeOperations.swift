@@ -65,9 +65,7 @@ package struct AttributeOperations: Sendable {
     if let access = change.access, access.count > RecordLimits.accessEntriesMax {
       throw .tooLarge("access", limit: RecordLimits.accessEntriesMax, found: access.count)
     }
-    if try await self.core.results.find(request.identifiedOperation, in: record.fileID.generation) != nil {
-      return self.core.info(of: record, key: inode.key)
-    }
+    if let info = try await RepeatedOperation(request, in: self.core).answer(at: inode) { return info }
     try await self.core.requireMaySetAttributes(change, of: record, pathAccess, mayWrite: mayWrite, request)
     var edit = Edit(self.core, caller: request.caller)
     edit.mayShareCommit = true

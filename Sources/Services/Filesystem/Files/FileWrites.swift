@@ -109,9 +109,7 @@ package struct FileWrites: Sendable {
     _ wanted: ContentChange, of state: InodeState, key: FileKey, under lock: RequiredLock?, _ access: PathAccess,
     _ request: OperationContext, _ judge: (InodeRecord) throws(FilesystemError) -> Void
   ) async throws(FilesystemError) -> FileInfo?? {
-    if try await self.core.results.find(request.identifiedOperation, in: state.fileID.generation) != nil {
-      return .some(try await self.core.newestRecord(state.fileID).map { self.core.info(of: $0, key: key) })
-    }
+    if let info = try await RepeatedOperation(request, in: self.core).answer(at: state) { return info }
     guard let known = try await self.core.newestVersion(state) else { return .some(nil) }
     try judge(known.record)
     if wanted.isNeedlessEnlargement(in: known.record.content.part) { return self.core.info(of: known.record, key: key) }

@@ -161,21 +161,24 @@ package struct CredentialFiles: Sendable {
     }
     let old = try await self.keys.credentialFile(at: place)
     return try await self.core.nilIfRemoved([parent]) { () throws(FilesystemError) in
-      var record: InodeRecord?
+      var result: DirectoryChangeResult = .performed(nil)
       if let old, !mustBeNew, old.claims.agreementKey != file.claims.agreementKey {
         let isOwn = verified.credential.kind == .user && request.caller == .principal(path)
         try await self.keys.removeOrReplaceCredentialAndRekey(
           path, old, in: parent, isReplaced: true, by: isOwn ? file.claims.agreementKey : nil
         ) { () throws(FilesystemError) in
-          record = try await self.core.commitDirectoryChange(parent, change)
+          result = try await self.core.commitDirectoryChange(parent, change)
         }
       } else {
-        record = try await self.core.commitDirectoryChange(parent, change)
+        result = try await self.core.commitDirectoryChange(parent, change)
       }
       // Read the directory after the commit: it may just have been taken back from its cluster.
-      guard let record, let home = try await self.core.newestRecord(parent.fileID) else { throw .notFound }
+      guard let home = try await self.core.newestRecord(parent.fileID) else { throw .notFound }
+      let repeated: RepeatedOperation = RepeatedOperation(request, at: path, type: .credential, in: self.core)
+      let state: InodeState? = result.file.map { self.core.inodes.state($0, type: .credential, key: nil) }
       return JoinData(
-        file: FileInfo(record), readcap: readcap.map { (directory, parent.fileID, $0) },
+        file: try await repeated.answer(for: result, visible: state),
+        readcap: readcap.map { (directory, parent.fileID, $0) },
         credentialDirectory: parent.fileID,
         generation: home.attributes.part.servedByGeneration ?? parent.fileID.generation)
     }

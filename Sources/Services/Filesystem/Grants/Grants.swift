@@ -41,7 +41,7 @@ package struct Grants: Sendable {
       if withKey, state.type == .directory, try await !self.core.ownsRootDirectory(request.caller) {
         throw .permissionDenied
       }
-      if let info = try await self.resultOfEarlierAttempt(request, state.fileID) { return info }
+      if let info = try await RepeatedOperation(request, in: self.core).answer(at: state) { return info }
       try await DeviceCredentials(keys: self.keys).requireGrantable(permission, to: subject, withKey: withKey)
       if !withKey, state.type == .directory, place.access.share(of: known.record.attributes.part) != nil {
         throw .shareRefused(.grantOnDirectory)
@@ -99,7 +99,7 @@ package struct Grants: Sendable {
       if case .principal(let principal) = subject, state.type == .file {
         try await self.versions.revokeKeys(of: known.record, at: place, from: principal, writer)
       }
-      if let info = try await self.resultOfEarlierAttempt(request, state.fileID) {
+      if let info = try await RepeatedOperation(request, in: self.core).answer(at: state) {
         // The earlier attempt may have failed after its commit, and its task may have ended before that commit. The
         // stored result does not tell whether the principal had the key.
         guard case .principal = subject, let key = state.key,
@@ -153,7 +153,7 @@ package struct Grants: Sendable {
     try await self.requireFileOrRootOwner(of: known.record, at: place, request.caller)
     guard state.type != .credential else { throw .wrongType }
     _ = try await self.requireKey(state, known.record, at: place, path)
-    if let info = try await self.resultOfEarlierAttempt(request, state.fileID) {
+    if let info = try await RepeatedOperation(request, in: self.core).answer(at: state) {
       return (info, try await self.tasks.beginTask(.rekey, place.path, state.fileID, for: .revocationBy(writer)))
     }
     return try await self.keys.withRekeyTask(for: state.fileID, at: place.path, .principal(writer)) {
@@ -179,7 +179,7 @@ package struct Grants: Sendable {
     }
     guard known.record.attributes.part.isCutOff != isCutOff else {
       // The task of an earlier attempt may have ended before that attempt's commit.
-      if !isCutOff, try await self.resultOfEarlierAttempt(request, state.fileID) != nil {
+      if !isCutOff, try await RepeatedOperation(request, in: self.core).answer(at: state) != nil {
         _ = try await self.tasks.beginTask(.rekey, place.path, state.fileID, for: .revocationBy(writer))
       }
       return FileInfo(known.record)
@@ -244,14 +244,6 @@ package struct Grants: Sendable {
     else {
       throw .invalid(field: losers.isEmpty ? "is_cut_off" : "principal")
     }
-  }
-
-  private func resultOfEarlierAttempt(_ request: OperationContext, _ file: FileID) async throws(FilesystemError)
-    -> FileInfo?
-  {
-    guard try await self.core.results.find(request.identifiedOperation, in: file.generation) != nil
-    else { return nil }
-    return try await self.core.newestRecord(file).map { FileInfo($0) }
   }
 
   /// Replaces a subject's entry in the access list. An empty permission removes it.

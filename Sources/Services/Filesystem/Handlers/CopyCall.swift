@@ -36,13 +36,14 @@ struct CopyCall: Sendable {
   /// - Parameter report: gets the position in the source, and ends the copy by throwing.
   func run(isForLeader: Bool, report: (UInt64) async throws -> Void) async throws -> FileInfo {
     let header: Blocktree_V1_WriteHeader = self.request.header
-    var upload: Upload = try await self.handler.parts.uploads.beginUpload(
-      header, self.operation, isForLeader: isForLeader)
-    if let earlier = try await upload.resultOfEarlierAttempt(upload.change.content) {
-      // A session stores only the copy's id. So a copy that was deleted since has no names and no size.
-      guard let record = try await self.core.newestRecord(earlier.fileID) else { return earlier }
-      return self.core.info(of: record, key: self.core.inodes.key(of: earlier.fileID))
+    var upload: Upload
+    do throws(FilesystemError) {
+      upload = try await self.handler.parts.uploads.beginUpload(header, self.operation, isForLeader: isForLeader)
+    } catch {
+      return try await RepeatedOperation(self.operation, at: FileReference(header), in: self.core).answer(
+        insteadOf: error)
     }
+    if let earlier = try await upload.resultOfEarlierAttempt(size: 0) { return earlier }
     let reader: FileReader = try await self.openSource()
     guard reader.info.fileID.generation == upload.fileID.generation else { throw FilesystemError.crossGeneration }
     upload.announcedByteCount = reader.info.size - min(reader.info.holeBytes, reader.info.size)

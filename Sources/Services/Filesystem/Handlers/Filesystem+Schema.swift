@@ -47,6 +47,7 @@ extension OperationContext {
     if header.replacedToTrash { self.replacementTrashPolicy = .filesAndEmptyDirectories }
     self.defaultSecondsInTrash = header.keptSeconds
     self.isFirstAttempt = header.isFirstAttempt
+    self.writesByPath = header.openFile.isEmpty
     if header.hasOrigin { self.origin = try RequestOrigin(header.origin) }
     guard header.hasPrepared else { return }
     guard header.writeMode == .create else { throw .invalid(field: "prepared") }

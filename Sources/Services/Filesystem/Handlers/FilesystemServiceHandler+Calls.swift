@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import GRPCCore
+internal import Inodes
 internal import Sectors
 internal import Transport
 internal import Trust
@@ -32,6 +33,31 @@ extension FilesystemServiceHandler {
           try await body(request, self.recheckedCaller(context))
         }
       }
+    }
+  }
+
+  /// Makes a change whose retry succeeds even if its path no longer leads to the file.
+  func applyOnce(
+    _ request: OperationContext, at path: FileReference, type: FileType = .file,
+    _ body: (OperationContext, FileReference) async throws(FilesystemError) -> FileInfo
+  ) async throws(FilesystemError) -> FileInfo {
+    do throws(FilesystemError) { return try await body(request, path) } catch {
+      return try await RepeatedOperation(request, at: path, type: type, in: self.filesystem).answer(insteadOf: error)
+    }
+  }
+
+  /// Makes a change whose retry needs the file, for example to start a task. It follows a file that has moved.
+  func followingMovedFile<Answer>(
+    _ request: OperationContext, at path: TreePath,
+    _ body: (OperationContext, TreePath) async throws(FilesystemError) -> Answer
+  ) async throws(FilesystemError) -> Answer {
+    do throws(FilesystemError) { return try await body(request, path) } catch {
+      guard error.dependsOnPath,
+        case let file?? = try await self.filesystem.results.find(request.identifiedOperation, at: FileReference(path))
+      else { throw error }
+      let moved: ResolvedPath = try await self.filesystem.resolvedPath(
+        of: FileReference(path, .init(file)), for: request.caller, follow: false)
+      return try await body(request, moved.path)
     }
   }
 

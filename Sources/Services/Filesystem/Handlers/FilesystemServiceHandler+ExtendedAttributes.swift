@@ -49,7 +49,9 @@ extension FilesystemServiceHandler {
     if let file = try Self.openFileAddress(request.openFile, insteadOf: request.path) {
       return try await self.openFiles.changeExtendedAttribute(request.attribute.name, of: file, change, asked)
     }
-    return try await self.parts.attributes.changeExtendedAttribute(
-      request.attribute.name, of: FileReference(request), follow: request.follow, change, asked)
+    return try await self.applyOnce(asked, at: FileReference(request)) { asked, path async throws(FilesystemError) in
+      try await self.parts.attributes.changeExtendedAttribute(
+        request.attribute.name, of: path, follow: request.follow, change, asked)
+    }
   }
 }

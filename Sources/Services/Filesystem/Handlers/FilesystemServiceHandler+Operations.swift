@@ -56,11 +56,12 @@ extension FilesystemServiceHandler {
   func makeDirectory(
     _ request: Blocktree_V1_MakeDirectoryRequest, _ caller: CallerIdentity
   ) async throws(FilesystemError) -> FileInfo {
-    try await self.parts.creations.makeDirectory(
-      FileReference(request),
-      mode: Mode(request: request.mode, exact: request.hasExactMode ? request.exactMode : nil, default: 0o755),
-      unix: UnixAttributes.made(by: request.hasUnix ? request.unix : nil),
-      parents: request.parents, OperationContext(caller, request))
+    try await self.applyOnce(OperationContext(caller, request), at: FileReference(request), type: .directory) {
+      asked, path async throws(FilesystemError) in
+      try await self.parts.creations.makeDirectory(
+        path, mode: Mode(request: request.mode, exact: request.hasExactMode ? request.exactMode : nil, default: 0o755),
+        unix: UnixAttributes.made(by: request.hasUnix ? request.unix : nil), parents: request.parents, asked)
+    }
   }
 
   package func makeDirectory(
@@ -73,10 +74,12 @@ extension FilesystemServiceHandler {
   func makeSymbolicLink(
     _ request: Blocktree_V1_MakeSymbolicLinkRequest, _ caller: CallerIdentity
   ) async throws(FilesystemError) -> FileInfo {
-    try await self.parts.creations.makeSymbolicLink(
-      FileReference(request), target: Array(request.target.utf8),
-      unix: UnixAttributes.made(by: request.hasUnix ? request.unix : nil),
-      OperationContext(caller, request))
+    try await self.applyOnce(OperationContext(caller, request), at: FileReference(request), type: .symbolicLink) {
+      asked, path async throws(FilesystemError) in
+      try await self.parts.creations.makeSymbolicLink(
+        path, target: Array(request.target.utf8), unix: UnixAttributes.made(by: request.hasUnix ? request.unix : nil),
+        asked)
+    }
   }
 
   package func makeSymbolicLink(
@@ -102,11 +105,12 @@ extension FilesystemServiceHandler {
   func makeLink(
     _ request: Blocktree_V1_MakeLinkRequest, _ caller: CallerIdentity
   ) async throws(FilesystemError) -> FileInfo {
-    try await self.parts.creations.makeLink(
-      FileReference(request.existing, request.hasKnownExisting ? request.knownExisting : nil),
-      as: FileReference(request),
-      acceptsReaders: request.acceptsMoreReaders,
-      OperationContext(caller, request))
+    try await self.applyOnce(OperationContext(caller, request), at: FileReference(request)) {
+      asked, path async throws(FilesystemError) in
+      try await self.parts.creations.makeLink(
+        FileReference(request.existing, request.hasKnownExisting ? request.knownExisting : nil), as: path,
+        acceptsReaders: request.acceptsMoreReaders, asked)
+    }
   }
 
   package func makeLink(
@@ -126,7 +130,9 @@ extension FilesystemServiceHandler {
     if let file = try Self.openFileAddress(request.openFile, insteadOf: request.path) {
       return try await self.openFiles.truncate(file, to: request.size, asked)
     }
-    return try await self.parts.writes.truncate(FileReference(request), to: request.size, asked)
+    return try await self.applyOnce(asked, at: FileReference(request)) { asked, path async throws(FilesystemError) in
+      try await self.parts.writes.truncate(path, to: request.size, asked)
+    }
   }
 
   package func truncate(
@@ -215,8 +221,10 @@ extension FilesystemServiceHandler {
     if let file = try Self.openFileAddress(request.openFile, insteadOf: request.path) {
       return try await self.openFiles.setAttributes(file, change, asked)
     }
-    let info = try await self.parts.attributes.setAttributes(
-      FileReference(request), follow: request.follow, change, asked)
+    let info = try await self.applyOnce(asked, at: FileReference(request)) {
+      asked, path async throws(FilesystemError) in
+      try await self.parts.attributes.setAttributes(path, follow: request.follow, change, asked)
+    }
     // Other members may now put files into the trash, so the cluster must know that a trash exists.
     if change.trash?.keptSeconds ?? 0 > 0 { try? await self.parts.trashLedger.register() }
     return info
@@ -312,12 +320,24 @@ extension FilesystemServiceHandler {
     _ request: Blocktree_V1_WriteRequest, _ caller: CallerIdentity
   ) async throws(FilesystemError) -> FileInfo {
     let content = try WriteMessages(first: request, rest: nil).checksum
+    let target: WriteTarget = try WriteTarget(request.header)
+    let asked: OperationContext = try OperationContext(caller, request.header, content: content)
+    do throws(FilesystemError) { return try await self.writeInOneMessage(request, to: target, asked) } catch {
+      guard case .path(let path) = target else { throw error }
+      return try await RepeatedOperation(
+        asked, at: path, size: UInt64(request.data.count) &+ request.zeros, in: self.filesystem
+      )
+      .answer(insteadOf: error)
+    }
+  }
+
+  private func writeInOneMessage(
+    _ request: Blocktree_V1_WriteRequest, to path: WriteTarget, _ asked: OperationContext
+  ) async throws(FilesystemError) -> FileInfo {
     let header = request.header
-    let path = try WriteTarget(header)
     let attributes = try AttributeChange(header, of: path)
     let mode = try header.requestedMode
     let replaced = try header.expectedFile
-    let asked = try OperationContext(caller, header, content: content)
     switch header.writeMode {
     case .replace, .create, .copy, .replaceUnchanged:
       let modified = try header.requestedModificationTime

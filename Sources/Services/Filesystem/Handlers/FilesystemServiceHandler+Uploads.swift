@@ -74,13 +74,19 @@ extension FilesystemServiceHandler {
       call = try await UploadCall(upload, first, by: uploader)
     } catch {
       // The final answer may have been lost before the directory was renamed, or got another key.
-      guard [.notFound, .uploadGone].contains(error), !first.resumeToken.isEmpty,
-        let info = try await StoredUpload(
-          core: self.filesystem, claim: .init(token: first.resumeToken), uploader: uploader
-        )
-        .file(completedBy: asked)
+      guard !first.resumeToken.isEmpty else {
+        return try await self.parts.uploads.answer(to: header, asked, insteadOf: error) {
+          var validator: WriteValidator = WriteValidator(header)
+          try validator.accept(first)
+          while let message = try await messages.next(isolation: #isolation) { try validator.accept(message) }
+          guard validator.hasEndMessage else { throw FilesystemError.uploadIncomplete }
+          return validator
+        }
+      }
+      guard error.dependsOnPath || error == .uploadGone, let claim = try? ResumeToken.Claim(token: first.resumeToken),
+        try await StoredUpload(core: self.filesystem, claim: claim, uploader: uploader).wasCompleted(by: asked)
       else { throw error }
-      return info
+      return try await RepeatedOperation(asked, at: FileReference(header), in: self.filesystem).describe(claim.file)
     }
     didBegin(call)
     defer { call.progress.end() }

@@ -155,10 +155,12 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
     let permission = request.permission
     guard permission <= 7 else { throw FilesystemError.invalid(field: "permission") }
     let info = try await self.performAccessChange(context) { caller async throws(FilesystemError) in
-      try await self.parts.grants.grantPermission(
-        TreePath(request: request.path), to: Self.accessEntrySubject(request.principal, isGroup: request.isGroup),
-        Permission(rawValue: UInt8(permission)), withKey: request.withKey,
-        OperationContext(caller, request))
+      try await self.applyOnce(OperationContext(caller, request), at: FileReference(TreePath(request: request.path))) {
+        asked, file async throws(FilesystemError) in
+        try await self.parts.grants.grantPermission(
+          file.path, to: Self.accessEntrySubject(request.principal, isGroup: request.isGroup),
+          Permission(rawValue: UInt8(permission)), withKey: request.withKey, asked)
+      }
     }
     return .with { $0.info = info.message }
   }
@@ -167,9 +169,11 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
     request: Blocktree_V1_RevokeRequest, context: ServerContext
   ) async throws -> Blocktree_V1_RevokeResponse {
     let (info, task) = try await self.performAccessChange(context) { caller async throws(FilesystemError) in
-      try await self.parts.grants.revoke(
-        TreePath(request: request.path), from: Self.accessEntrySubject(request.principal, isGroup: request.isGroup),
-        OperationContext(caller, request))
+      try await self.followingMovedFile(OperationContext(caller, request), at: TreePath(request: request.path)) {
+        asked, path async throws(FilesystemError) in
+        try await self.parts.grants.revoke(
+          path, from: Self.accessEntrySubject(request.principal, isGroup: request.isGroup), asked)
+      }
     }
     return .with {
       $0.info = info.message
@@ -181,8 +185,10 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
     request: Blocktree_V1_RekeyRequest, context: ServerContext
   ) async throws -> Blocktree_V1_RekeyResponse {
     let (info, task) = try await self.performAccessChange(context) { caller async throws(FilesystemError) in
-      try await self.parts.grants.rekey(
-        TreePath(request: request.path), OperationContext(caller, request))
+      try await self.followingMovedFile(OperationContext(caller, request), at: TreePath(request: request.path)) {
+        asked, path async throws(FilesystemError) in
+        try await self.parts.grants.rekey(path, asked)
+      }
     }
     return .with {
       $0.info = info.message
@@ -194,9 +200,10 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
     request: Blocktree_V1_CutOffRequest, context: ServerContext
   ) async throws -> Blocktree_V1_CutOffResponse {
     let info = try await self.performAccessChange(context) { caller async throws(FilesystemError) in
-      try await self.parts.grants.cutOff(
-        TreePath(request: request.path), request.isCutOff,
-        OperationContext(caller, request))
+      try await self.followingMovedFile(OperationContext(caller, request), at: TreePath(request: request.path)) {
+        asked, path async throws(FilesystemError) in
+        try await self.parts.grants.cutOff(path, request.isCutOff, asked)
+      }
     }
     return .with { $0.info = info.message }
   }
@@ -205,8 +212,10 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
     request: Blocktree_V1_ChangeShareRequest, context: ServerContext
   ) async throws -> Blocktree_V1_ChangeShareResponse {
     let outcome = try await self.performAccessChange(context) { caller async throws(FilesystemError) in
-      try await self.parts.shares.change(
-        TreePath(request: request.path), ShareChange(request), OperationContext(caller, request))
+      try await self.followingMovedFile(OperationContext(caller, request), at: TreePath(request: request.path)) {
+        asked, path async throws(FilesystemError) in
+        try await self.parts.shares.change(path, ShareChange(request), asked)
+      }
     }
     return .with {
       $0.info = outcome.info.message

@@ -28,7 +28,15 @@ extension Uploads {
     -> FileInfo
   {
     let first: Blocktree_V1_WriteRequest = messages.first
-    var upload: Upload = try await self.beginUpload(first.header, request, isForLeader: isForLeader)
+    var upload: Upload
+    do throws(FilesystemError) {
+      upload = try await self.beginUpload(first.header, request, isForLeader: isForLeader)
+    } catch {
+      return try await self.answer(to: first.header, request, insteadOf: error) {
+        while try await messages.next() != nil {}
+        return messages.validator
+      }
+    }
     do {
       try await upload.receive(first.data, zeros: first.zeros)
       while let message = try await messages.next() { try await upload.receive(message.data, zeros: message.zeros) }
@@ -37,6 +45,22 @@ extension Uploads {
       await upload.abandon()
       throw error
     }
+  }
+
+  /// Throws `refusal`, unless the stream is the retry of a write that was applied.
+  ///
+  /// - Parameter readToEnd: receives the data, which tells a retry from another request with the same id.
+  func answer(
+    to header: Blocktree_V1_WriteHeader, _ request: OperationContext, insteadOf refusal: FilesystemError,
+    readToEnd: () async throws -> WriteValidator
+  ) async throws -> FileInfo {
+    guard refusal.dependsOnPath,
+      try await self.core.results.find(request.identifiedOperation, at: FileReference(header)) != nil
+    else { throw refusal }
+    let content: WriteValidator = try await readToEnd()
+    let complete: OperationContext = try OperationContext(request.caller, header, content: content.checksum)
+    return try await RepeatedOperation(complete, at: FileReference(header), size: content.byteCount, in: self.core)
+      .answer(insteadOf: refusal)
   }
 
   /// Begins the upload of a stream.

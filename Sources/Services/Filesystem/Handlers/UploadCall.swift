@@ -96,11 +96,10 @@ struct UploadCall: Sendable {
   private mutating func earlierResult() async throws(FilesystemError) -> FileInfo {
     self.upload.request = try OperationContext(
       self.inode.uploader.caller, self.validator.header, content: self.validator.checksum)
-    var content: ContentPart = self.upload.change.content
-    content.size = self.validator.byteCount
-    guard let info = try await self.upload.resultOfEarlierAttempt(content) else { throw .uploadGone }
-    guard let record = try await self.inode.core.newestRecord(info.fileID) else { return info }
-    return self.inode.core.info(of: record, key: self.upload.key)
+    guard let info = try await self.upload.resultOfEarlierAttempt(size: self.validator.byteCount) else {
+      throw .uploadGone
+    }
+    return info
   }
 
   /// Keeps the stored pieces if the client can continue them, and deletes them otherwise. Cleanup covers failures.

@@ -289,7 +289,7 @@ struct FoundFile: Sendable {
   /// The path, without symbolic links.
   let path: TreePath
   let inode: InodeState
-  let info: FileInfo
+  var info: FileInfo
   /// The caller's permissions, limited to reading and writing.
   var permitted: Permission
   /// Whether the file's rules gave the caller any permission when the file was first opened; nil to check now.

@@ -23,6 +23,10 @@ package struct Creations: Sendable {
       for ancestor in path.ancestors.sorted(by: { $0.depth < $1.depth })
       where !ancestor.isSameOrAncestor(of: self.core.home.path) {
         if try await self.isMissing(ancestor, for: request.caller) {
+          // A retry must not create a parent again that was renamed since.
+          if let info = try await RepeatedOperation(request, at: path, type: .directory, in: self.core).answer() {
+            return info
+          }
           do throws(FilesystemError) {
             _ = try await self.makeDirectory(
               ancestor, mode: mode, unix: unix, parents: false, OperationContext(caller: request.caller))
@@ -37,7 +41,7 @@ package struct Creations: Sendable {
     let key = FileKey.random()
     let contentID = Filesystem.randomContentID()
     do throws(FilesystemError) {
-      return try await self.makeInode(name, key, request) {
+      return try await self.makeInode(name, .directory, key, request) {
         edit, fileID, sectorSize, parent, name throws(FilesystemError) in
         var content = ContentPart(
           fileID: fileID, version: 1, sectorSize: sectorSize, contentID: contentID, modified: edit.time)
@@ -86,7 +90,7 @@ package struct Creations: Sendable {
   ///   - make: adds the inode and the entry to the edit. Called with the file id and sector size, after permissions
   ///     were checked.
   private func makeInode(
-    _ path: some FileReferenceConvertible, _ key: FileKey, _ request: OperationContext,
+    _ path: some FileReferenceConvertible, _ type: FileType, _ key: FileKey, _ request: OperationContext,
     _ make:
       @escaping @Sendable (inout Edit, FileID, Int, InodeState, PathComponent) async throws(FilesystemError) ->
       Void
@@ -110,8 +114,8 @@ package struct Creations: Sendable {
           return fileID
         }
         do throws(FilesystemError) {
-          guard let record = try await self.core.commitDirectoryChange(parent, change) else { throw .notFound }
-          return self.core.info(of: record, key: key)
+          return try await RepeatedOperation(request, at: path, type: type, in: self.core)
+            .answer(for: self.core.commitDirectoryChange(parent, change), key: key)
         } catch {
           await self.core.cleanUpAfterFailedNaming(fileID, in: parent)
           throw error
@@ -150,12 +154,11 @@ package struct Creations: Sendable {
         bound += place.way.dropFirst(common)
       }
       return try await self.core.nilIfRemoved([parent]) { () throws(FilesystemError) in
-        let record: InodeRecord? =
+        let result: DirectoryChangeResult =
           bound.isEmpty
           ? try await self.core.commitDirectoryChange(parent, change)
           : try await self.core.commitExclusiveDirectoryChange(parent, together: bound, change)
-        guard let record else { throw .notFound }
-        return self.core.info(of: record)
+        return try await RepeatedOperation(request, at: path, in: self.core).answer(for: result)
       }
     }
   }
@@ -184,7 +187,7 @@ package struct Creations: Sendable {
     do { sealed = try SectorCipher(key: key, contentID: contentID).seal(target, as: .inlineContent) } catch {
       throw .sector(.internalFault("seal"))
     }
-    return try await self.makeInode(path, key, request) {
+    return try await self.makeInode(path, .symbolicLink, key, request) {
       edit, fileID, sectorSize, parent, name throws(FilesystemError) in
       var content = ContentPart(
         fileID: fileID, version: 1, size: UInt64(target.count), sectorSize: sectorSize, contentID: contentID,

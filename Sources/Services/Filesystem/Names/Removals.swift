@@ -26,12 +26,15 @@ package struct Removals: Sendable {
     _ = try request.writingPrincipal()
     // A retried removal no longer finds the name. Look for its result before resolving the path.
     if let file = try await self.core.results.find(request.identifiedOperation, at: path.fileReference) {
-      guard let file,
-        let parent = try await self.core.resolvedPath(of: path, for: request.caller, follow: false).parentWithinHome
-      else {
+      guard let file else { return nil }
+      do throws(FilesystemError) {
+        let place: ResolvedPath = try await self.core.resolvedPath(of: path, for: request.caller, follow: false)
+        guard let parent = place.parentWithinHome else { return nil }
+        return try await self.trash.item(file, from: parent)
+      } catch {
+        guard error.dependsOnPath else { throw error }
         return nil
       }
-      return try await self.trash.item(file, from: parent)
     }
     let item = try await self.core.retryingPathLookup { () throws(FilesystemError) -> TrashItem?? in
       let place = try await self.resolveRemovalPath(path, request)
@@ -88,7 +91,7 @@ package struct Removals: Sendable {
           try? await DeviceCredentials(keys: self.keys).removeOrphans(of: place.path)
           return nil
         }
-        let record = try await displacement.run { () throws(FilesystemError) in
+        let result: DirectoryChangeResult = try await displacement.run { () throws(FilesystemError) in
           // Also block the queue of a directory to remove, so that no entry is added to it meanwhile.
           found.state.type == .directory
             ? try await self.core.commitExclusiveDirectoryChange(parent, together: [found.state], removal)
@@ -96,8 +99,8 @@ package struct Removals: Sendable {
         }
         if let item = displacement.newItem { return TrashItem(item, under: nil) }
         // An earlier attempt of the operation has moved the file to the trash.
-        guard let record else { return nil }
-        return try await self.trash.item(record.fileID, from: parent)
+        guard let file = result.file else { return nil }
+        return try await self.trash.item(file, from: parent)
       }
     }
     if path.fileReference.isInTrash { await self.trash.ledger.requestScan() }

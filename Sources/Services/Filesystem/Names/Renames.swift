@@ -22,16 +22,17 @@ package struct Renames: Sendable {
     acceptsReaders: Bool = false, inheriting inheritance: ReplacedFileInheritance? = nil, _ request: OperationContext
   ) async throws(FilesystemError) -> FileInfo {
     _ = try request.writingPrincipal()
+    let repeated: RepeatedOperation = RepeatedOperation(request, at: to, in: self.core)
     // A retried rename no longer finds the old name. Look for its result before resolving the paths.
     if let file = try await self.core.results.find(
       request.identifiedOperation, at: from.fileReference, and: to.fileReference)
     {
-      return self.core.info(of: try await self.recordAfterRename(of: file))
+      return try await repeated.describe(file)
     }
     let scan = ConsentScan()
     let protection: KeptProtection = KeptProtection(ledger: self.trash.ledger)
     var underNewRule: [TreePath] = []
-    let record = try await self.core.retryingPathLookup { () throws(FilesystemError) -> InodeRecord?? in
+    let result = try await self.core.retryingPathLookup { () throws(FilesystemError) -> DirectoryChangeResult? in
       let source = try await self.core.resolvedPath(
         of: from, for: request.caller, follow: false, rotating: .ofDirectories)
       guard let sourceParent = source.parentWithinHome, let sourceName = source.nameWithinHome else {
@@ -42,7 +43,7 @@ package struct Renames: Sendable {
         guard
           let file = try await self.core.results.find(request.identifiedOperation, in: sourceParent.fileID.generation)
         else { throw .notFound }
-        return try await self.recordAfterRename(of: file)
+        return .repeated(file)
       }
       let target = try await self.core.resolvedPath(
         of: to, for: request.caller, follow: false, rotating: .ofDirectories)
@@ -97,16 +98,9 @@ package struct Renames: Sendable {
         }
       }
     }
-    guard let record else { throw .notFound }
     for path in underNewRule { await protection.release(at: path, by: request.caller) }
     if from.fileReference.isInTrash { await self.trash.ledger.requestScan() }
-    return self.core.info(of: record)
-  }
-
-  /// The record of a file that an earlier attempt of the request renamed.
-  private func recordAfterRename(of file: FileID?) async throws(FilesystemError) -> InodeRecord {
-    guard let file, let record = try await self.core.newestRecord(file) else { throw .notFound }
-    return record
+    return try await repeated.answer(for: result)
   }
 
   /// Performs a rename with the directories' present entries.
@@ -115,7 +109,7 @@ package struct Renames: Sendable {
   private func performRename(
     _ rename: Rename, _ displacement: Displacement, _ scan: ConsentScan, alone others: [InodeState],
     _ request: OperationContext
-  ) async throws(FilesystemError) -> InodeRecord? {
+  ) async throws(FilesystemError) -> DirectoryChangeResult {
     let change = DirectoryChangeRequest(
       operation: request.identifiedOperation, estimatedByteCount: 2 * self.core.sectors.sectorSize,
       leaseHolder: request.leaseHolder

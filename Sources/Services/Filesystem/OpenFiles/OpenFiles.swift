@@ -284,6 +284,7 @@ package final class OpenFiles: Sendable {
     // The creator is the file's owner, and outside shares an owner can grant itself both permissions.
     if found.info.rules.owner == principal, found.sharedDirectory == nil { found.permitted = [.read, .write] }
     guard found.permitted.contains(.write) else { throw .permissionDenied }
+    found.info = try await RepeatedOperation(request, in: self.filesystem).describe(made, visible: found.inode)
     guard var held = try await self.registerHandle(found) else { return nil }
     held.wasMade = true
     return held

@@ -34,9 +34,8 @@ package struct Shares: Sendable {
       let holders: [TreePath] = try await self.keyHolders(of: folder).filter {
         member.credentials.entry($0)?.credential.claims.services.isEmpty != false
       }
-      if try await self.core.results.find(request.identifiedOperation, in: file.generation) != nil {
-        guard let record = try await self.core.newestRecord(file) else { return nil }
-        return Outcome(info: FileInfo(record), keyHolders: holders, former: nil)
+      if let info = try await RepeatedOperation(request, type: .directory, in: self.core).answer(at: folder.state) {
+        return Outcome(info: info, keyHolders: holders, former: nil)
       }
       // Do the slow checks before blocking the folder's queue.
       let initial: Share = try await self.initialShare(of: folder, change, for: request.caller, member)

@@ -76,17 +76,17 @@ final class Displacement: Sendable {
 
   /// Runs `commit`, whose edit uses this displacement, until it succeeds or the trash is not the cause of its error.
   func run(
-    _ commit: () async throws(FilesystemError) -> InodeRecord?
-  ) async throws(FilesystemError) -> InodeRecord? {
+    _ commit: () async throws(FilesystemError) -> DirectoryChangeResult
+  ) async throws(FilesystemError) -> DirectoryChangeResult {
     var result: DirectoryChangeResponse
     repeat {
       do throws(FilesystemError) { result = .success(try await commit()) } catch { result = .failure(error) }
     } while await self.prepareRetry(after: &result)
     let state = self.state.withLock { $0 }
     await state.copy?.deleteUnlessNamed()
-    let record = try result.get()
+    let success: DirectoryChangeResult = try result.get()
     if state.newItem != nil || state.hasDeletedVersions { await self.trash.ledger.requestScan() }
-    return record
+    return success
   }
 
   /// Returns true at most seven times: for a comparison, three copies, and three times to keep less.

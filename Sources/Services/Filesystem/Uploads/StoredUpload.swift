@@ -25,15 +25,13 @@ struct StoredUpload: Sendable {
     }
   }
 
-  /// The file, if this operation has given it its name and it still exists.
-  func file(completedBy request: OperationContext) async throws(FilesystemError) -> FileInfo? {
+  /// Whether this operation has given the file its name.
+  func wasCompleted(by request: OperationContext) async throws(FilesystemError) -> Bool {
     guard
-      try await self.core.results.find(request.identifiedOperation, in: self.core.sectors.generation)
-        == self.claim.file,
-      let record = try await self.core.newestRecord(self.claim.file),
-      self.claim == ResumeToken.Claim(record.content.part, by: self.uploader)
-    else { return nil }
-    return self.core.info(of: record, key: nil)
+      try await self.core.results.find(request.identifiedOperation, in: self.core.sectors.generation) == self.claim.file
+    else { return false }
+    guard let record = try await self.core.newestRecord(self.claim.file) else { return true }
+    return self.claim == ResumeToken.Claim(record.content.part, by: self.uploader)
   }
 
   /// Marks the upload as idle, unless another call has taken it over.

@@ -382,23 +382,21 @@ package struct Upload: Sendable {
       return self.fileID
     }
     return try await self.filesystem.nilIfRemoved([self.parent]) { () throws(FilesystemError) in
-      let record = try await self.displacement.run { () throws(FilesystemError) in
+      let result: DirectoryChangeResult = try await self.displacement.run { () throws(FilesystemError) in
         try await self.filesystem.commitDirectoryChange(self.parent, request)
       }
-      if let record { return self.filesystem.info(of: record, key: self.key) }
-      guard let info = try await self.resultOfEarlierAttempt(change.content) else { throw .notFound }
-      return info
+      return try await RepeatedOperation(self.request, at: self.path, size: change.content.size, in: self.filesystem)
+        .answer(for: result, key: self.key)
     }
   }
 
-  /// The result for a retried upload that succeeded before, and whose file was replaced or removed since.
-  func resultOfEarlierAttempt(_ content: ContentPart) async throws(FilesystemError) -> FileInfo? {
+  /// The answer if an earlier attempt of this upload has succeeded.
+  func resultOfEarlierAttempt(size: UInt64) async throws(FilesystemError) -> FileInfo? {
     guard
       let file = try await self.filesystem.results.find(
-        self.request.identifiedOperation, in: self.parent.fileID.generation) ?? nil
+        self.request.identifiedOperation, in: self.parent.fileID.generation)
     else { return nil }
-    let rules = AccessRules(owner: try self.request.writingPrincipal(), group: .root, mode: self.mode)
-    return FileInfo(nameless: file, content: content, rules: rules)
+    return try await RepeatedOperation(self.request, at: self.path, size: size, in: self.filesystem).describe(file)
   }
 
   /// Removes the stored pieces.

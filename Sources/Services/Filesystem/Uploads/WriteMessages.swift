@@ -13,7 +13,7 @@ struct WriteMessages {
   /// Whether the last message has arrived. The stream may still be open.
   var hasEndMessage: Bool { self.validator.hasEndMessage }
   private var rest: Iterator?
-  private var validator: WriteValidator
+  private(set) var validator: WriteValidator
 
   /// - Parameter rest: nil for a write of one message.
   init(first: Blocktree_V1_WriteRequest?, rest: Iterator?) throws(FilesystemError) {

@@ -15,6 +15,8 @@ package struct OperationContext: Sendable {
   var forgottenFiles: ForgottenFiles?
   /// Whether no earlier attempt of the operation can have been applied.
   package var isFirstAttempt = false
+  /// Whether this is a `Write`, `Upload` or `Copy` that names no open file.
+  var writesByPath: Bool = false
   /// Which replaced files go to the trash.
   package var replacementTrashPolicy = TrashPolicy.nothing
   /// Seconds for which removed and replaced files are kept where no directory has a rule of its own.

@@ -23,8 +23,21 @@ struct DirectoryChangeRequest: Sendable {
   let work: @Sendable (inout Edit) async throws(FilesystemError) -> FileID?
 }
 
-/// The record of the inode that a request was about, nil if the inode was removed; or the error.
-typealias DirectoryChangeResponse = Result<InodeRecord?, FilesystemError>
+/// The inode that a successful request was about; nil for a removal.
+enum DirectoryChangeResult: Sendable {
+  case performed(InodeRecord?)
+  /// An earlier attempt has applied the operation.
+  case repeated(FileID?)
+
+  var file: FileID? {
+    switch self {
+    case .performed(let record): record?.fileID
+    case .repeated(let file): file
+    }
+  }
+}
+
+typealias DirectoryChangeResponse = Result<DirectoryChangeResult, FilesystemError>
 
 /// Changes to inodes and directories that become one commit. Copies are cheap, so a request that fails halfway can be
 /// undone by restoring a copy.
