@@ -144,6 +144,8 @@ package struct TransportLimits: Hashable, Sendable {
 
   /// Whether an answer's fields of any size end only their own call. Otherwise very large ones end the connection.
   var skipsLargeAnswerFields: Bool = false
+  /// Whether a server accepts any `:authority`. Some clients of a Unix socket send its path, which is not a valid one.
+  var ignoresAuthority: Bool = false
 
   /// ``streamWindowByteCount`` for an anonymous caller, whose requests are small.
   static let anonymousWindowByteCount = 16 << 10

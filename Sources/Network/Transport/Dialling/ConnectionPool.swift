@@ -107,6 +107,13 @@ package final class ConnectionPool: Sendable {
     self.stateMachine.withLock { $0.usableConnection(to: Peer(address, expecting: path)) }
   }
 
+  /// A connection to a process that takes new calls, at whichever address it was opened.
+  package func openConnection(toProcess path: TreePath, lane: Int = 0) -> (
+    address: NetworkAddress, connection: NodeConnection
+  )? {
+    self.stateMachine.withLock { $0.usableConnection(toProcess: path, lane: lane) }
+  }
+
   /// All open connections, including those that take no new calls.
   package var connections: [NodeConnection] { self.stateMachine.withLock { $0.connections } }
 
@@ -165,6 +172,14 @@ struct PoolStateMachine {
     case dialling(Dial)
     case open(NodeConnection)
     case backingOff(until: ContinuousClock.Instant, failureCount: Int, error: any Error, wasUsedEarly: Bool)
+
+    var connection: NodeConnection? {
+      switch self {
+      case .open(let connection): connection
+      case .dialling(let dial): dial.earlyConnection.flatMap { $0.isAccepted ? $0 : nil }
+      case .backingOff: nil
+      }
+    }
   }
 
   enum RequestOutcome {
@@ -191,17 +206,18 @@ struct PoolStateMachine {
   }
 
   var connections: [NodeConnection] {
-    self.peerStates.values.compactMap { state -> NodeConnection? in
-      switch state {
-      case .open(let connection): connection
-      case .dialling(let dial): dial.earlyConnection.flatMap { $0.isAccepted ? $0 : nil }
-      case .backingOff: nil
-      }
-    } + self.drainingConnections.values
+    self.peerStates.values.compactMap(\.connection) + self.drainingConnections.values
   }
 
   func usableConnection(to peer: ConnectionPool.Peer) -> NodeConnection? {
     if case .open(let connection)? = self.peerStates[peer], connection.isUsable { connection } else { nil }
+  }
+
+  func usableConnection(toProcess path: TreePath, lane: Int) -> (NetworkAddress, NodeConnection)? {
+    for (peer, state) in self.peerStates where peer.lane == lane {
+      if let open = state.connection, open.peer.path == path, open.isUsable { return (peer.address, open) }
+    }
+    return nil
   }
 
   mutating func requestConnection(

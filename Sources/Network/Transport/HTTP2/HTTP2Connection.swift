@@ -110,7 +110,7 @@ final class HTTP2Connection: ChannelInboundHandler {
     self.keepalive = ConnectionKeepalive(limits, isServer: isServer, at: now)
     let record = HTTP2Events(isServer: isServer)
     self.events = record
-    self.session = try HTTP2Session(record, limits, announcing: capabilities, hop: hop)
+    self.session = try HTTP2Session(record, limits, announcing: capabilities)
     record.connection = self
   }
 

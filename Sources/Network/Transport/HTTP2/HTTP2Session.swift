@@ -18,7 +18,7 @@ final class HTTP2Session {
   private var fieldFilter: LargeFieldFilter?
 
   init(
-    _ record: HTTP2Events, _ limits: TransportLimits, announcing capabilities: Capabilities, hop: ProxyHop?
+    _ record: HTTP2Events, _ limits: TransportLimits, announcing capabilities: Capabilities
   ) throws(ConnectionError) {
     var option: OpaquePointer?
     nghttp2_option_new(&option)
@@ -35,8 +35,8 @@ final class HTTP2Session {
     nghttp2_option_set_max_continuations(option, limits.skipsLargeAnswerFields ? Int.max : fieldFrameCount)
     // Accept header fields that begin or end with a space, because the text of an error may do so.
     nghttp2_option_set_no_rfc9113_leading_and_trailing_ws_validation(option, 1)
-    // Some clients of a Unix socket send its path as `:authority`. So `ReceivedHeaders` checks their fields instead.
-    if hop == .entrance { nghttp2_option_set_no_http_messaging(option, 1) }
+    // nghttp2 can only skip all its checks of fields. `ReceivedHeaders` checks those that are used.
+    if limits.ignoresAuthority, record.isServer { nghttp2_option_set_no_http_messaging(option, 1) }
 
     var session: OpaquePointer?
     let user = Unmanaged.passUnretained(record).toOpaque()

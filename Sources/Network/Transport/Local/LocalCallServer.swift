@@ -32,9 +32,15 @@ package struct LocalCallServer: Sendable {
     guard let serve = self.calls.makeHandlerForStreamsIfServing(of: connection, on: channel.eventLoop) else {
       throw ConnectionError.closed
     }
+    var limits: TransportLimits = ProxyLimits.localConnection
+    // The handler refuses excess calls. A lower limit would make them wait in the client, and renewals behind them.
+    limits.maxConcurrentStreams *= 2
+    // A program that cancels all its waiting calls must keep its locks.
+    limits.maxCancelledCallBurst = limits.maxCancelledProxyCallBurst
+    limits.cancelledCallsPerSecond = limits.cancelledProxyCallsPerSecond
     try channel.pipeline.syncOperations.addHandler(
       HTTP2Connection(
-        isServer: true, limits: ProxyLimits.localConnection, budget: self.budget, at: channel.eventLoop.now,
+        isServer: true, limits: limits, budget: self.budget, at: channel.eventLoop.now,
         serve: serve))
   }
 

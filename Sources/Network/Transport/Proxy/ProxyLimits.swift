@@ -18,6 +18,7 @@ package enum ProxyLimits {
   static var localConnection: TransportLimits {
     var limits: TransportLimits = TransportLimits()
     limits.maxConcurrentStreams = 4_096
+    limits.ignoresAuthority = true
     limits.streamWindowByteCount = 256 << 10
     // The kernel reports the end of a local client.
     (limits.keepaliveInterval, limits.serverIdleTimeout) = (self.forever, self.forever)
