@@ -17,7 +17,7 @@ import Trust
 @Suite("A running node", .timeLimit(.minutes(15)), .timed)
 struct ServicesTests {
   private static let services = SchemaDescriptors.fileSet.file.flatMap { file in
-    file.service.map { "\(file.package).\($0.name)" }
+    file.service.filter { $0.name != "LockService" }.map { "\(file.package).\($0.name)" }
   }
 
   @Test("The health service reports SERVING for the node and each service, also to anonymous callers")

@@ -63,6 +63,9 @@ class Domain:
     def address(self, process: str) -> str:
         return self._addresses[process]
 
+    def program(self, process: str) -> subprocess.Popen[bytes]:
+        return self._running[process]
+
     def run(self, program: str, *arguments: object, data: bytes = b"") -> bytes:
         command = [str(each) for each in (self._programs / program, *arguments)]
         end = subprocess.run(command, input=data, capture_output=True, timeout=HANG_SECONDS, check=False)

@@ -61,6 +61,10 @@ def refused_append_says_whether_a_part_may_be_stored(domain: Domain, files: Any)
         expect_equal(error.code(), grpc.StatusCode.INVALID_ARGUMENT)
         expect_equal("blocktree-may-be-done" in dict(error.trailing_metadata()), may_be_done)
         expect(may_be_done or b"appended" not in domain.btrpc("ls", "/"), "a refused small append was stored")
+    handle = files.OpenFile(fs.OpenFileRequest(path="/appended", writes=True, creates=True)).open_file
+    messages[0].header.path, messages[0].header.open_file = "", handle
+    error = files.Write.future(iter(messages)).exception()
+    expect("blocktree-may-be-done" in dict(error.trailing_metadata()), error.details())
 
 
 def running_write_survives_an_orderly_stop(domain: Domain, files: Any, endpoint: Any, socket: str) -> None:

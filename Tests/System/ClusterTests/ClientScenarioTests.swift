@@ -42,4 +42,15 @@ struct ClientScenarioTests {
     ).end(within: .seconds(10 * 60))
     #expect(end.status == 0, "\(end.errors.suffix(4_000))")
   }
+
+  @Test("the local endpoint copes with a silent node and with waiting calls, and its locks exclude through failures")
+  func stress() async throws {
+    let programs = try URL(filePath: Program.path(of: "btnode")).deletingLastPathComponent().path()
+    let script = Built.package.appending(path: "Tests/System/Clients/stress.py").path()
+    let end = try await Program(
+      Installed.python, [script, programs, usually("short", soak: "long")],
+      environment: ["PYTHONDONTWRITEBYTECODE": "1", "GRPC_VERBOSITY": "NONE"], isStoppable: true
+    ).end(within: .seconds(10 * 60))
+    #expect(end.status == 0, "\(end.errors.suffix(4_000))")
+  }
 }

@@ -30,9 +30,9 @@ struct SchemaCall: Sendable {
       && !["Drain", "HoldLeases", "ListTasks", "Session"].contains(self.method)
   }
 
-  /// All calls of all services, including those that every gRPC server has.
+  /// All calls that nodes serve, including those that every gRPC server has.
   static let all: [SchemaCall] = SchemaDescriptors.fileSet.file.flatMap { file in
-    file.service.flatMap { service in
+    file.service.filter { $0.name != "LockService" }.flatMap { service in
       service.method.map { method in
         let name = "\(file.package).\(service.name)"
         return SchemaCall(

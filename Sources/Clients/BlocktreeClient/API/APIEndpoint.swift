@@ -13,6 +13,8 @@ package struct APIEndpoint: Sendable {
   /// In the trailers of an error after which a change may have been made, or a message handled.
   private static let mayBeDoneKey: String = "blocktree-may-be-done"
   private static let callCountMax: Int = 4_096
+  /// Further calls that renew or close open files, so that one busy program cannot cost another its locks.
+  private static let renewalReserve: Int = 1_024
 
   private final class CallCount: Sendable { let value: Atomic<Int> = Atomic(0) }
 
@@ -45,7 +47,9 @@ package struct APIEndpoint: Sendable {
     }
     let started: Result<Void, any Error> = Result { try listening() }
     if case .success = started { await stop() }
-    await listener.close(within: Task.isCancelled ? .zero : gracePeriod)
+    // Closing a connection releases its locks, so their holders need time for the warning.
+    let lockGrace: Duration = self.api.locks.stop() ? Client.lockSafetyMargin * 2 : .zero
+    await listener.close(within: Task.isCancelled ? .zero : max(gracePeriod, lockGrace))
     await server.end()
     try started.get()
   }
@@ -53,13 +57,15 @@ package struct APIEndpoint: Sendable {
   private func serve(_ stream: LocalCallServer.Stream, _ context: ServerContext) async {
     let call: ServedByteCall = ServedByteCall(stream)
     let method: MethodDescriptor = context.descriptor
-    defer { self.callCount.value.subtract(1, ordering: .relaxed) }
+    let effects: CallEffects = CallEffects(method, changesState: self.calls[method]?.changesState ?? true)
+    let reserve: Int = method.method == "KeepFiles" || method.method == "CloseFiles" ? Self.renewalReserve : 0
     do {
-      guard self.callCount.value.add(1, ordering: .relaxed).newValue <= Self.callCountMax else {
+      defer { self.callCount.value.subtract(1, ordering: .relaxed) }
+      guard self.callCount.value.add(1, ordering: .relaxed).newValue <= Self.callCountMax + reserve else {
         throw BlocktreeError(code: .resourceExhausted, reason: .busy, message: "Too many calls are running.")
       }
       try await race {
-        try await self.perform(method, call.begin())
+        try await self.perform(method, effects.observing(call.begin()))
       } against: {
         try await context.cancellation.cancelled
         throw CancellationError()
@@ -68,7 +74,7 @@ package struct APIEndpoint: Sendable {
     } catch {
       let failure: BlocktreeError =
         (try? BlocktreeError(thrown: error)) ?? BlocktreeError(code: .cancelled, message: "The call was cancelled.")
-      let status: RPCError = Self.status(of: failure, isChange: self.calls[method]?.changesState ?? true)
+      let status: RPCError = Self.status(of: failure, mayBeDone: effects.mayBeDone(after: failure))
       await call.end(Status(code: .init(status.code), message: status.message), status.metadata)
     }
   }
@@ -80,9 +86,8 @@ package struct APIEndpoint: Sendable {
     }
   }
 
-  private static func status(of error: BlocktreeError, isChange: Bool) -> RPCError {
+  private static func status(of error: BlocktreeError, mayBeDone: Bool) -> RPCError {
     let code: RPCError.Code = Status.Code(rawValue: error.code.rawValue).flatMap(RPCError.Code.init) ?? .unknown
-    let mayBeDone: Bool = isChange && error.mayBeDone
     let message: String = mayBeDone ? "\(error.message) (It may have been done.)" : error.message
     var status: RPCError =
       error.reason.map {
@@ -109,7 +114,9 @@ private final class ServedByteCall: @unchecked Sendable {
     var metadata: Metadata = [:]
     if case .metadata(let received)? = try await self.requests.next(isolation: #isolation) {
       // Other metadata could turn the call into one for an exposed server, or confuse the routing.
-      for trace in received[stringValues: "traceparent"] { metadata.addString(trace, forKey: "traceparent") }
+      for trace in received[stringValues: "traceparent"] where trace.utf8.allSatisfy({ (32..<127).contains($0) }) {
+        metadata.addString(trace, forKey: "traceparent")
+      }
     }
     return ByteCall(
       metadata: metadata, timeout: nil,

@@ -25,7 +25,7 @@ struct NodeCall: Sendable {
     let watched: ByteCall = call
     try await self.client.core.callFollowingRedirects(while: { followsRedirects && !hasAnswered.isSet }) { cluster in
       try await cluster.call(timeout: watched.timeout, isRepeatable: { false }, isReplayable: { !hasAnswered.isSet }) {
-        try await watched.sending(only: request).send(self.method, over: $0.client, $1)
+        try await self.send(watched.sending(only: request), over: $0, $1)
       }
     }
   }
@@ -43,7 +43,7 @@ struct NodeCall: Sendable {
         }
         try await call.answered(response)
       }
-      try await watched.send(self.method, over: connection.client, options)
+      try await self.send(watched, over: connection, options)
     }
   }
 
@@ -66,7 +66,36 @@ struct NodeCall: Sendable {
     guard let address, let node = try? ActorAddressParser.process(of: address) else { return false }
     var options: CallOptions = .defaults
     options.timeout = call.timeout
-    try await call.send(self.method, over: self.client.processConnection(to: node).client, options)
+    try await self.send(call, over: self.client.connection(toNode: node, within: nil), options)
     return true
+  }
+
+  /// Calls that a node answers at once. They use the streams that all other calls leave free.
+  private static let shortCalls: Set<String> = ["Stat", "KeepFiles", "CloseFiles", "Check"]
+
+  private func send(_ call: ByteCall, over connection: NodeConnection, _ options: CallOptions) async throws {
+    let monitor: NodeMonitor = self.client.core.shared.monitor
+    try await self.inLane(near: connection) { lane in
+      try await monitor.watching(lane) { try await call.send(self.method, over: lane.client, options) }
+    }
+  }
+
+  /// Makes one attempt of a routed call, and returns its answers.
+  func exchange(_ request: some SwiftProtobuf.Message, over connection: NodeConnection, _ options: CallOptions)
+    async throws -> [[UInt8]]
+  {
+    let bytes: [UInt8] = try request.serializedBytes()
+    return try await self.inLane(near: connection) { lane in
+      try await lane.withStallTimeout(options) {
+        try await self.call.exchange(bytes, self.method, over: lane.client, $0)
+      }
+    }
+  }
+
+  func inLane<Result>(near connection: NodeConnection, _ body: (NodeConnection) async throws -> Result) async throws
+    -> Result
+  {
+    if Self.shortCalls.contains(self.method.method) { return try await body(connection) }
+    return try await self.client.core.shared.lanes.run(near: connection, body)
   }
 }

@@ -9,6 +9,7 @@ internal import SwiftProtobuf
 package struct RoutedAPI: ByteCallee {
   private let client: Client
   private let writeMemory: WriteMemory = WriteMemory()
+  let locks: LockCalls = LockCalls()
 
   package init(_ client: Client) { self.client = client }
 
@@ -28,6 +29,9 @@ package struct RoutedAPI: ByteCallee {
     guard method.type == .unary || method.type == .serverStreaming else { return try await node.passStream(call) }
     guard let bytes = try await call.next(), try await call.next() == nil else {
       throw BlocktreeError(code: .invalidArgument, message: "The call takes exactly one request.")
+    }
+    if method.service == Blocktree_V1_LockService.descriptor {
+      return try await self.locks.serve(.init(request: bytes), call, self.client)
     }
     let request: RoutedRequest = RoutedRequest(node: node, bytes: bytes)
     do {
@@ -99,13 +103,15 @@ package struct RoutedAPI: ByteCallee {
     switch request.node.method.method {
     case "Call":
       let message: Blocktree_V1_CallRequest = try request.decoded()
-      try await request.relay(to: message.service, in: message.scope, actor: message.actor)
+      let timeout: Duration = .milliseconds(message.timeoutMs == 0 ? 10_000 : message.timeoutMs)
+      try await request.relay(to: message.service, in: message.scope, actor: message.actor, timeout: timeout)
     case "Send":
       let message: Blocktree_V1_SendRequest = try request.decoded()
-      try await request.relay(to: message.service, in: message.scope, actor: message.actor)
+      let timeout: Duration? = message.timeoutMs == 0 ? nil : .milliseconds(message.timeoutMs)
+      try await request.relay(to: message.service, in: message.scope, actor: message.actor, timeout: timeout)
     case "ListHosts":
       let message: Blocktree_V1_ListHostsRequest = try request.decoded()
-      try await request.relay(to: message.service, in: message.scope, actor: "")
+      try await request.relay(to: message.service, in: message.scope, actor: "", timeout: request.node.client.timeout)
     case "WatchActors": try await request.watchActors()
     default: try await request.pass()
     }

@@ -108,7 +108,7 @@ struct RoutedRequest: Sendable {
     let request: Request = try self.decoded()
     guard handle(request).isEmpty else { return try await self.pass(toNodeOf: handle(request)) }
     guard request.id == nil else { return try await self.pass(followsRedirects: false) }
-    try await self.answer(self.client.performUnchanged(request) { try await self.exchange($0, over: $1, $2) })
+    try await self.answer(self.client.performUnchanged(request) { try await self.node.exchange($0, over: $1, $2) })
   }
 
   /// - Parameters:
@@ -125,11 +125,11 @@ struct RoutedRequest: Sendable {
     ) { attempt in
       var moved: Request = request
       if attempt.hasFollowedSymbolicLinks { moved[keyPath: path] = attempt.path }
-      guard let operation else { return try await attempt.call { try await self.exchange(moved, over: $0, $1) } }
+      guard let operation else { return try await attempt.call { try await self.node.exchange(moved, over: $0, $1) } }
       return try await attempt.callWithOperationID { id, connection, options in
         var numbered: Request = moved
         if let id { numbered[keyPath: operation] = id }
-        return try await self.exchange(numbered, over: connection, options)
+        return try await self.node.exchange(numbered, over: connection, options)
       }
     }
     try await self.answer(answers)
@@ -182,11 +182,19 @@ struct RoutedRequest: Sendable {
   // MARK: By a scope
 
   /// Asks the nodes of a scope in turn, as long as they say that they do not host the service.
-  func relay(to service: String, in scope: String, actor: String) async throws {
-    guard actor.isEmpty else { return try await self.pass(toNodeOf: actor) }
+  ///
+  /// - Parameter timeout: the message's own; nil for no limit.
+  func relay(to service: String, in scope: String, actor: String, timeout: Duration?) async throws {
+    let timeout: Duration? = [timeout, self.node.call.timeout].compactMap(\.self).min()
+    guard actor.isEmpty else {
+      guard let node = try? ActorAddressParser.process(of: actor) else { return try await self.pass() }
+      return try await self.client.callNode(node, timeout: timeout) { connection, options in
+        try await self.node.call.sending(only: self.bytes).send(self.node.method, over: connection.client, options)
+      }
+    }
     try Self.requireRoutable(scope)
     try await self.answer(
-      self.client.callServiceHost(service, .contained, scope, timeout: self.node.call.timeout) {
+      self.client.callServiceHost(service, .contained, scope, timeout: timeout) {
         connection, _, options in
         try await self.node.call.exchange(self.bytes, self.node.method, over: connection.client, options)
       })
@@ -196,12 +204,6 @@ struct RoutedRequest: Sendable {
 
   private static func requireRoutable(_ path: String) throws {
     guard (try? TreePath(parsing: path)) != nil else { throw BlocktreeError.invalidPath("malformed", path: path) }
-  }
-
-  private func exchange(
-    _ request: some SwiftProtobuf.Message, over connection: NodeConnection, _ options: CallOptions
-  ) async throws -> [[UInt8]] {
-    try await self.node.call.exchange(request.serializedBytes(), self.node.method, over: connection.client, options)
   }
 
   private func answer(_ answers: [[UInt8]]) async throws {

@@ -82,15 +82,15 @@ struct RoutedWrite: Sendable {
     return try await self.node.client.performUnchanged(request) { request, connection, options in
       // Only a session accepts an append with an operation id.
       if request.header.writeMode == .append, request.hasOperation {
-        guard case .info(let info) = try await request.send(over: connection, options) else {
+        let outcome: FileMessage.Outcome = try await self.node.inLane(near: connection) {
+          try await request.send(over: $0, options)
+        }
+        guard case .info(let info) = outcome else {
           throw BlocktreeError.malformedAnswer("result")
         }
         return info
       }
-      let bytes: [UInt8] = try request.serializedBytes()
-      let answers: [[UInt8]] = try await connection.withStallTimeout(options) {
-        try await self.node.call.exchange(bytes, self.node.method, over: connection.client, $0)
-      }
+      let answers: [[UInt8]] = try await self.node.exchange(request, over: connection, options)
       return try Blocktree_V1_WriteResponse(serializedBytes: answers.first ?? []).info
     }
   }
@@ -107,14 +107,7 @@ struct RoutedWrite: Sendable {
       while let part = try await rest.next() { if part.byteCount > 0 { try await file.sink(part) } }
     })
     let isWholeFile: Bool = [.replace, .create, .copy, .replaceUnchanged].contains(header.writeMode)
-    do {
-      return try await StreamedWrite(header, from: source, isWholeFile: isWholeFile, client).run()
-    } catch  where !isWholeFile && first.unsent.withLock(\.isEmpty) {
-      // The earlier steps of a write in place stay, whatever has ended it.
-      var failure: BlocktreeError = try BlocktreeError(thrown: error)
-      failure.followsLostAnswer = true
-      throw failure
-    }
+    return try await StreamedWrite(header, from: source, isWholeFile: isWholeFile, client).run()
   }
 }
 

@@ -13,7 +13,6 @@ internal import Trust
 final class ClusterCaller: Sendable {
   let shared: SharedClientState
   let processes: ProcessCaller
-  let watchConnections: WatchConnections
   let nearest: NearestMember
   let lag: LagDetector
   private let smallOperationIDs = OperationIDs()
@@ -40,7 +39,6 @@ final class ClusterCaller: Sendable {
       scope, startingPoints, pool: shared.pool, memory: shared.memory,
       onConnection: { shared.newConnections.continuation.yield() },
       onFailure: { shared.processSearchCache.drop(process: $0) })
-    self.watchConnections = WatchConnections(self.processes, pool: shared.pool, isAnonymous: shared.isAnonymous)
     self.lag = LagDetector(self.processes, pool: shared.pool)
     self.nearest = NearestMember(
       pool: shared.pool,

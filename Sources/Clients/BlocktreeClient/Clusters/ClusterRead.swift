@@ -78,7 +78,7 @@ struct ClusterRead<Value: Sendable>: Sendable {
           repeat {
             try await Task.sleep(for: Self.healthCheckInterval)
           } while await connection.respondsOrTransfersData(within: ClusterCaller.probeTimeout)
-          connection.close()
+          self.cluster.shared.lanes.close(connection)
           return nil
         }
       }

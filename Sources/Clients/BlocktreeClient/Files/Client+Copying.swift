@@ -37,13 +37,15 @@ extension Client {
         return try await cluster.call(timeout: nil, &state) { connection, options in
           (wasRepeated, request.header.isFirstAttempt) = (mayBeDone, !mayBeDone)
           do {
-            return try await connection.filesystem.copy(request, options: options) { response in
-              var info: Blocktree_V1_FileInfo?
-              for try await message in response.messages {
-                if message.hasInfo { info = message.info } else { try await progress(message) }
+            return try await cluster.shared.lanes.run(near: connection) { lane in
+              try await lane.filesystem.copy(request, options: options) { response in
+                var info: Blocktree_V1_FileInfo?
+                for try await message in response.messages {
+                  if message.hasInfo { info = message.info } else { try await progress(message) }
+                }
+                guard let info else { throw BlocktreeError.malformedAnswer("info") }
+                return info
               }
-              guard let info else { throw BlocktreeError.malformedAnswer("info") }
-              return info
             }
           } catch {
             if (try? BlocktreeError(thrown: error))?.mayBeDone ?? true { mayBeDone = true }

@@ -23,13 +23,24 @@ extension Client {
     _ path: String, _ kind: FileLockKind, creating mode: FileMode? = nil, patience: Duration? = nil,
     _ body: @escaping @Sendable (UInt64) async throws -> Result
   ) async throws -> Result {
-    let deadline: ContinuousClock.Instant? = patience.map { ContinuousClock.now + $0 }
+    try await self.withRenewedLock(path, kind, creating: mode, until: patience.map { .now + $0 }) { token, _ in
+      try await body(token)
+    }
+  }
+
+  /// Locks a file while `body` runs, and tells it the end of the lease after each renewal.
+  func withRenewedLock<Result: Sendable>(
+    _ path: String, _ kind: FileLockKind, creating mode: FileMode?, until deadline: ContinuousClock.Instant?,
+    _ body: @escaping @Sendable (UInt64, AsyncStream<ContinuousClock.Instant>) async throws -> Result
+  ) async throws -> Result {
     while true {
-      let result: Result? = try await self.withHeldLock(path, kind, creating: mode, until: deadline) {
+      let (leaseEnds, renewals) = AsyncStream.makeStream(
+        of: ContinuousClock.Instant.self, bufferingPolicy: .bufferingNewest(1))
+      let result: Result? = try await self.withHeldLock(path, kind, creating: mode, until: deadline, renewals) {
         (file: FileInfo, token: UInt64) async throws -> Result? in
         guard try await self.isStill(file, at: path) else { return .none }
         try Task.checkCancellation()
-        return .some(try await body(token))
+        return .some(try await body(token, leaseEnds))
       }
       if let result { return result }
     }
@@ -47,6 +58,7 @@ extension Client {
 
   private func withHeldLock<Result: Sendable>(
     _ path: String, _ kind: FileLockKind, creating mode: FileMode?, until deadline: ContinuousClock.Instant?,
+    _ renewals: AsyncStream<ContinuousClock.Instant>.Continuation,
     _ body: @escaping @Sendable (FileInfo, UInt64) async throws -> Result
   ) async throws -> Result {
     var client = self
@@ -59,7 +71,7 @@ extension Client {
         try await withThrowingTaskGroup(of: Result?.self) { group in
           group.addTask { try await body(lock.info, token) }
           group.addTask {
-            await lock.holdUntilLost()
+            await lock.holdUntilLost { renewals.yield($0) }
             return nil
           }
           defer { group.cancelAll() }
@@ -161,7 +173,7 @@ private final class HeldLock: Sendable {
 
   /// Keeps the lock, if necessary by taking it over at another process. Returns when the lock is lost or about to be,
   /// or when the task is cancelled.
-  func holdUntilLost() async {
+  func holdUntilLost(renewed: (_ leaseEnd: ContinuousClock.Instant) -> Void) async {
     while !Task.isCancelled {
       let file = self.file.withLock { $0 }
       let hasLocks: Bool? = try? await file.confirmLocks(within: Self.answerTimeout)
@@ -171,6 +183,7 @@ private final class HeldLock: Sendable {
         guard await self.takeOver(from: file, until: file.leaseEnd - Client.lockSafetyMargin) else { return }
         continue
       }
+      if let end = file.lockLeaseEnd { renewed(end) }
       guard (try? await Task.sleep(for: Self.checkInterval)) != nil else { return }
     }
   }

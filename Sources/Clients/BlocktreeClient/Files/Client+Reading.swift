@@ -245,15 +245,17 @@ extension Client {
         guard !hasBegun.isSet else { throw BlocktreeError.malformedAnswer("info") }
         let cluster = attempt.cluster
         return try await ClusterRead.perform(in: &attempt) { connection, options, delivery in
-          try await connection.filesystem.read(message, options: options) { response in
-            let parts = try await FileReadStream(response, to: message, of: cluster, over: connection, self)
-            try delivery.begin()
-            hasBegun.set()
-            do {
-              return try await body(parts)
-            } catch {
-              thrown.withLock { $0 = error }
-              throw error
+          try await cluster.shared.lanes.run(near: connection) { lane in
+            try await lane.filesystem.read(message, options: options) { response in
+              let parts = try await FileReadStream(response, to: message, of: cluster, over: connection, self)
+              try delivery.begin()
+              hasBegun.set()
+              do {
+                return try await body(parts)
+              } catch {
+                thrown.withLock { $0 = error }
+                throw error
+              }
             }
           }
         }

@@ -93,7 +93,7 @@ extension Client {
           if state.acceptsAnyMember { request.anyMember = true }
           return request
         }
-        try await cluster.watchConnections.run(near: connection) { connection in
+        try await cluster.shared.lanes.run(near: connection) { connection in
           try await connection.filesystem.watch(request, options: options) { response in
             var messages = response.messages.makeAsyncIterator()
             guard let first = try await messages.next(isolation: #isolation) else { return }

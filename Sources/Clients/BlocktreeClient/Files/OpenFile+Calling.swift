@@ -119,11 +119,16 @@ extension OpenFile {
   }
 
   /// Makes a call that changes nothing, or that can safely be repeated.
+  ///
+  /// - Parameter mayWait: such a call is sent separately, because it would block a place in the shared stream.
   func ask(
-    _ message: some OpenFileMessage, timeout: Duration? = nil, usesSeparateCall: Bool = false
+    _ message: some OpenFileMessage, timeout: Duration? = nil, mayWait: Bool = false
   ) async throws -> FileMessage.Outcome {
     try await self.call(timeout: timeout) { connection, options in
-      try await self.streams.perform(message, over: connection, options, usesSeparateCall: usesSeparateCall)
+      guard mayWait else { return try await self.streams.perform(message, over: connection, options) }
+      return try await self.cluster.shared.waiting(at: connection) {
+        try await self.streams.perform(message, over: $0, options, usesSeparateCall: true)
+      }
     }
   }
 

@@ -55,6 +55,7 @@ extension OpenFile {
       if let receivedAnswer, receivedAnswer.leaseMs > 0 {
         state.leaseEnd = max(state.leaseEnd, moment + Self.safeLease(receivedAnswer.leaseMs))
       }
+      if receivedAnswer?.hasLostLocks_p == true { state.hasLostLocks = true }
       if let receivedAnswer, !receivedAnswer.proof.isEmpty { state.accessProof = receivedAnswer.proof }
       // Renew after a third of the remaining lease. After a failure less remains, so the next attempt comes sooner.
       let now = ContinuousClock.now
@@ -89,6 +90,9 @@ extension OpenFile {
 
   /// When the lease ends. Until then this program can rely on the file and its locks.
   var leaseEnd: ContinuousClock.Instant { self.state.withLock { $0.leaseEnd } }
+
+  /// When the lease of the locks ends; nil if they are lost.
+  var lockLeaseEnd: ContinuousClock.Instant? { self.state.withLock { $0.hasLostLocks ? nil : $0.leaseEnd } }
 
   /// Marks the locks, or the whole file, as lost, and wakes the tasks that wait for that.
   func markLost(all: Bool) {

@@ -144,9 +144,8 @@ extension OpenFile {
       $0.formerHolder = former
       $0.outlivesProcess = self.client.reopensFiles
     }
-    // A call that waits would block a place in the shared stream, so send it separately.
     let outcome = try await self.ask(
-      request, timeout: wait + (self.client.timeout ?? .seconds(30)), usesSeparateCall: request.waitMs > 0)
+      request, timeout: wait + (self.client.timeout ?? .seconds(30)), mayWait: request.waitMs > 0)
     guard case .locked(let response) = outcome else { throw BlocktreeError.malformedAnswer("result") }
     self.state.withLock { state in
       // A new lock is granted only after all lost locks were released.

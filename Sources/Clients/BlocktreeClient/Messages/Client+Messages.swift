@@ -131,7 +131,8 @@ extension Client {
     lifetime: Duration? = nil
   ) async throws {
     let expiry = lifetime.map { ContinuousClock.now + $0 }
-    try await self.callServiceHost(service, kind, scope, timeout: self.timeout) { connection, scope, options in
+    try await self.callServiceHost(service, kind, scope, timeout: self.sendTimeout(lifetime)) {
+      connection, scope, options in
       let request = Blocktree_V1_SendRequest.with {
         $0.scope = scope
         $0.service = service
@@ -149,34 +150,29 @@ extension Client {
   public func call(
     actor: String, _ payload: MessagePayload, patience: Duration = .seconds(10)
   ) async throws -> MessagePayload {
-    let connection = try await self.processConnection(to: ActorAddressParser.process(of: actor))
-    var options = CallOptions.defaults
-    options.timeout = patience + Self.timeoutMargin
     let request = Blocktree_V1_CallRequest.with {
       $0.actor = actor
       $0.payload = payload.message
       $0.timeoutMs = Self.milliseconds(patience)
       if let origin = MessageOrigin.outgoing(self.core.shared.trace).message { $0.origin = origin }
     }
-    do { return MessagePayload(try await connection.messaging.call(request, options: options).payload) } catch {
-      throw try BlocktreeError(thrown: error)
+    return try await self.callNode(ActorAddressParser.process(of: actor), timeout: patience) {
+      MessagePayload(try await $0.messaging.call(request, options: $1).payload)
     }
   }
 
   /// Sends a message to one particular program by its address; see `send(_:_:scope:_:lifetime:)`.
   public func send(actor: String, _ payload: MessagePayload, lifetime: Duration? = nil) async throws {
     let expiry = lifetime.map { ContinuousClock.now + $0 }
-    let connection = try await self.processConnection(to: ActorAddressParser.process(of: actor))
-    var options = CallOptions.defaults
-    options.timeout = self.timeout
-    let request = Blocktree_V1_SendRequest.with {
-      $0.actor = actor
-      $0.payload = payload.message
-      $0.timeoutMs = Self.milliseconds(until: expiry)
-      if let origin = MessageOrigin.outgoing(self.core.shared.trace).message { $0.origin = origin }
-    }
-    do { _ = try await connection.messaging.send(request, options: options) } catch {
-      throw try BlocktreeError(thrown: error)
+    try await self.callNode(ActorAddressParser.process(of: actor), timeout: self.sendTimeout(lifetime)) {
+      connection, options in
+      let request = Blocktree_V1_SendRequest.with {
+        $0.actor = actor
+        $0.payload = payload.message
+        $0.timeoutMs = Self.milliseconds(until: expiry)
+        if let origin = MessageOrigin.outgoing(self.core.shared.trace).message { $0.origin = origin }
+      }
+      _ = try await connection.messaging.send(request, options: options)
     }
   }
 
@@ -193,7 +189,12 @@ extension Client {
         $0.actors = [actor]
         $0.waitMs = Self.milliseconds(Self.actorWatchCallTimeout)
       }
-      do { if try await !connection.messaging.watchActors(request, options: options).ended.isEmpty { return } } catch {
+      do {
+        let response: Blocktree_V1_WatchActorsResponse = try await self.core.shared.waiting(at: connection) {
+          try await $0.messaging.watchActors(request, options: options)
+        }
+        if !response.ended.isEmpty { return }
+      } catch {
         try Task.checkCancellation()
         let failure = try BlocktreeError(thrown: error)
         // Only the connection may have failed: ask again over a new one.
@@ -216,25 +217,33 @@ extension Client {
   /// The maximum number of directories searched for the nearest service.
   private static let serviceSearchDirectoriesMax = 64
 
+  /// How long to wait until a program has received a message without a reply.
+  func sendTimeout(_ lifetime: Duration?) -> Duration? { [lifetime, self.timeout].compactMap(\.self).min() }
+
+  /// Sends a message to the nodes of a scope in turn, as long as they say that they do not host the service.
+  ///
+  /// - Parameters:
+  ///   - timeout: the message's own. With ``timeoutMargin``, it also limits finding a node and connecting.
+  ///   - sharesStream: whether `body` uses a session, and so needs no stream of its own.
   func callServiceHost<Answer: Sendable>(
-    _ service: String, _ kind: FindKind, _ scope: String, timeout: Duration?,
+    _ service: String, _ kind: FindKind, _ scope: String, timeout: Duration?, sharesStream: Bool = false,
     _ body: @Sendable (NodeConnection, String, CallOptions) async throws -> Answer
   ) async throws -> Answer {
     var next = try self.treePath(scope)
-    var options = CallOptions.defaults
-    options.timeout = timeout.map { $0 + Self.timeoutMargin }
+    let deadline: ContinuousClock.Instant? = timeout.map { .now + $0 + Self.timeoutMargin }
+    var finder: Client = self
+    finder.timeout = self.sendTimeout(timeout.map { $0 + Self.timeoutMargin })
     // Processes that could not be reached. One of them may host the service.
     var missed: [FoundProcess] = []
     for _ in 0..<Self.serviceSearchDirectoriesMax {
-      let found = try await self.nodes(kind, of: next)
+      let found = try await finder.nodes(kind, of: next)
       guard let directory = found.directory else { break }
-      for process in LocalProcesses.localFirst(found.processes.filter { !$0.isProgram }.shuffled()) {
-        guard let connection = try await self.connection(to: process) else {
-          missed.append(process)
-          continue
-        }
+      var candidates: NodeCandidates = NodeCandidates(found.processes, self)
+      defer { missed += candidates.missed }
+      while let connection = try await candidates.next(until: deadline) {
         do {
-          return try await body(connection, directory, options)
+          if sharesStream { return try await body(connection, directory, .defaults) }
+          return try await self.call(over: connection, until: deadline) { try await body($0, directory, $1) }
         } catch {
           try Task.checkCancellation()
           let error = try BlocktreeError(thrown: error)
@@ -254,6 +263,43 @@ extension Client {
       metadata: ["scope": scope])
   }
 
+  /// Sends a message to one node. `timeout` is the message's own.
+  func callNode<Answer>(
+    _ node: String, timeout: Duration?, _ body: (NodeConnection, CallOptions) async throws -> Answer
+  ) async throws -> Answer {
+    let deadline: ContinuousClock.Instant? = timeout.map { .now + $0 + Self.timeoutMargin }
+    let connection: NodeConnection = try await self.connection(toNode: node, within: deadline.map { $0 - .now })
+    do { return try await self.call(over: connection, until: deadline, body) } catch {
+      throw try BlocktreeError(thrown: error)
+    }
+  }
+
+  /// Connects to the node of an actor. An open connection needs no lookup, which could wait for another node.
+  func connection(toNode node: String, within limit: Duration?) async throws -> NodeConnection {
+    let path: TreePath? = try? TreePath(parsing: node)
+    if let path, let open = self.core.shared.pool.openConnection(toProcess: path) { return open.connection }
+    return try await withTimeout(limit, throwing: BlocktreeError.unreachable(node: node)) {
+      do { return try await self.processConnection(to: node) } catch let error as BlocktreeError
+        where error.code == .notFound
+      {
+        // The node may be newer than the cached list.
+        return try await self.processConnection(to: node, refresh: true)
+      }
+    }
+  }
+
+  private func call<Answer>(
+    over connection: NodeConnection, until deadline: ContinuousClock.Instant?,
+    _ body: (NodeConnection, CallOptions) async throws -> Answer
+  ) async throws -> Answer {
+    try await self.core.shared.waiting(at: connection, timeout: deadline.map { $0 - .now }) { connection in
+      var options: CallOptions = .defaults
+      options.timeout = deadline.map { $0 - .now }
+      if let left = options.timeout, left <= .zero { throw BlocktreeError.unreachable(node: "\(connection.peer.path)") }
+      return try await body(connection, options)
+    }
+  }
+
   /// Connects to the process at a path.
   ///
   /// - Parameter refresh: whether to look up the process again instead of using cached addresses.
@@ -268,15 +314,13 @@ extension Client {
     }
     guard let connection = try await self.connection(to: process) else {
       self.forgetAddresses(of: [process])
-      throw BlocktreeError(
-        code: .unavailable, reason: .peerUnreachable, message: "cannot reach \(path)", metadata: ["path": path],
-        retry: .elsewhere)
+      throw BlocktreeError.unreachable(node: path)
     }
     return connection
   }
 
   /// Drops the cached addresses of processes that could not be reached: they may have others by now.
-  private func forgetAddresses(of processes: [FoundProcess]) {
+  func forgetAddresses(of processes: [FoundProcess]) {
     for process in processes {
       if let path = try? TreePath(parsing: process.path) { self.core.shared.processSearchCache.drop(process: path) }
     }
@@ -293,8 +337,7 @@ extension Client {
 
   func connect(to path: TreePath, published addresses: [String]) async throws -> NodeConnection {
     // Reuse any open connection to the process, even if it was opened differently or the addresses have changed.
-    let open = self.core.shared.pool.connections.first { $0.peer.path == path && $0.isUsable }
-    if let open { return open }
+    if let open = self.core.shared.pool.openConnection(toProcess: path) { return open.connection }
     let endpoints: [Profile.StartingPoint] = Profile.StartingPoint.all(
       of: path, published: addresses, known: self.core.clusters.flatMap(\.endpoints))
     return try await DialRace.connect(toAnyOf: endpoints, in: self.core.shared.pool).connection
@@ -377,13 +420,15 @@ extension Client {
         hasFoundProcess = true
         var hasConnected = false
         defer { if !hasConnected { self.forgetAddresses(of: found.processes) } }
-        for process in LocalProcesses.localFirst(found.processes.shuffled()) {
-          guard let connection = try await self.connection(to: process) else { continue }
+        var candidates: NodeCandidates = NodeCandidates(found.processes, self)
+        while let connection = try await candidates.next(until: nil) {
           hasConnected = true
           do {
-            try await Self.host(services, concurrency, at: connection, handlers) { actor in
-              isAttached.withLock { $0 = true }
-              attached(HostedService(process: process.path, actor: actor))
+            try await self.core.shared.monitor.watching(connection) {
+              try await Self.host(services, concurrency, at: connection, handlers) { actor in
+                isAttached.withLock { $0 = true }
+                attached(HostedService(process: "\(connection.peer.path)", actor: actor))
+              }
             }
           } catch {
             try Self.requireTransient(error)
@@ -516,6 +561,14 @@ extension MessagePayload {
 extension NodeConnection {
   var messaging: some Blocktree_V1_RelayService.ClientProtocol {
     Blocktree_V1_RelayService.Client(wrapping: self.client)
+  }
+}
+
+extension BlocktreeError {
+  static func unreachable(node: String) -> BlocktreeError {
+    BlocktreeError(
+      code: .unavailable, reason: .peerUnreachable, message: "cannot reach \(node)", metadata: ["path": node],
+      retry: .elsewhere)
   }
 }
 

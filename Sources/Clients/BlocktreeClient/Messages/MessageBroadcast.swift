@@ -42,7 +42,7 @@ extension Client {
   ) async throws -> [HostResult<Void>] {
     let expiry = lifetime.map { ContinuousClock.now + $0 }
     let broadcast = MessageBroadcast(client: self, service: service, scope: try self.treePath(scope))
-    return try await broadcast.run(timeout: self.timeout) { connection, actor, options in
+    return try await broadcast.run(timeout: self.sendTimeout(lifetime)) { connection, actor, options in
       let request = Blocktree_V1_SendRequest.with {
         ($0.scope, $0.service, $0.actor, $0.payload) = (broadcast.scope, service, actor, payload.message)
         $0.timeoutMs = Self.milliseconds(until: expiry)
@@ -76,11 +76,10 @@ private struct MessageBroadcast: Sendable {
     }
     let results = Mutex<[HostResult<Answer>]>([])
     try await Parallel.forEach(hosts, limit: Self.concurrentMessagesMax) { host in
-      var options = CallOptions.defaults
-      options.timeout = timeout.map { $0 + Client.timeoutMargin }
       let result: Result<Answer, BlocktreeError>
       do {
-        result = .success(try await deliver(self.connection(to: host.process), host.actor, options))
+        result = .success(
+          try await self.client.callNode(host.process, timeout: timeout) { try await deliver($0, host.actor, $1) })
       } catch {
         try Task.checkCancellation()
         result = .failure(try BlocktreeError(thrown: error))
@@ -93,14 +92,5 @@ private struct MessageBroadcast: Sendable {
       return HostResult(process: process, actor: "", result: .failure(error))
     }
     return results.withLock { $0 }.sorted { $0.actor < $1.actor } + unlisted
-  }
-
-  private func connection(to process: String) async throws -> NodeConnection {
-    do {
-      return try await self.client.processConnection(to: process)
-    } catch let error as BlocktreeError where error.code == .notFound {
-      // The process is newer than the cached list.
-      return try await self.client.processConnection(to: process, refresh: true)
-    }
   }
 }

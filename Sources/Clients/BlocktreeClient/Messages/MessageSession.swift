@@ -160,7 +160,7 @@ public final class MessageSession: Sendable {
   }
 
   private func run(_ stream: MessageStream) async {
-    await stream.run()
+    try? await self.client.core.shared.monitor.watching(stream.connection) { await stream.run() }
     self.streams.withLock { state in
       state.openStreams = state.openStreams.filter { $0.value !== stream }
       state.runningStreams.removeAll { $0 === stream }
@@ -186,18 +186,27 @@ public final class MessageSession: Sendable {
   ) async throws -> MessagePayload? {
     if let place = self.serviceStream(of: destination) {
       do {
-        return try await place.stream.perform(operation, at: place.number)
+        return try await self.perform(operation, at: place)
       } catch let error as BlocktreeError where error.serviceMayHaveMoved {
         self.streams.withLock { $0.forget(destination, at: place.stream) }
       }
     }
     return try await self.client.callServiceHost(
-      destination.service, destination.kind, destination.scope, timeout: self.client.timeout
+      destination.service, destination.kind, destination.scope, timeout: self.client.sendTimeout(operation.patience),
+      sharesStream: true
     ) { connection, directory, _ in
       let place = try self.serviceStream(of: destination.service, in: directory, on: connection)
-      let answer = try await place.stream.perform(operation, at: place.number)
+      let answer = try await self.perform(operation, at: place)
       self.streams.withLock { $0.remember(place, of: destination) }
       return answer
+    }
+  }
+
+  private func perform(_ operation: MessageStream.MessageRequest, at place: ServiceStream) async throws
+    -> MessagePayload?
+  {
+    try await self.client.core.shared.monitor.watching(place.stream.connection) {
+      try await place.stream.perform(operation, at: place.number)
     }
   }
 

@@ -19,12 +19,14 @@ final class MessageStream: Sendable {
     /// When the message expires, even if it is sent several times. Nil for no limit, which is possible only for
     /// messages without a reply.
     let expiry: ContinuousClock.Instant?
+    let patience: Duration?
     let isCall: Bool
 
     init(_ payload: MessagePayload, _ origin: MessageOrigin, patience: Duration?, isCall: Bool) {
       self.payload = payload
       self.origin = origin.plain
       self.expiry = patience.map { .now + $0 }
+      self.patience = patience
       self.isCall = isCall
     }
   }
@@ -103,7 +105,7 @@ final class MessageStream: Sendable {
   /// The maximum number of services in a stream.
   private static let addressedServicesMax = 1_024
 
-  private let connection: NodeConnection
+  let connection: NodeConnection
   /// Needs no limit of its own, because the number of waiting senders is limited.
   private let outbox = Outbox<Outgoing>(countMax: .max, byteCountMax: .max, crowdedCountMax: messagesPerBatchMax)
   private let state: Mutex<State>

@@ -55,9 +55,12 @@ extension Client {
     // A process waits two seconds for the other ones. Leave time to ask the next if it hangs itself.
     options.timeout = min(self.timeout ?? .seconds(5), .seconds(5))
     var failure: BlocktreeError?
-    for process in LocalProcesses.localFirst(found.processes.filter { !$0.isProgram }.shuffled()) {
+    var candidates: NodeCandidates = NodeCandidates(found.processes, self)
+    while let connection = try await candidates.next(until: nil) {
       do {
-        return try await self.processConnection(to: process.path).messaging.listHosts(request, options: options)
+        return try await self.core.shared.waiting(at: connection) {
+          try await $0.messaging.listHosts(request, options: options)
+        }
       } catch {
         try Task.checkCancellation()
         let error = try BlocktreeError(thrown: error)
@@ -65,7 +68,8 @@ extension Client {
         failure = error
       }
     }
-    if let failure { throw failure }
+    self.forgetAddresses(of: candidates.missed)
+    if let failure = failure ?? candidates.missed.last.map({ .unreachable(node: $0.path) }) { throw failure }
     return Blocktree_V1_ListHostsResponse()
   }
 }

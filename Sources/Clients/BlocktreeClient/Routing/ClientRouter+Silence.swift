@@ -23,6 +23,7 @@ extension ClientRouter {
     let (failures, report) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
     await withDiscardingTaskGroup { group in
       group.addTask { for await _ in failures { await StaleConnectionSweep(shared: self.shared).run() } }
+      group.addTask { await self.shared.monitor.run(self) { report.yield() } }
       await self.probeWaitingClusters { report.yield() }
     }
   }
@@ -120,8 +121,7 @@ extension ClusterCaller {
     }
     onSilence()
     self.markUnresponsive(place)
-    self.watchConnections.close(near: connection)
-    connection.close()
+    self.shared.lanes.close(connection)
   }
 
   /// Closes the connection to the only known address, once the process there has not answered for `timeout`.
@@ -132,7 +132,9 @@ extension ClusterCaller {
     if !isAlive { onSilence() }
     guard let timeout else { return }
     if isAlive { await connection.closeSilentCompanion(within: patience) }
-    if !Task.isCancelled, self.noteSilence(!isAlive, since: start) >= timeout { connection.closeAsUnresponsive() }
+    guard !Task.isCancelled, self.noteSilence(!isAlive, since: start) >= timeout else { return }
+    connection.closeAsUnresponsive()
+    self.shared.lanes.close(connection)
   }
 }
 

@@ -16,6 +16,8 @@ final class SharedClientState: Sendable {
   let executor: EventLoopExecutor
   let incarnations: KnownIncarnations
   let pool: ConnectionPool
+  let lanes: CallLanes
+  let monitor: NodeMonitor = NodeMonitor()
   /// The current time for cached routes.
   let now: @Sendable () -> RouteTime
   let processSearchCache: ProcessSearchCache
@@ -122,6 +124,7 @@ final class SharedClientState: Sendable {
         })
     }
     self.pool = ConnectionPool(dialer(broker), preparing: { await reloader?.reloadIfDue() })
+    self.lanes = CallLanes(self.pool, isAnonymous: identity == nil, defaultTimeout: configuration.timeout)
     self.dialer = dialer(nil)
     self.plainDialer = Dialer(security, group: eventLoop, limits: limits)
     self.members = MemberCaller(
@@ -132,4 +135,13 @@ final class SharedClientState: Sendable {
   }
 
   var isAnonymous: Bool { self.profile.caller == nil }
+
+  /// Runs a call that can wait for long at a node, without blocking other calls, and ends it if the node goes silent.
+  func waiting<Result>(
+    at connection: NodeConnection, timeout: Duration? = nil, _ call: (NodeConnection) async throws -> Result
+  ) async throws -> Result {
+    try await self.lanes.run(near: connection, timeout: timeout) { lane in
+      try await self.monitor.watching(lane) { try await call(lane) }
+    }
+  }
 }

@@ -133,8 +133,8 @@ struct StreamedWrite: Sendable {
         // After progress, the retries begin anew with their whole timeout.
         return try await cluster.call(
           timeout: nil, &state, isReplayable: { sender.canRetry && !sender.state.hasProgressed }
-        ) {
-          try await sender.call(header, $0, $1)
+        ) { connection, options in
+          try await cluster.shared.lanes.run(near: connection) { try await sender.call(header, $0, options) }
         }
       } catch let error as BlocktreeError where sender.canRetry {
         state.resumesTransfer = true

@@ -268,9 +268,13 @@ func (*SpaceLimit_Directory) isSpaceLimit_Scope() {}
 
 func (*SpaceLimit_Owner) isSpaceLimit_Scope() {}
 
-// Identifies a change, so that a retry does not apply it again: the answer to a retry is that of the first attempt.
-// Without an id, a client that gets no answer cannot know whether the change was applied. Refusals are not stored; see
-// FilesystemService.CancelOperation.
+// Identifies a change, so that a retry does not apply it again. Without an id, a client that gets no answer cannot
+// know whether the change was applied. Refusals are not stored; see FilesystemService.CancelOperation.
+//
+// The answer to a retry describes the operation's file as it is now. If the file may have been written in place since
+// its creation, `content_token` is random, so a condition with it fails with FILE_CHANGED. For Write by path, Upload
+// and Copy, `version` is then 1, with the same effect. In other answers, only the token is a safe condition. If the
+// file is deleted, or the caller may no longer see it, the answer has its id, a `link_count` of 0 and a random token.
 //
 // An id stands for one request, including its data. From format level 3, a cluster refuses another request with
 // OPERATION_REUSED. A retry may divide its data into other messages, and may use another opening of the same file. It

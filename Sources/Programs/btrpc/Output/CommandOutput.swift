@@ -38,6 +38,8 @@ enum CommandOutput {
     }
     if writeAll(bytes, to: STDOUT_FILENO) { return }
     if errno == EPIPE { throw PipeClosed() }
+    // Commands print their result after the change.
+    FailureOutput.noteMayBeDone()
     throw CommandFailure("standard output: \(String(cString: strerror(errno)))")
   }
 

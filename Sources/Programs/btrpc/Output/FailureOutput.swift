@@ -26,6 +26,11 @@ enum FailureOutput {
   static let isJSON: Bool = CommandLine.arguments.dropFirst().prefix { $0 != "--" }.contains("--json")
   private static let hasPrinted: Atomic<Bool> = Atomic(false)
 
+  private static let mayBeDone: Atomic<Bool> = Atomic(false)
+
+  /// Marks the command's failure as one after which its change may have been made, whatever the error says.
+  static func noteMayBeDone() { self.mayBeDone.store(true, ordering: .relaxed) }
+
   @Sendable static func print(_ error: any Error) {
     CommandOutput.flushQuietly()
     guard self.isJSON else { return CommandOutput.printError(ErrorText.line(for: error)) }
@@ -38,6 +43,7 @@ enum FailureOutput {
     } else if cause is CancellationError {
       (failure.code, failure.mayBeDone) = ("CANCELLED", true)
     }
+    if self.mayBeDone.load(ordering: .relaxed) { failure.mayBeDone = true }
     self.print(failure)
   }
 

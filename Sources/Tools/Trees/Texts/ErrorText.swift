@@ -4,13 +4,16 @@ package import BlocktreeClient
 
 /// An error, and the path that it concerns.
 package struct PathFailure: Error {
-  package let path: String
+  /// Nil if the error concerns something else, such as a method or an id.
+  package let path: String?
+  /// The subject of the error's text. It can name more than the path.
+  package let label: String
   package let error: any Error
   /// Whether the path was to be created. Then "not found" refers to its parent directory.
   package let concernsNewPath: Bool
 
-  package init(path: String, error: any Error, concernsNewPath: Bool = false) {
-    (self.path, self.error, self.concernsNewPath) = (path, error, concernsNewPath)
+  package init(path: String?, label: String? = nil, error: any Error, concernsNewPath: Bool = false) {
+    (self.path, self.label, self.error, self.concernsNewPath) = (path, label ?? path ?? "", error, concernsNewPath)
   }
 
   /// Adds a path to an error that does not name one itself.
@@ -37,12 +40,12 @@ package struct CommandFailure: Error {
 
 /// Runs `body`, and adds the path to its errors.
 package func withErrorPath<Result>(
-  _ path: String, isNew: Bool = false, _ body: () async throws -> Result
+  _ path: String?, label: String? = nil, isNew: Bool = false, _ body: () async throws -> Result
 ) async throws -> Result {
   do {
     return try await body()
   } catch let error as BlocktreeError where error.reason != .localFile {
-    throw PathFailure(path: path, error: error, concernsNewPath: isNew)
+    throw PathFailure(path: path, label: label, error: error, concernsNewPath: isNew)
   }
 }
 
@@ -63,8 +66,8 @@ package enum ErrorText {
     switch error {
     case let failure as PathFailure
     where failure.concernsNewPath && (failure.error as? BlocktreeError)?.reason == .notFound:
-      Explanation("\(failure.path): its parent directory does not exist", remedy: "'btrpc mkdir -p' creates it")
-    case let failure as PathFailure: self.explanation(of: failure.error).about(failure.path)
+      Explanation("\(failure.label): its parent directory does not exist", remedy: "'btrpc mkdir -p' creates it")
+    case let failure as PathFailure: self.explanation(of: failure.error).about(failure.label)
     case let failure as CommandFailure: failure.explanation
     case let error as BlocktreeError: error.explanation ?? self.withRemedy(error) ?? Explanation(self.text(for: error))
     case let error as TrashError: TrashText.explanation(of: error)

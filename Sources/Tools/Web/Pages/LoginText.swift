@@ -17,8 +17,8 @@ enum LoginText {
     switch error {
     case let failure as PathFailure
     where failure.concernsNewPath && (failure.error as? BlocktreeError)?.reason == .notFound:
-      "\(failure.path): its parent directory does not exist; create that folder first"
-    case let failure as PathFailure: "\(failure.path): \(self.text(for: failure.error))"
+      "\(failure.label): its parent directory does not exist; create that folder first"
+    case let failure as PathFailure: "\(failure.label): \(self.text(for: failure.error))"
     case let error as BlocktreeError: self.replacement(forReasonOf: error)
     case TrashError.nameTaken(let path):
       "\(path): nothing was restored, as the name is taken; rename the current file first"

@@ -165,7 +165,7 @@ struct Transfer: Sendable {
   }
 
   private func relocate(_ source: WebPath, to target: WebPath, _ conflict: NameConflict) async throws {
-    try await withErrorPath("\(source.text) to \(target.text)") {
+    try await withErrorPath(source.text, label: "\(source.text) to \(target.text)") {
       guard self.kind == .move else {
         try await self.site.changes.copy(source, to: target, conflict, progress: self.progress)
         return

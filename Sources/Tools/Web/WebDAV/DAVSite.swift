@@ -213,7 +213,9 @@ struct DAVSite: Sendable {
   private func partialRemovalResponse(_ failure: PathFailure, of path: WebPath, _ progress: Jobs.Progress) -> Response {
     let status = HTTPResponse.Status(failure.error)
     let sentence: String = RemovalReport(progress: progress, audience: self.site.audience).text
-    guard let place = WebPath(tree: failure.path), place.names != path.names else { return .plain(status, sentence) }
+    guard let place = WebPath(tree: failure.path ?? path.text), place.names != path.names else {
+      return .plain(status, sentence)
+    }
     return .multiStatus([
       """
       <D:response><D:href>\(Self.href(place))</D:href><D:status>\(Self.statusLine(status))</D:status>\

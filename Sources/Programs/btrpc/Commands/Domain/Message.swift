@@ -59,6 +59,8 @@ struct MessageOptions: ParsableArguments {
     case all(String, scope: String)
     case actor(String)
 
+    var scope: String? { if case .actor = self { nil } else { self.text } }
+
     /// The name of the receiver in error messages.
     var text: String {
       switch self {
@@ -89,9 +91,9 @@ struct MessageOptions: ParsableArguments {
     let (payload, receiver) = (try self.payload(), try self.receiver)
     let trace = ProcessInfo.processInfo.environment[Self.traceVariable] ?? ""
     return try await MessageOrigin.$current.withValue(MessageOrigin(traceParent: trace)) {
-      try await withErrorPath(receiver.text) {
+      try await withErrorPath(receiver.scope, label: receiver.text) {
         do { return try await body(payload, receiver) } catch let error as BlocktreeError where error.mayBeDone {
-          throw CommandFailure("\(receiver.text): \(MessageReport.text(for: error))")
+          throw StatusFailure(status: error, description: "\(receiver.text): \(MessageReport.text(for: error))")
         }
       }
     }
@@ -304,7 +306,7 @@ struct ActorEndWatch: ClientCommand {
   var actor: String
 
   func run(_ client: Client) async throws {
-    try await withErrorPath(self.actor) { try await client.waitForEnd(ofActor: self.actor) }
+    try await withErrorPath(nil, label: self.actor) { try await client.waitForEnd(ofActor: self.actor) }
   }
 }
 

@@ -69,7 +69,7 @@ struct Mv: ClientCommand {
       guard !written.contains(Array(path.pathInDomain.utf8)) else {
         throw CommandFailure("\(source): this was not moved, as it would overwrite \(path), which was just written")
       }
-      let (info, isCopy) = try await withErrorPath("\(source) to \(path)") {
+      let (info, isCopy) = try await withErrorPath(source.text, label: "\(source) to \(path)") {
         try await CrossClusterMove(client: client, replaces: !self.noClobber, note: CommandOutput.printNote)
           .run(source, to: path, acceptsReaders: self.acceptsMoreReaders)
       }

@@ -78,7 +78,7 @@ struct TrashRestore: ClientCommand {
       if intoDirectory, let name = path.name, try await !restorer.isUnfinished(target.text, restoring: path.text) {
         target = target.appending(name)
       }
-      let report = try await withErrorPath(self.to == nil ? path.text : "\(path) to \(target)") {
+      let report = try await withErrorPath(path.text, label: self.to == nil ? nil : "\(path) to \(target)") {
         try await restorer.restore(path.text, id: self.id, to: target.text, since: since)
       }
       if self.options.json {

@@ -162,11 +162,11 @@ struct Versions: ClientCommand {
     let report: RestoreReport
     if let to {
       target = try await client.isDirectory(to, required: false) ? to.appending(version.item.originalName) : to
-      report = try await withErrorPath("\(subject), to \(target)") {
+      report = try await withErrorPath(self.file.text, label: "\(subject), to \(target)") {
         try await restorer.restore(version, to: target.text)
       }
     } else {
-      report = try await withErrorPath(subject) { try await restorer.restoreInPlace(version) }
+      report = try await withErrorPath(self.file.text, label: subject) { try await restorer.restoreInPlace(version) }
     }
     if self.options.json {
       try JSONOutput.print(FileJSON(path: target.text, info: report.info))

@@ -36,23 +36,30 @@ actor JSONCall {
     }
     let showsMetadata = options.showMetadata
     let untyped: MethodDescriptor = MethodDescriptor(fullyQualifiedService: method.service, method: method.name)
+    let own: SchemaCall? = server is RoutedAPI ? SchemaCall.named(method.fullName) : nil
+    let effects: CallEffects = CallEffects(own?.descriptor ?? untyped, changesState: own?.changesState ?? true)
     do {
       try await server.call(
-        server is RoutedAPI ? SchemaCall.named(method.fullName)?.descriptor ?? untyped : untyped,
-        ByteCall(
-          metadata: options.requestMetadata(), timeout: method.takesStream || method.answersStream ? nil : timeout,
-          received: { if showsMetadata { Self.print($0) } }, next: { try await self.nextRequest() },
-          answered: { try await self.print(answer: $0) }))
+        own?.descriptor ?? untyped,
+        effects.observing(
+          ByteCall(
+            metadata: options.requestMetadata(), timeout: method.takesStream || method.answersStream ? nil : timeout,
+            received: { if showsMetadata { Self.print($0) } }, next: { try await self.nextRequest() },
+            answered: { try await self.print(answer: $0) })))
+      guard method.answersStream || self.answerCount == 1 else {
+        throw CommandFailure("\(method.fullName): the server has sent \(self.answerCount) answers instead of one")
+      }
     } catch let error as RPCError {
       if showsMetadata { Self.print(error.metadata) }
       throw StatusFailure(
         status: try BlocktreeError(thrown: error),
         description: "\(method.fullName): \(try Self.statusText(error))\(try await self.detailsText(error))")
-    } catch let error as BlocktreeError where server is RoutedAPI {
-      throw PathFailure(path: method.fullName, error: error)
-    }
-    guard method.answersStream || self.answerCount == 1 else {
-      throw CommandFailure("\(method.fullName): the server has sent \(self.answerCount) answers instead of one")
+    } catch var error as BlocktreeError where server is RoutedAPI {
+      if !error.mayBeDone { error.followsLostAnswer = effects.mayBeDone(after: error) }
+      throw PathFailure(path: nil, label: method.fullName, error: error)
+    } catch {
+      if effects.mayBeDone(after: error as? BlocktreeError) { FailureOutput.noteMayBeDone() }
+      throw error
     }
   }
 

@@ -73,7 +73,7 @@ struct SectorVerify: ClientCommand {
     defer { progress.finish() }
     for attempt in 1... {
       do {
-        return try await withErrorPath(name) {
+        return try await withErrorPath(name.contains("/") ? name : nil, label: name) {
           try await verifier.verify(id) { progress.add($0) }
         }
       } catch let failure as PathFailure where attempt < 5 {

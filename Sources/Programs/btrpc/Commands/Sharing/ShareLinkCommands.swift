@@ -148,7 +148,7 @@ struct ShareUnlinkCommand: ClientCommand {
   func run(_ client: Client) async throws {
     let tokens: [WebLinkToken] = self.link.split { "/?#".contains($0) }.compactMap { WebLinkToken(text: String($0)) }
     let id: String = tokens.first?.linkID ?? self.link
-    let link: WebLink = try await withErrorPath(id) { try await client.withdrawWebLink(id) }
+    let link: WebLink = try await withErrorPath(nil, label: id) { try await client.withdrawWebLink(id) }
     if self.options.json { try JSONOutput.print(["id": link.id, "path": link.path]) }
     for other in (try? await client.webLinks(around: link.path)) ?? [] where other.isUsable && other.covers(link.path) {
       CommandOutput.printNote("the link \(other.id) of \(other.maker) still opens it", about: link.path)

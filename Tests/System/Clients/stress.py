@@ -1,0 +1,247 @@
+# SPDX-License-Identifier: Apache-2.0
+"""stress.py PROGRAMS short|long [PATTERN]: checks the local endpoint with silent nodes, waiting calls and locks.
+
+The long variant drops packets, so it moves into a network namespace of its own, which needs root.
+"""
+
+import contextlib
+import json
+import os
+import queue
+import re
+import signal
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import grpc
+from blocktree.v1 import filesystem_pb2 as fs
+from blocktree.v1 import message_pb2 as messages
+from blocktree.v1.filesystem_pb2_grpc import FilesystemServiceStub
+from blocktree.v1.lock_pb2 import HoldLockRequest
+from blocktree.v1.lock_pb2_grpc import LockServiceStub
+from blocktree.v1.message_pb2_grpc import RelayServiceStub
+from domains import ReplicatedDomain
+from examples import ROOT, running
+from expectations import HANG_SECONDS, eventually, expect, expect_equal
+
+EXAMPLES = ROOT / "Sources/Examples/coordination"
+IS_LONG = sys.argv[2] != "short"
+
+
+class Programs(contextlib.ExitStack):
+    """The programs of one check."""
+
+    def endpoint(self, name: str = "api") -> tuple[Any, grpc.Channel]:
+        program = self.enter_context(running("btrpc", "connect", "--grace", 0, f"unix:{name}"))
+        # grpc-java sends the socket's path as the authority.
+        options = [("grpc.default_authority", os.path.abspath(name)), ("grpc.use_local_subchannel_pool", 1)]
+        return program, self.enter_context(grpc.insecure_channel(f"unix:{name}", options))
+
+    def python(self, *words: Any) -> Any:
+        program = self.enter_context(subprocess.Popen([sys.executable, *words], stdout=subprocess.PIPE, text=True))
+        self.callback(program.kill)
+        return program
+
+
+@contextlib.contextmanager
+def paused(program: Any) -> Iterator[None]:
+    program.send_signal(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        program.send_signal(signal.SIGCONT)
+
+
+@contextlib.contextmanager
+def dropping_packets(address: str) -> Iterator[None]:
+    rules = "".join(f"tcp {end} {address.split(':')[1]} drop; " for end in ("dport", "sport"))
+    subprocess.run(
+        ["nft", f"table inet cut {{ chain in {{ type filter hook input priority 0; {rules}}}; }}"], check=True
+    )
+    try:
+        yield
+    finally:
+        subprocess.run(["nft", "delete table inet cut"], check=True)
+
+
+def silent_node(domain: ReplicatedDomain, programs: Programs) -> None:
+    programs.enter_context(running("btrpc", "message", "serve", "--scope", "/", "--service", "echo", "--", "cat"))
+    request = messages.CallRequest(scope="/", service="echo", timeout_ms=5000)
+    relay = RelayServiceStub(programs.endpoint()[1])
+
+    def failures() -> list[Any]:
+        # These calls have no deadline, so only the endpoint can end them.
+        return [error for _ in range(40) if (error := relay.Call.future(request).exception(HANG_SECONDS / 3))]
+
+    def host() -> str | None:
+        return next((each.process for each in relay.ListHosts(messages.ListHostsRequest(scope="/")).hosts), None)
+
+    for drops in [False, True] if IS_LONG else [False]:
+        expect_equal(failures(), [])
+        node = min(set(domain.MEMBERS) - {domain.leader(), host()})
+        with dropping_packets(domain.address(node)) if drops else paused(domain.program(node)):
+            errors = failures()
+            expect(len(errors) <= 1, f"several messages have failed: {errors}")
+            expect(all("blocktree-may-be-done" in dict(error.trailing_metadata()) for error in errors), f"{errors}")
+            for _ in range(6):
+                domain.btrpc("message", "call", "--scope", "/", "--service", "echo", "new client")
+    if IS_LONG:
+        with paused(domain.program(eventually("the service is hosted", host))):
+            eventually("the host moves", lambda: not relay.Call.future(request).exception())
+
+
+def waiting_calls(domain: ReplicatedDomain, programs: Programs) -> None:
+    channel = programs.endpoint()[1]
+    files, relay, locks = FilesystemServiceStub(channel), RelayServiceStub(channel), LockServiceStub(channel)
+    requests: queue.Queue[Any] = queue.Queue()
+    requests.put(messages.AttachRequest(registration={"services": ["idle"], "concurrency": 1}))
+    programs.callback(requests.put, None)
+    attached = relay.Attach(iter(requests.get, None))
+    actor = next(attached).registered.actor
+    lock = locks.HoldLock(HoldLockRequest(path="/kept"))
+    next(lock)
+    calls = [relay.Call.future(messages.CallRequest(actor=actor, timeout_ms=600_000)) for _ in range(300)]
+    calls += [locks.HoldLock(HoldLockRequest(path="/kept")) for _ in range(20)]
+    watch = channel.unary_stream("/grpc.health.v1.Health/Watch")
+    watches = [watch(b"") for _ in range(4095 - 2 - len(calls))]
+    for each in watches:
+        next(each)
+    files.Stat(fs.StatRequest(path="/"), timeout=HANG_SECONDS)
+    renewal = fs.KeepFilesRequest(open_files=[files.OpenFile(fs.OpenFileRequest(path="/kept")).open_file])
+    next(last := watch(b""))
+    refusal = files.Stat.future(fs.StatRequest(path="/"), timeout=HANG_SECONDS).exception()
+    expect_equal(refusal and refusal.code(), grpc.StatusCode.RESOURCE_EXHAUSTED)
+    expect(files.KeepFiles(renewal, timeout=HANG_SECONDS).files[0].lease_ms > 0, "the file was lost")
+    for each in [*calls, *watches, last]:
+        each.cancel()
+    eventually("calls are admitted", lambda: not files.Stat.future(fs.StatRequest(path="/")).exception())
+    expect(lock.is_active(), "the lock was lost")
+
+
+def contended_lock(domain: ReplicatedDomain, programs: Programs) -> None:
+    log, keep = Path("log"), Path("log.keep")
+    log.touch()
+    clients = {}
+    for number in range(5):
+        endpoint = programs.endpoint(f"api{number}")[0]
+        client = programs.python(ROOT / "Tests/System/Clients/lock_contender.py", f"unix:api{number}", log)
+        clients[client.pid] = (client, endpoint)
+
+    def history() -> list[tuple[float, int, int]]:
+        lines = map(str.split, log.read_text().split("\n")[:-1])
+        return sorted((float(moment), int(token), int(pid)) for moment, token, pid in lines)
+
+    def wait_for_next_holder() -> None:
+        token = eventually("the lock is taken", history)[-1][1]
+        eventually("the lock is taken again", lambda: history()[-1][1] > token)
+
+    def steady_holder() -> tuple[Any, Any]:
+        keep.touch()
+        count = len(history())
+        eventually("a client keeps the lock", lambda: len(new := history()[count:]) > 9 and new[-9][1] == new[-1][1])
+        return clients[history()[-1][2]]
+
+    for number in range(3 if IS_LONG else 1):
+        wait_for_next_holder()
+        if number == 1:
+            steady_holder()
+        moment, token, _ = history()[-1]
+        domain.kill_leader()
+        if number == 1:
+            eventually("a lease has passed", lambda moment=moment: history()[-1][0] > moment + 12)
+            expect_equal(history()[-1][1], token)
+            keep.unlink()
+        wait_for_next_holder()
+        domain.repair()
+    steady_holder()[0].kill()
+    wait_for_next_holder()
+    with paused(steady_holder()[1]):
+        wait_for_next_holder()
+    keep.unlink()
+    count = len(history())
+    eventually("all living clients get the lock", lambda: len({pid for _, _, pid in history()[count:]}) == 4)
+    holders = [(token, pid) for _, token, pid in history()]
+    expect(holders == sorted(holders) and len(set(holders)) == len(dict(holders)), "two valid periods overlap")
+
+
+def lock_warning(domain: ReplicatedDomain, programs: Programs) -> None:
+    endpoint, channel = programs.endpoint()
+    locks = LockServiceStub(channel)
+    lock = locks.HoldLock(HoldLockRequest(path="/warned"))
+    grant, renewal = next(lock), next(lock)
+    expect(grant.token == renewal.token and 0 < renewal.valid_ms <= 8000, f"{grant} {renewal}")
+    refused = locks.HoldLock(HoldLockRequest(path="/warned", shared=True, wait_ms=0))
+    expect_equal(refused.code(), grpc.StatusCode.FAILED_PRECONDITION)
+    endpoint.terminate()
+    expect(any(response.valid_ms == 0 for response in lock), "no warning")
+    expect(b"FENCED" in dict(lock.trailing_metadata())["grpc-status-details-bin"], lock.details())
+    domain.btrpc("lock", "--wait", 0, "/warned", "--", "true")
+
+
+def examples(domain: ReplicatedDomain, programs: Programs) -> None:
+    programs.endpoint()
+    first = programs.python(EXAMPLES / "leader.py", "unix:api", "/leader")
+    token = int(first.stdout.readline().split()[-1])
+    second = programs.python(EXAMPLES / "leader.py", "unix:api", "/leader")
+    first.kill()
+    expect(int(second.stdout.readline().split()[-1]) > token, "the token has not grown")
+
+    domain.btrpc("mkdir", "-p", "/queue/ready", "/release")
+    for name in "abc":
+        domain.btrpc("put", "-", f"/queue/ready/{name}.job", data=f"{name}\n".encode())
+    programs.python(EXAMPLES / "jobs.py", "unix:api", "/queue", "sh", "-c", "kill -9 $PPID").wait()
+    expect_equal(len(domain.btrpc("ls", "/queue/claimed").split()), 1)
+    worker = programs.python(EXAMPLES / "jobs.py", "unix:api", "/queue", "cat")
+    expect_equal(sorted(worker.stdout.readline() for _ in range(3)), ["a\n", "b\n", "c\n"])
+    eventually("the jobs are acknowledged", lambda: not domain.btrpc("ls", "/queue/claimed"))
+
+    for name in "abcdef":
+        Path(name).write_text(name)
+    publishers = [programs.python(EXAMPLES / "publish.py", "unix:api", "/release", *two) for two in ("ab", "cd", "ef")]
+    expect_equal([publisher.wait() for publisher in publishers], [0, 0, 0])
+    manifest = json.loads(domain.btrpc("cat", "/release/manifest.json"))
+    expect_equal(domain.btrpc("cat", *(manifest[name] for name in "abcdef")), b"abcdef")
+
+
+def errors_in_json(domain: ReplicatedDomain, programs: Programs) -> None:
+    def failure(*words: str, output: str = "/dev/null") -> tuple[str | None, bool]:
+        with open(output, "wb") as file:
+            end = subprocess.run(["btrpc", "--json", *words], stdout=file, stderr=subprocess.PIPE, check=False)
+        return json.loads(end.stderr).get("path"), json.loads(end.stderr)["mayBeDone"]
+
+    make = ["rpc", "blocktree.v1.FilesystemService/MakeDirectory", '{"path": "/made"}']
+    expect_equal(failure(*make, output="/dev/full"), (None, True))
+    expect_equal(failure(*make), (None, False))
+    expect_equal(failure("mv", "/no", "/x"), ("/no", False))
+    service = ["--scope", "/", "--service", "dying"]
+    programs.enter_context(running("btrpc", "message", "serve", *service, "--", "sh", "-c", "kill -9 $PPID"))
+    expect_equal(failure("message", "call", *service, "text")[1], True)
+
+
+def main() -> None:
+    if sys.argv[2] == "long":
+        command = [sys.executable, *sys.argv[:2], "isolated", *sys.argv[3:]]
+        os.execvp("unshare", ["unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh", *command])
+    folder = Path(sys.argv[1]).resolve()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    with (
+        tempfile.TemporaryDirectory() as scratch,
+        contextlib.closing(ReplicatedDomain(folder, Path(scratch, "domain"))) as domain,
+    ):
+        os.chdir(scratch)
+        os.environ.update(PATH=f"{folder}:{os.environ['PATH']}", PYTHONPATH=str(EXAMPLES), BLOCKTREE_PROFILE="./me")
+        domain.create()
+        domain.copy_profile(Path("me"))
+        for check in (errors_in_json, examples, lock_warning, waiting_calls, silent_node, contended_lock):
+            if re.search("".join(sys.argv[3:]), check.__name__):
+                with Programs() as programs:
+                    check(domain, programs)
+                print("ok", check.__name__, flush=True)
+
+
+if __name__ == "__main__":
+    main()
