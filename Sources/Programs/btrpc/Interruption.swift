@@ -12,9 +12,9 @@ enum Interruption {
     try await body()
   }
 
-  /// Runs `body`. A signal cancels it, and ends the program when its uploads have freed their pieces, or after some
-  /// seconds.
-  static func cancellingUploads(_ body: @escaping @Sendable () async throws -> Void) async throws {
+  /// Runs `body`. A signal cancels it, and ends the program when its calls have freed their pieces and locks, or after
+  /// some seconds.
+  static func cancellingCalls(_ body: @escaping @Sendable () async throws -> Void) async throws {
     let signals: AsyncStream<Int32> = Signals.receivedNumbers(
       [SIGINT, SIGTERM, SIGHUP].filter { !Signals.isIgnored($0) })
     try await withThrowingTaskGroup(of: Int32?.self) { group in

@@ -93,11 +93,22 @@ struct RepeatedOperationTests {
         process: other.process, session: other.filesystem.openSession(owner: path("/guest")),
         caller: .principal(path("/guest")))
       let first = try await guest.send(request)
-      try await owner.send("set_attributes { path: '/d/new' mode: 0666 }")
+      try await owner.send("set_attributes { path: '/d/new' mode: 0666 owner: '/owner' }")
       try await owner.send("rename { from: '/d/new' to: '/private/new' }")
       try await owner.send("truncate { path: '/private/new' size: 777 }")
       let retry = try await guest.send(request)
       #expect(retry.fileID == first.fileID && retry.size != 777 && retry.linkCount == 0)
+    }
+  }
+
+  @Test("A deleted file has the requested attributes, so that no client sets them on its successor")
+  func attributesOfDeleted() async throws {
+    try await self.withFile { one, other in
+      let request = Self.write("CREATE", "/d/new", "mode: 0664 modified_ns: 7")
+      try await one.send(request)
+      try await one.send("remove { path: '/d/new' kind: REMOVE_KIND_ANY }")
+      let retry = try await other.send(request)
+      #expect(retry.linkCount == 0 && retry.mode == 0o664 && retry.modifiedNs == 7)
     }
   }
 

@@ -102,7 +102,8 @@ struct WrittenAttributesTests {
         try await process.files.write([33], to: file, at: nil, setting: Self.attributes(mode: 0o600), request)
       }
       let info = try await write()
-      #expect(try await write() == info)
+      let retry = try await write()
+      #expect(retry.version == info.version && retry.rules == info.rules)
       #expect(try await filesystem.get("/file") == [33])
     }
   }

@@ -84,6 +84,6 @@ struct CallTableTests {
   @Test("Only streams that can last as long as their connection get no spans")
   func endless() {
     let names = Set(RequestTracingInterceptor.endlessMethods.compactMap { $0.split(separator: "/").last })
-    #expect(names == ["Attach", "Deliver", "Expose", "HoldLeases", "Invite", "Session", "Watch"])
+    #expect(names == ["Attach", "Deliver", "Expose", "HoldLeases", "HoldLock", "Invite", "Session", "Watch"])
   }
 }

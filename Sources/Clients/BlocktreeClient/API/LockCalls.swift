@@ -14,6 +14,7 @@ final class LockCalls: Sendable {
   }
 
   private let state: Mutex<State> = Mutex(State())
+  private let queues: LockQueues = LockQueues()
 
   /// Warns the holders, and then ends all calls. Returns whether any are running.
   func stop() -> Bool {
@@ -32,7 +33,7 @@ final class LockCalls: Sendable {
     defer { self.state.withLock { $0.stops[ObjectIdentifier(lock)] = nil } }
     try await withTaskCancellationHandler {
       try await race {
-        try await lock.hold(request, client)
+        try await lock.hold(request, client, self.queues)
       } against: {
         for await _ in stopped {}
       }
@@ -47,6 +48,9 @@ final class LockCalls: Sendable {
 
 /// Tells one caller for how long it has its lock.
 private final class LockCall: Sendable {
+  /// The time for a node's answer after the wait has ended.
+  private static let answerAllowance: Duration = .seconds(5)
+
   let wasGranted: Flag = Flag()
   let callerLeaving: (stream: AsyncStream<Never>, continuation: AsyncStream<Never>.Continuation) =
     AsyncStream.makeStream()
@@ -56,16 +60,34 @@ private final class LockCall: Sendable {
   init(_ call: ByteCall) { self.call = call }
 
   /// Returns when the caller has had the lock, and has lost it.
-  func hold(_ request: Blocktree_V1_HoldLockRequest, _ client: Client) async throws {
+  func hold(_ request: Blocktree_V1_HoldLockRequest, _ client: Client, _ queues: LockQueues) async throws {
     let deadline: ContinuousClock.Instant? = request.hasWaitMs ? self.start + .milliseconds(request.waitMs) : nil
+    let turn: AsyncStream<Never> = queues.enter(ObjectIdentifier(self), for: request.path)
+    defer { queues.leave(ObjectIdentifier(self), for: request.path) }
+    var client: Client = client
+    if let deadline {
+      // After the wait, one attempt gets the node's own refusal.
+      try? await withTimeout(max(.zero, deadline - .now)) { for await _ in turn {} }
+      let limit: Duration = max(.zero, deadline - .now) + Self.answerAllowance
+      client.timeout = min(client.timeout ?? limit, limit)
+    } else {
+      for await _ in turn {}
+    }
     // A lock that is lost before the caller knows of it is simply taken again.
     while !self.wasGranted.isSet {
       try Task.checkCancellation()
       do {
         try await client.withRenewedLock(
           request.path, request.shared ? .shared : .exclusive, creating: request.shared ? nil : 0o644, until: deadline
-        ) { try await self.report($0, $1) }
-      } catch let error as BlocktreeError where error.reason == .fenced && deadline.map({ $0 > .now }) != false {}
+        ) {
+          queues.leave(ObjectIdentifier(self), for: request.path)
+          try await self.report($0, $1)
+        }
+      } catch let error as BlocktreeError where error.reason == .fenced && deadline.map({ $0 > .now }) != false {
+        continue
+      } catch let error as BlocktreeError where deadline == nil && error.mayMeanProcessLoss && error.reason != .busy {
+        try await Task.sleep(for: .seconds(1))
+      }
     }
   }
 

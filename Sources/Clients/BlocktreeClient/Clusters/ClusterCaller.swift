@@ -67,6 +67,13 @@ final class ClusterCaller: Sendable {
   func addAddresses(_ addresses: [NetworkAddress]) -> Bool { self.processes.addAddresses(addresses) }
   func markUnresponsive(_ place: ClusterEndpoints.Endpoint) { self.processes.markUnresponsive(place) }
 
+  /// Sends further calls to another node, if there is one.
+  func avoid(_ node: NodeConnection) {
+    if let watched = self.connectionToWatch, watched.connection.peer.path == node.peer.path, watched.hasOtherAddress {
+      self.markUnresponsive(watched.place)
+    }
+  }
+
   /// Records whether the process at the only known address answers.
   ///
   /// - Returns: how long it has not answered.

@@ -100,6 +100,8 @@ private final class HeldLock: Sendable {
   private let kind: FileLockKind
   /// The open file that has the lock now. Each takeover replaces it.
   private let file: Mutex<OpenFile>
+  /// Open files whose takeover got no answer. Closing one could release the lock while its holder relies on it.
+  private let doubtfulFiles: Mutex<[OpenFile]> = Mutex([])
 
   /// How often to ask the process whether it still has the lock.
   private static let checkInterval = Duration.seconds(1)
@@ -178,6 +180,8 @@ private final class HeldLock: Sendable {
       let file = self.file.withLock { $0 }
       let hasLocks: Bool? = try? await file.confirmLocks(within: Self.answerTimeout)
       if hasLocks == false { return }
+      // The client's health check would take longer than the rest of the lease.
+      if hasLocks == nil, !Task.isCancelled { file.cluster.avoid(file.state.withLock { $0.connection }) }
       // A process without contact to the leader still answers, but its lease runs out.
       if hasLocks == nil || file.isLeaseHalfOver {
         guard await self.takeOver(from: file, until: file.leaseEnd - Client.lockSafetyMargin) else { return }
@@ -206,6 +210,7 @@ private final class HeldLock: Sendable {
     guard let file else { return false }
     self.file.withLock { $0 = file }
     Self.closeInBackground(former)
+    self.closeDoubtfulFiles()
     return true
   }
 
@@ -219,7 +224,7 @@ private final class HeldLock: Sendable {
           try await file.takeOverLock(self.kind, after: former)
           return file
         } catch {
-          Self.closeInBackground(file)
+          self.doubtfulFiles.withLock { $0.append(file) }
           throw error
         }
       } catch let error as BlocktreeError where error.isLossOfLock {
@@ -231,8 +236,13 @@ private final class HeldLock: Sendable {
     return nil
   }
 
+  private func closeDoubtfulFiles() {
+    for file in self.doubtfulFiles.withLock({ exchange(&$0, with: []) }) { Self.closeInBackground(file) }
+  }
+
   /// Releases the lock, even if the task is cancelled.
   func release() async {
+    self.closeDoubtfulFiles()
     let file = self.file.withLock { $0 }
     await Task { await file.close() }.value
   }
@@ -240,7 +250,7 @@ private final class HeldLock: Sendable {
 
 extension BlocktreeError {
   /// Whether another process of the cluster may succeed.
-  fileprivate var mayMeanProcessLoss: Bool {
+  var mayMeanProcessLoss: Bool {
     self.reason == .noSuchActor || self.code == .unavailable || self.code == .deadlineExceeded || self.reason == .busy
   }
 

@@ -41,7 +41,8 @@ package struct InheritedAccess: Sendable {
     if !info.owner.utf8.elementsEqual(self.former.owner.utf8) { kept.mode = kept.mode.withoutEffectiveSetID }
     // Keep the file writable: a client locks a new file first, and then writes it.
     kept.mode = FileMode(rawValue: kept.mode.rawValue | 0o200)
-    return kept.areMissing(from: info) ? kept.changes : nil
+    // The path of a deleted file may belong to another one now.
+    return info.linkCount > 0 && kept.areMissing(from: info) ? kept.changes : nil
   }
 
   /// Gives a file the rules before it gets its name, so that it is never more open there than the former version.

@@ -171,7 +171,7 @@ extension NodeConnection {
   }
 }
 
-/// Counts calls that wait for an answer, and calls that have ended.
+/// Counts calls that wait for an answer, and calls that have ended in time.
 final class PendingCallCounter: Sendable {
   private let pendingCount = Atomic<Int>(0)
   private let endedCount = Atomic<UInt64>(0)
@@ -182,11 +182,16 @@ final class PendingCallCounter: Sendable {
 
   func counting<Result>(_ body: () async throws -> Result) async throws -> Result {
     self.pendingCount.add(1, ordering: .relaxed)
+    var isAnswered: Bool = true
     defer {
       self.pendingCount.subtract(1, ordering: .relaxed)
-      self.endedCount.add(1, ordering: .relaxed)
+      if isAnswered { self.endedCount.add(1, ordering: .relaxed) }
     }
-    return try await body()
+    do { return try await body() } catch {
+      // Otherwise calls with short timeouts would hide the silence.
+      isAnswered = !Task.isCancelled && (try? BlocktreeError(thrown: error))?.code != .deadlineExceeded
+      throw error
+    }
   }
 
   /// Runs a part of a counted call without counting it, because no answer is due.

@@ -48,6 +48,8 @@ extension OperationContext {
     self.defaultSecondsInTrash = header.keptSeconds
     self.isFirstAttempt = header.isFirstAttempt
     self.writesByPath = header.openFile.isEmpty
+    self.requestedMode = try? header.requestedMode
+    self.requestedModificationTime = try? header.requestedModificationTime
     if header.hasOrigin { self.origin = try RequestOrigin(header.origin) }
     guard header.hasPrepared else { return }
     guard header.writeMode == .create else { throw .invalid(field: "prepared") }

@@ -47,7 +47,7 @@ struct DeferredFileWriter: Sendable {
     let missing = AttributeChanges(
       mode: wanted.mode == info.mode ? nil : wanted.mode, group: wanted.group == info.group ? nil : wanted.group,
       accessed: wanted.accessed == info.accessed ? nil : wanted.accessed)
-    if missing == AttributeChanges() { return outcome }
+    if missing == AttributeChanges() || info.linkCount == 0 { return outcome }
     do { outcome.changed = try await self.tree.setAttributes(stored, missing).changed } catch {
       outcome.failure = outcome.failure ?? (error, "attributes of \(path) are lost")
     }

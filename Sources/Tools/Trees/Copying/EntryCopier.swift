@@ -239,6 +239,7 @@ struct EntryCopier: Sendable {
   private func copyExtendedAttributes(
     of source: RemotePath, to copy: FileInfo, at path: RemotePath
   ) async throws -> FileInfo {
+    if copy.linkCount == 0 { return copy }
     let attributes: [String: [UInt8]]
     do {
       attributes = try await self.client.extendedAttributes(source.text, followsLink: false)
@@ -258,6 +259,8 @@ struct EntryCopier: Sendable {
   private func setMissingAttributes(
     _ copy: FileInfo, at path: RemotePath, like original: FileInfo
   ) async throws -> FileInfo {
+    // A retry has found the copy deleted. Its path may belong to another file now.
+    if copy.linkCount == 0 { return copy }
     var kept = CopiedAttributes(original)
     if let given = try await self.give(copy, at: path, to: original.owner, with: kept.changes) { return given }
     if !copy.owner.utf8.elementsEqual(original.owner.utf8) {

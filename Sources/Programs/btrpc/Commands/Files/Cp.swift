@@ -62,7 +62,7 @@ struct Cp: ClientCommand {
   }
 
   func run(_ client: Client) async throws {
-    try await Interruption.cancellingUploads { try await self.copy(client) }
+    try await Interruption.cancellingCalls { try await self.copy(client) }
   }
 
   private func copy(_ client: Client) async throws {

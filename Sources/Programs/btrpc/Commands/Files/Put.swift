@@ -101,7 +101,7 @@ struct Put: ClientCommand {
   }
 
   func run(_ client: Client) async throws {
-    try await Interruption.cancellingUploads { try await self.copy(client) }
+    try await Interruption.cancellingCalls { try await self.copy(client) }
   }
 
   private func copy(_ client: Client) async throws {

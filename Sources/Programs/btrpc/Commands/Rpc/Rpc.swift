@@ -101,7 +101,11 @@ struct Rpc: ClientCommand {
 
   func run(_ client: Client) async throws {
     guard let service = self.call.service, let scope = self.call.scope?.text else {
-      return try await self.run(at: RoutedAPI(client), ServerSchema(SchemaDescriptors.fileSet.file))
+      let call: @Sendable () async throws -> Void = {
+        try await self.run(at: RoutedAPI(client), ServerSchema(SchemaDescriptors.fileSet.file))
+      }
+      // Other calls can wait for standard input, which would delay the end.
+      return try await self.method?.hasSuffix("/HoldLock") == true ? Interruption.cancellingCalls(call) : call()
     }
     try await withErrorPath(scope) {
       do {

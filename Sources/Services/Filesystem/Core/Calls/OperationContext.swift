@@ -17,6 +17,9 @@ package struct OperationContext: Sendable {
   package var isFirstAttempt = false
   /// Whether this is a `Write`, `Upload` or `Copy` that names no open file.
   var writesByPath: Bool = false
+  /// The mode and time that the request gives its file; see ``RepeatedOperation``.
+  var requestedMode: Mode?
+  var requestedModificationTime: FileTime?
   /// Which replaced files go to the trash.
   package var replacementTrashPolicy = TrashPolicy.nothing
   /// Seconds for which removed and replaced files are kept where no directory has a rule of its own.

@@ -30,9 +30,7 @@ struct RepeatedOperation: Sendable {
     // A cluster without request digests cannot tell that the id belongs to a removal.
     guard let file else { throw .notFound }
     guard let (record, present) = try await self.presentState(of: file, visible: visible) else {
-      let rules: AccessRules = AccessRules(
-        owner: try self.request.writingPrincipal(), group: .root, mode: Mode(truncating: 0o600))
-      return FileInfo(nameless: file, type: self.type, size: self.size, rules: rules, at: self.core.now())
+      return try self.stateAsRequested(of: file)
     }
     // An upload's last commit also links the file. Writes in place never change the links.
     if [1, record.links.part.version].contains(record.content.part.plainVersion) { return present }
@@ -41,6 +39,19 @@ struct RepeatedOperation: Sendable {
     info.contentToken = .random()
     // Other answers keep the version, because mounts order them by it.
     if self.request.writesByPath { info.version = 1 }
+    return info
+  }
+
+  /// Clients set the attributes that an answer lacks. They do that by path, where another file may be by now.
+  private func stateAsRequested(of file: FileID) throws(FilesystemError) -> FileInfo {
+    let prepared: PreparedFile? = self.request.preparedFile
+    let rules: AccessRules = AccessRules(
+      owner: try self.request.writingPrincipal(), group: prepared?.group ?? .root,
+      mode: prepared?.mode ?? self.request.requestedMode ?? Mode(truncating: self.type == .symbolicLink ? 0o777 : 0o600)
+    )
+    var info: FileInfo = FileInfo(nameless: file, type: self.type, size: self.size, rules: rules, at: self.core.now())
+    info.modified = self.request.requestedModificationTime ?? info.modified
+    info.accessed = prepared?.accessed ?? info.accessed
     return info
   }
 
