@@ -282,7 +282,7 @@ package final class ProcessCaller: Sendable {
   }
 
   /// Sends further calls to the leader, even reads that another process has been serving.
-  func preferLeader(_ process: TreePath) { self.state.withLock { $0.registry.preferLeader(process) } }
+  package func preferLeader(_ process: TreePath) { self.state.withLock { $0.registry.preferLeader(process) } }
 
   /// Sends further calls to an address that has just answered.
   func prefer(_ place: ClusterEndpoints.Endpoint) { self.state.withLock { $0.registry.served(place) } }

@@ -204,7 +204,20 @@ final class RemoteCluster: Sendable {
   /// retried, at another process if there is one. Otherwise they would wait until they time out.
   func probe() async {
     defer { self.state.withLock { $0.isProbing = false } }
-    guard let (place, connection, _) = self.processes.connectionToWatch else { return }
+    if let (place, connection, _) = self.processes.connectionToWatch { await self.probe(connection, at: place) }
+  }
+
+  func preferLeader(_ leader: TreePath) {
+    // The periodic check covers only the newest connection, but calls may still wait on this one.
+    if let (place, connection, _) = self.processes.connectionToWatch, connection.peer.path != leader,
+      self.openCallCount.load(ordering: .relaxed) > 0
+    {
+      Task { await self.probe(connection, at: place) }
+    }
+    self.processes.preferLeader(leader)
+  }
+
+  private func probe(_ connection: NodeConnection, at place: ClusterEndpoints.Endpoint) async {
     var options = CallOptions.defaults
     options.timeout = self.timing.probeTimeout + .nanoseconds(self.link.silenceAllowance)
     do {

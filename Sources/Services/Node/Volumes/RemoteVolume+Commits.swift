@@ -244,6 +244,8 @@ extension RemoteVolume {
     }
   }
 
+  func preferLeader(_ leader: TreePath) { self.cluster.preferLeader(leader) }
+
   /// Earlier releases ignore this, and delete files without a name even while they are open.
   func keepOpen(_ opened: [OpenInode], closed: [LockHolder]) async throws(SectorError) {
     for open in opened { try self.requireOwnGeneration(open.fileID) }

@@ -66,6 +66,8 @@ package protocol Volume: Sendable {
   ///
   /// - Returns: the holders that have lost their locks.
   func renewLocksReturningLost(of holders: [LockHolder]) async throws(SectorError) -> [LockHolder]
+  /// Sends further calls to this member. Does nothing if the volume is local.
+  func preferLeader(_ leader: TreePath)
   /// Tells the cluster which files are open at this process; see ``SectorCluster/keepOpen(_:closed:)``. Repeat this
   /// well within `LockLimits.lease`, for at most `LockLimits.renewedHoldersMax` files in a call.
   func keepOpen(_ opened: [OpenInode], closed: [LockHolder]) async throws(SectorError)
@@ -237,4 +239,8 @@ package protocol RemoteVolumeSource: Sendable {
   func volume(
     _ generation: Generation, serving directory: TreePath, _ id: FileID
   ) async throws(SectorError) -> any Volume
+}
+
+extension Volume {
+  package func preferLeader(_ leader: TreePath) {}
 }

@@ -49,14 +49,19 @@ struct WriteForwardingVolume: Volume {
   private func performHereOrAtLeader<Value>(
     _ body: (any Volume) async throws(SectorError) -> Value
   ) async throws(SectorError) -> Value {
+    var known: KnownProcess?
     do throws(SectorError) { return try await body(self.own) } catch {
       switch error {
       // These operations are idempotent, so repeat them at the leader.
-      case .notLeader, .leadershipLost: break
+      case .notLeader(let leader): known = leader
+      case .leadershipLost: break
       default: throw error
       }
     }
-    return try await body(try await self.leader())
+    let leader: any Volume = try await self.leader()
+    // Waiting for a silent former leader would cost the locks that this member renews.
+    if let known { leader.preferLeader(known.path) }
+    return try await body(leader)
   }
 
   private func leader() async throws(SectorError) -> any Volume {
