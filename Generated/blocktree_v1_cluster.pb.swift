@@ -458,11 +458,56 @@ public nonisolated struct Blocktree_V1_ClusterServiceGetStatusResponse: @uncheck
     set {_uniqueStorage()._failingJobs = newValue}
   }
 
+  /// From the leader: the key holders without a valid credential that it has found after a restore or recovery, and has
+  /// not locked out. At most 64. Only for owners; empty from earlier releases.
+  public var strayKeys: [Blocktree_V1_ClusterStrayKey] {
+    get {_storage._strayKeys}
+    set {_uniqueStorage()._strayKeys = newValue}
+  }
+
+  /// Whether the answering member has `root-key.pem` in its directory. Only for owners; false from earlier releases.
+  public var hasRootKey_p: Bool {
+    get {_storage._hasRootKey_p}
+    set {_uniqueStorage()._hasRootKey_p = newValue}
+  }
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 
   fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+/// A key pair that has readcaps in a cluster, but belongs to no valid credential.
+public nonisolated struct Blocktree_V1_ClusterStrayKey: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The path of the principal in the readcaps.
+  public var principal: String = String()
+
+  /// SHA-256 of the public key to which they are sealed.
+  public var keyID: Data = Data()
+
+  /// One of the files or directories with such a readcap. Unset after a revocation, during the search for others.
+  public var fileID: Blocktree_V1_FileId {
+    get {_fileID ?? Blocktree_V1_FileId()}
+    set {_fileID = newValue}
+  }
+  /// Returns true if `fileID` has been explicitly set.
+  public var hasFileID: Bool {self._fileID != nil}
+  /// Clears the value of `fileID`. Subsequent reads from it will return its default value.
+  public mutating func clearFileID() {self._fileID = nil}
+
+  /// Its path. Empty if the answering member cannot find it.
+  public var path: String = String()
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _fileID: Blocktree_V1_FileId? = nil
 }
 
 /// A background job that has failed repeatedly for at least ten seconds. Waiting for a leader or for another process
@@ -1022,7 +1067,7 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusRequest: SwiftProtobuf
 
 nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ClusterServiceGetStatusResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}member\0\u{1}process\0\u{1}role\0\u{1}term\0\u{1}leader\0\u{3}commit_index\0\u{3}applied_index\0\u{3}last_log_index\0\u{3}persisted_index\0\u{1}members\0\u{3}membership_index\0\u{3}membership_is_changing\0\u{1}disk\0\u{3}is_writable\0\u{3}store_failure\0\u{3}transfer_target\0\u{1}incarnation\0\u{3}last_log_term\0\u{1}scrub\0\u{3}stores_set_aside\0\u{3}clock_ms\0\u{1}release\0\u{3}format_level\0\u{3}supported_format_level\0\u{1}capabilities\0\u{3}nearer_member\0\u{3}failing_jobs\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}member\0\u{1}process\0\u{1}role\0\u{1}term\0\u{1}leader\0\u{3}commit_index\0\u{3}applied_index\0\u{3}last_log_index\0\u{3}persisted_index\0\u{1}members\0\u{3}membership_index\0\u{3}membership_is_changing\0\u{1}disk\0\u{3}is_writable\0\u{3}store_failure\0\u{3}transfer_target\0\u{1}incarnation\0\u{3}last_log_term\0\u{1}scrub\0\u{3}stores_set_aside\0\u{3}clock_ms\0\u{1}release\0\u{3}format_level\0\u{3}supported_format_level\0\u{1}capabilities\0\u{3}nearer_member\0\u{3}failing_jobs\0\u{3}stray_keys\0\u{3}has_root_key\0")
 
   fileprivate class _StorageClass {
     var _generation: UInt64 = 0
@@ -1053,6 +1098,8 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
     var _capabilities: UInt32 = 0
     var _nearerMember: Blocktree_V1_ClusterNearerMember? = nil
     var _failingJobs: [Blocktree_V1_ClusterFailingJob] = []
+    var _strayKeys: [Blocktree_V1_ClusterStrayKey] = []
+    var _hasRootKey_p: Bool = false
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -1091,6 +1138,8 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
       _capabilities = source._capabilities
       _nearerMember = source._nearerMember
       _failingJobs = source._failingJobs
+      _strayKeys = source._strayKeys
+      _hasRootKey_p = source._hasRootKey_p
     }
   }
 
@@ -1137,6 +1186,8 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
         case 26: try { try decoder.decodeSingularUInt32Field(value: &_storage._capabilities) }()
         case 27: try { try decoder.decodeSingularMessageField(value: &_storage._nearerMember) }()
         case 28: try { try decoder.decodeRepeatedMessageField(value: &_storage._failingJobs) }()
+        case 29: try { try decoder.decodeRepeatedMessageField(value: &_storage._strayKeys) }()
+        case 30: try { try decoder.decodeSingularBoolField(value: &_storage._hasRootKey_p) }()
         default: break
         }
       }
@@ -1233,6 +1284,12 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
       if !_storage._failingJobs.isEmpty {
         try visitor.visitRepeatedMessageField(value: _storage._failingJobs, fieldNumber: 28)
       }
+      if !_storage._strayKeys.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._strayKeys, fieldNumber: 29)
+      }
+      if _storage._hasRootKey_p != false {
+        try visitor.visitSingularBoolField(value: _storage._hasRootKey_p, fieldNumber: 30)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -1270,10 +1327,61 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
         if _storage._capabilities != rhs_storage._capabilities {return false}
         if _storage._nearerMember != rhs_storage._nearerMember {return false}
         if _storage._failingJobs != rhs_storage._failingJobs {return false}
+        if _storage._strayKeys != rhs_storage._strayKeys {return false}
+        if _storage._hasRootKey_p != rhs_storage._hasRootKey_p {return false}
         return true
       }
       if !storagesAreEqual {return false}
     }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_ClusterStrayKey: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".ClusterStrayKey"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}principal\0\u{3}key_id\0\u{3}file_id\0\u{1}path\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.principal) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self.keyID) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._fileID) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.path) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.principal.isEmpty {
+      try visitor.visitSingularStringField(value: self.principal, fieldNumber: 1)
+    }
+    if !self.keyID.isEmpty {
+      try visitor.visitSingularBytesField(value: self.keyID, fieldNumber: 2)
+    }
+    try { if let v = self._fileID {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
+    if !self.path.isEmpty {
+      try visitor.visitSingularStringField(value: self.path, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_ClusterStrayKey, rhs: Blocktree_V1_ClusterStrayKey) -> Bool {
+    if lhs.principal != rhs.principal {return false}
+    if lhs.keyID != rhs.keyID {return false}
+    if lhs._fileID != rhs._fileID {return false}
+    if lhs.path != rhs.path {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

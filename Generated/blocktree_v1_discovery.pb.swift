@@ -305,6 +305,10 @@ public nonisolated struct Blocktree_V1_CredentialAnswer: Sendable {
   /// not set this field. Always false from earlier releases.
   public var isAbsenceConfirmed: Bool = false
 
+  /// Whether the cluster has recorded that a user or device at this path was removed, or got other keys. Only for
+  /// callers that are processes; false from earlier releases and from gateways.
+  public var hasFormerUser_p: Bool = false
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -720,7 +724,7 @@ nonisolated extension Blocktree_V1_ReadCredentialResponse: SwiftProtobuf.Message
 
 nonisolated extension Blocktree_V1_CredentialAnswer: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".CredentialAnswer"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}credential\0\u{1}directory\0\u{3}lifetime_ms\0\u{3}file_id\0\u{3}is_absence_confirmed\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}credential\0\u{1}directory\0\u{3}lifetime_ms\0\u{3}file_id\0\u{3}is_absence_confirmed\0\u{3}has_former_user\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -733,6 +737,7 @@ nonisolated extension Blocktree_V1_CredentialAnswer: SwiftProtobuf.Message, Swif
       case 3: try { try decoder.decodeSingularUInt32Field(value: &self.lifetimeMs) }()
       case 4: try { try decoder.decodeSingularMessageField(value: &self._fileID) }()
       case 5: try { try decoder.decodeSingularBoolField(value: &self.isAbsenceConfirmed) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self.hasFormerUser_p) }()
       default: break
       }
     }
@@ -758,6 +763,9 @@ nonisolated extension Blocktree_V1_CredentialAnswer: SwiftProtobuf.Message, Swif
     if self.isAbsenceConfirmed != false {
       try visitor.visitSingularBoolField(value: self.isAbsenceConfirmed, fieldNumber: 5)
     }
+    if self.hasFormerUser_p != false {
+      try visitor.visitSingularBoolField(value: self.hasFormerUser_p, fieldNumber: 6)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -767,6 +775,7 @@ nonisolated extension Blocktree_V1_CredentialAnswer: SwiftProtobuf.Message, Swif
     if lhs.lifetimeMs != rhs.lifetimeMs {return false}
     if lhs._fileID != rhs._fileID {return false}
     if lhs.isAbsenceConfirmed != rhs.isAbsenceConfirmed {return false}
+    if lhs.hasFormerUser_p != rhs.hasFormerUser_p {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -7,7 +7,7 @@ package import Support
 package enum KeyFileError: Error, Hashable, Sendable {
   case notFound
   case alreadyExists
-  /// Group or others have access to the file, or it is executable: the mode is wider than 0600.
+  /// Group or others have access to the file: the mode is wider than 0700.
   case tooOpen(mode: UInt16)
   /// The file belongs to a user other than the process's effective user.
   case foreignOwner
@@ -19,7 +19,7 @@ package enum KeyFileError: Error, Hashable, Sendable {
 }
 
 /// The file with a principal's private keys. It exists whole and durable or not at all. It is created with mode 0600,
-/// never with a wider mode that is narrowed later. A file with a wider mode or another owner is refused.
+/// never with a wider mode that is narrowed later. A file that other users can access or own is refused.
 package enum KeyFile {
   package static let byteCountMax = 16 * 1024
   /// The expected content, for errors.
@@ -33,8 +33,25 @@ package enum KeyFile {
   /// - Parameter otherOwnerID: a further user id whose files are accepted, for the user who called `sudo`.
   package static func load(from path: String, orOf otherOwnerID: UInt32? = nil) throws(KeyFileError) -> PrincipalKeys {
     let bytes = try DurableFile<KeyFileError>.read(path, limit: Self.byteCountMax) { file throws(KeyFileError) in
-      try DurableFile<KeyFileError>.privacyProblem(of: file, path, permittedBits: 0o600, otherOwnerID: otherOwnerID)
+      if Self.isSystemdCredential(path) { return nil }
+      return try DurableFile<KeyFileError>.privacyProblem(
+        of: file, path, permittedBits: 0o700, otherOwnerID: otherOwnerID)
     }
+    return try Self.decode(bytes)
+  }
+
+  /// systemd protects these files itself, and gives them to root, with mode 0440.
+  private static func isSystemdCredential(_ path: String) -> Bool {
+    func resolved(_ path: UnsafePointer<CChar>) -> String? {
+      guard let real = realpath(path, nil) else { return nil }
+      defer { free(real) }
+      return String(cString: real)
+    }
+    guard let directory = getenv("CREDENTIALS_DIRECTORY").flatMap({ resolved($0) }) else { return false }
+    return resolved(path)?.hasPrefix(directory + "/") ?? false
+  }
+
+  static func decode(_ bytes: [UInt8]) throws(KeyFileError) -> PrincipalKeys {
     guard let text = SavedText.decoded(bytes), let keys = try? PrincipalKeys(pemRepresentation: text)
     else { throw .malformed }
     return keys

@@ -75,12 +75,15 @@ struct Init: AsyncParsableCommand {
         + "releases cannot open. 'btrpc cluster raise-format' can raise it later.", valueName: "level"))
   var formatLevel: UInt32 = 1
 
+  @OptionGroup var rootKey: RootKeyDestination
+
   func run() async throws {
     let directory = NodeDirectory(self.directoryOption.directory)
-    let creation = DomainCreation(
+    var creation = DomainCreation(
       listen: self.listen, advertise: self.advertise, processName: self.name, userName: self.user,
       sectorSize: self.sectorSize, dns: self.dns, isClosed: self.refusesAnonymousCallers,
       trashDays: self.trashDays, formatLevel: self.formatLevel)
+    creation.rootKeyPath = self.rootKey.path
     let options = [
       "name": "--name", "user": "--user", "sector-size": "--sector-size", "dns": "--dns", "trash-days": "--trash-days",
       "format-level": "--format-level",
@@ -93,8 +96,7 @@ struct Init: AsyncParsableCommand {
       TLS name \(made.tlsName)
       person   \(made.user), with the profile \(directory.profile)
 
-      \(directory.rootKey) is the root principal's key. It is not needed from day to day: move it to a safe place
-      that is offline. Its holder controls the domain, and without it a lost authority cannot be replaced.
+      \(self.rootKey.handOver(besides: directory))
 
       Start the process:   btnode run --dir \(directory.path)
       Look around:         btrpc --profile \(directory.profile) ls /

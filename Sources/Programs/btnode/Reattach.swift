@@ -36,8 +36,7 @@ struct Reattach: AsyncParsableCommand {
 
   func run() async throws {
     let reattachment: SiteReattachment = SiteReattachment(
-      NodeDirectory(self.directoryOption.directory), rootKey: self.rootKey,
-      sudoUserID: OwnerProfileInstaller.sudoUser?.number)
+      NodeDirectory(self.directoryOption.directory), rootKey: self.rootKey)
     for warning in try await reattachment.run() {
       Output.line("warning: \(warning)")
     }

@@ -16,6 +16,9 @@ struct Rejoin: ParsableCommand {
       node joins the cluster as a new member.
 
       DETAILS:
+      Rejoin one node at a time, until 'btrpc cluster status' shows it as a follower. A node that was removed cannot \
+      rejoin; set it up anew.
+
       The disk needs room for both stores. If it has none, use 'btnode discard-store'. Delete the old store when \
       'btrpc cluster status' shows the node with a lag of 0.
       """)

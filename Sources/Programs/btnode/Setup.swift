@@ -14,7 +14,7 @@ struct Setup: AsyncParsableCommand {
     discussion: """
       EXAMPLES:
         sudo btnode setup
-        btnode setup --new --dir home --listen 127.0.0.1:7777
+        sudo btnode setup --new --root-key-to /media/stick/root-key.pem
         btnode setup --code K7QM-4XRP-9WTN-2HVCT@10.0.0.2 --dir node2
 
       The command asks for an invitation code. On your first machine, press Enter to create a new domain. To join an \
@@ -59,6 +59,8 @@ struct Setup: AsyncParsableCommand {
   @Option(help: "For a new domain: the name of the user, in the root directory (default: owner).")
   var user: String?
 
+  @OptionGroup var rootKey: RootKeyDestination
+
   @Flag(help: "Do not start the node.")
   var noStart = false
 
@@ -66,6 +68,9 @@ struct Setup: AsyncParsableCommand {
     guard self.code == nil || !self.new else { throw ValidationError("Give either --code or --new.") }
     guard self.code == nil || (self.name == nil && self.user == nil) else {
       throw ValidationError("--name and --user are for a new domain; with a code, the invitation has the path.")
+    }
+    guard self.code == nil || self.rootKey.path == nil else {
+      throw ValidationError("--root-key-to is for a new domain.")
     }
     if let code, code != "-" { _ = try Self.ticket(code) }
   }
@@ -87,7 +92,7 @@ struct Setup: AsyncParsableCommand {
 
   /// The code that was typed at the prompt or given as an option; nil for a new domain.
   private func readTicket() throws -> InvitationTicket? {
-    if self.new { return nil }
+    if self.new || self.rootKey.path != nil { return nil }
     // On standard input, other users of the machine cannot see the code.
     if let code { return try Self.ticket(code == "-" ? BoundedInput.readLine(STDIN_FILENO) ?? "" : code) }
     guard isatty(STDIN_FILENO) == 1 else {
@@ -111,7 +116,7 @@ struct Setup: AsyncParsableCommand {
     let (name, user) = (self.name ?? "node1", self.user ?? "owner")
     let options = ["name": "--name", "user": "--user", "dir": "--dir"]
     let (outcome, made) = try await withUsageErrors(options) {
-      try await setup.createDomain(name, user: user, dns: nil)
+      try await setup.createDomain(name, user: user, dns: nil, rootKeyPath: self.rootKey.path)
     }
     let directory = outcome.directory
     // Move the profile before systemd gives the directory to another user.
@@ -122,14 +127,14 @@ struct Setup: AsyncParsableCommand {
       process  \(made.process), at \(made.address), in \(directory.path)
       person   \(made.user), with the profile \(profile.path)
       \(profile.advice.map { "\n\($0)\n" } ?? "")
-      \(directory.rootKey) is the root principal's key. It is not needed from day to day: move it to a safe place
-      that is offline. Its holder controls the domain, and without it a lost authority cannot be replaced.
+      \(self.rootKey.handOver(besides: directory))
 
       """)
     try await self.startOrPrintCommand(directory)
     let words =
       ["btnode", "init", "--closed", "--trash-days", "\(NodeSetup.trashDays)", "--dir", directory.path]
       + outcome.addressOptions + ["--format-level", "\(DomainCreation.formatLevelMax)"]
+      + (self.rootKey.path.map { ["--root-key-to", $0] } ?? [])
     let names = (self.name.map { ["--name", $0] } ?? []) + (self.user.map { ["--user", $0] } ?? [])
     Output.line(
       """

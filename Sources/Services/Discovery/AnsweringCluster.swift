@@ -65,6 +65,8 @@ package struct MemberCluster: OwnCluster, AnsweringCluster {
     return .redirect(redirect)
   }
 
+  package func hasFormerUser(at path: TreePath) -> Bool { self.cluster.roles.hasFormerUser(at: path) }
+
   package func confirmsAbsence(of path: TreePath) -> Bool { self.cluster.roles.confirmsAbsence(of: path) }
 
   package func isAuthoritativeForCredential(_ path: TreePath) -> Bool {
@@ -92,7 +94,9 @@ package struct MemberCluster: OwnCluster, AnsweringCluster {
     // Look at the stored files first. Those below a directory stay in this cluster when the directory is delegated
     // later.
     if let entry = self.cluster.credentials.entry(path) {
-      let stored = StoredCredential(bytes: entry.credential.bytes, file: entry.fileID, directory: entry.directory)
+      let stored = StoredCredential(
+        bytes: entry.credential.bytes, file: entry.fileID, directory: entry.directory,
+        hasFormerUser: self.hasFormerUser(at: path))
       return .answer(.file(stored, lifetime: AnswerLifetime.positive))
     }
     return switch QueryResponder(self.view).location(ofCredential: path) {

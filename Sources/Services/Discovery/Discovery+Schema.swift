@@ -172,7 +172,7 @@ extension FindAnswer {
 package enum CredentialAnswer: Hashable, Sendable {
   case file(StoredCredential, lifetime: Duration)
   /// No valid credential file exists at this path. With `isConfirmed`, no expired or damaged one does either.
-  case absent(lifetime: Duration, isConfirmed: Bool = false)
+  case absent(lifetime: Duration, isConfirmed: Bool = false, hasFormerUser: Bool = false)
   /// Other processes must be asked.
   case redirect(Redirect)
 
@@ -182,12 +182,14 @@ package enum CredentialAnswer: Hashable, Sendable {
       case .file(let stored, let lifetime):
         $0.credential = .with {
           $0.credential = Data(stored.bytes)
+          $0.hasFormerUser_p = stored.hasFormerUser
           if let file = stored.file { $0.fileID = file.message }
           if let directory = stored.directory { $0.directory = directory.message }
           $0.lifetimeMs = lifetime.wireMilliseconds
         }
-      case .absent(let lifetime, let isConfirmed):
+      case .absent(let lifetime, let isConfirmed, let hasFormerUser):
         $0.credential = .with { ($0.lifetimeMs, $0.isAbsenceConfirmed) = (lifetime.wireMilliseconds, isConfirmed) }
+        $0.credential.hasFormerUser_p = hasFormerUser
       case .redirect(let redirect): $0.redirect = redirect.message { _ in nil }
       }
     }
@@ -199,13 +201,15 @@ package enum CredentialAnswer: Hashable, Sendable {
       guard answer.credential.count <= CredentialFile.byteCountMax else { throw MalformedAnswer(field: "credential") }
       let lifetime = Duration.milliseconds(Int64(answer.lifetimeMs))
       guard !answer.credential.isEmpty else {
-        self = .absent(lifetime: lifetime, isConfirmed: answer.isAbsenceConfirmed)
+        self = .absent(
+          lifetime: lifetime, isConfirmed: answer.isAbsenceConfirmed, hasFormerUser: answer.hasFormerUser_p)
         return
       }
       self = .file(
         StoredCredential(
           bytes: Array(answer.credential), file: try Self.parseFileID(answer.fileID, answer.hasFileID, "file_id"),
-          directory: try Self.parseFileID(answer.directory, answer.hasDirectory, "directory")), lifetime: lifetime)
+          directory: try Self.parseFileID(answer.directory, answer.hasDirectory, "directory"),
+          hasFormerUser: answer.hasFormerUser_p), lifetime: lifetime)
     case .redirect(let redirect)?: self = .redirect(try Redirect(redirect))
     case nil: throw MalformedAnswer(field: "answer")
     }
@@ -225,8 +229,11 @@ package struct StoredCredential: Hashable, Sendable {
   package let file: FileID?
   /// The directory that contains the file.
   package let directory: FileID?
+  /// Whether an earlier user or device at its path was removed, or got other keys.
+  package let hasFormerUser: Bool
 
-  package init(bytes: [UInt8], file: FileID?, directory: FileID?) {
+  package init(bytes: [UInt8], file: FileID?, directory: FileID?, hasFormerUser: Bool = false) {
+    self.hasFormerUser = hasFormerUser
     self.bytes = bytes
     self.file = file
     self.directory = directory

@@ -112,7 +112,9 @@ package struct DiscoveryResponder: Sendable {
     do {
       let answer: CredentialAnswer = try await self.processFinder.answer(forCredential: path)
       guard case .file(let stored, let lifetime) = answer else { return answer }
-      return .file(StoredCredential(bytes: stored.bytes, file: nil, directory: nil), lifetime: lifetime)
+      return .file(
+        StoredCredential(bytes: stored.bytes, file: nil, directory: nil, hasFormerUser: stored.hasFormerUser),
+        lifetime: lifetime)
     } catch {
       throw .parentUnreachable(self.processFinder.parentCluster?.directory)
     }

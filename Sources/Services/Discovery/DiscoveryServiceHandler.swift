@@ -34,7 +34,13 @@ package struct DiscoveryServiceHandler: Blocktree_V1_DiscoveryService.SimpleServ
   ) async throws -> Blocktree_V1_ReadCredentialResponse {
     let path: TreePath
     do { path = try TreePath(parsing: request.path) } catch { throw DiscoveryError.invalidPath(error) }
-    return try await self.responder.readCredential(path, by: context.caller).message
+    var response: Blocktree_V1_ReadCredentialResponse = try await self.responder.readCredential(
+      path, by: context.caller
+    ).message
+    if response.credential.hasFormerUser_p {
+      response.credential.hasFormerUser_p = context.caller.credential?.kind == .process
+    }
+    return response
   }
 
   package func listRoutes(

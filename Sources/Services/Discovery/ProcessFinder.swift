@@ -132,13 +132,25 @@ package final class ProcessFinder: RouteListProvider, CredentialSource {
 
   /// Whether another cluster confirms that a path has no credential, not even an expired one.
   package func confirmsAbsence(of path: TreePath) async throws -> Bool {
-    guard case .absent(_, let isConfirmed) = try await self.answer(forCredential: path) else { return false }
+    guard case .absent(_, let isConfirmed, _) = try await self.answer(forCredential: path) else { return false }
     return isConfirmed
+  }
+
+  /// The credential that another cluster stores at a path, and whether it has removed or replaced a user there.
+  package func history(of path: TreePath) async throws -> (present: CredentialFile?, hasFormerUser: Bool) {
+    switch try await self.answer(forCredential: path) {
+    case .file(let stored, _): (try CredentialFile(bytes: stored.bytes), stored.hasFormerUser)
+    case .absent(_, let isConfirmed, let hasFormerUser):
+      (nil, hasFormerUser || isConfirmed && self.cluster.hasFormerUser(at: path))
+    case .redirect: throw ProcessSearch.SearchFailure.nobodyKnown
+    }
   }
 
   /// The answer for a credential that neither this cluster nor its parent has found.
   func ownAbsence(of path: TreePath) -> CredentialAnswer {
-    .absent(lifetime: AnswerLifetime.negative, isConfirmed: self.cluster.confirmsAbsence(of: path))
+    .absent(
+      lifetime: AnswerLifetime.negative, isConfirmed: self.cluster.confirmsAbsence(of: path),
+      hasFormerUser: self.cluster.hasFormerUser(at: path))
   }
 
   /// The final answer, after all redirects.
@@ -298,9 +310,12 @@ package protocol OwnCluster: Sendable {
   func redirectToChildCluster(forCredential path: TreePath) -> FindAnswer?
   /// Whether this cluster serves a path, and certainly has no credential there.
   func confirmsAbsence(of path: TreePath) -> Bool
+  /// Whether this cluster has recorded the removal or replacement of a user or device at a path.
+  func hasFormerUser(at path: TreePath) -> Bool
 }
 
 extension OwnCluster {
   package var isProcessMember: Bool { true }
   package func confirmsAbsence(of _: TreePath) -> Bool { false }
+  package func hasFormerUser(at _: TreePath) -> Bool { false }
 }

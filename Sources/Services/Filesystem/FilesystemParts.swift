@@ -19,6 +19,7 @@ package struct FilesystemParts: Sendable {
   var versions: Versions { Versions(filesystem: self.core, trash: self.trash, keys: self.keys) }
   package var tasks: TaskQueue { TaskQueue(core: self.core, table: self.state.tasks, handovers: self.state.handovers) }
   var keys: KeyRotation { KeyRotation(core: self.core, tasks: self.tasks) }
+  package var keyHolders: KeyHolderReview { KeyHolderReview(keys: self.keys) }
   package var grants: Grants { Grants(core: self.core, keys: self.keys, tasks: self.tasks, versions: self.versions) }
   package var shares: Shares {
     Shares(core: self.core) { place throws(FilesystemError) in

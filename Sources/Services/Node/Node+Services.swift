@@ -180,7 +180,7 @@ extension Node {
       ParentWatch(
         parent: parent, cluster: member.sectors, filesystem: member.filesystem, ancestors: ancestors,
         processes: self.processCache(context), copies: self.parentCache(of: parent.home, context),
-        identity: context.identity, jobs: context.jobs, logger: self.logger),
+        identity: context.identity, incarnations: context.network.incarnations, jobs: context.jobs, logger: self.logger),
     ]
   }
 

@@ -48,6 +48,8 @@ package final class SectorStore: Sendable {
   let isWaitingForSpace = Atomic(false)
   /// Damage of the log that was found on opening. No data was lost, because the index had all entries of that part.
   package let harmlessDamage: DamagePlace?
+  /// Whether the log had an unreadable end, which may have been acknowledged.
+  package let mayHaveLostLogEnd: Bool
   /// The state of the log when the store was opened.
   let recovered: RecoveredLog
   private let lock: any FileLock
@@ -221,6 +223,7 @@ package final class SectorStore: Sendable {
       at: directory + "/log", generation: configuration.generation, segmentBytes: configuration.logSegmentBytes,
       covered: applied.index, marks: marks, wasClosed: ClosingState.exists(in: directory, files: files), files: files)
     self.harmlessDamage = log.harmlessDamage
+    self.mayHaveLostLogEnd = log.mayHaveLostEnd
     let (live, checkpoints) = (self.live, self.checkpoints)
     var writer = Writer(
       live: live, applying: self.applier, log: log, sectors: self.sectors, nodes: self.nodes,

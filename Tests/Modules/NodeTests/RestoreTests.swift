@@ -102,7 +102,7 @@ struct RestoreTests {
       (undoing.skipsDamage, undoing.setsStoreAside) = (true, true)
       let former = RestoreSource.store(try #require(result.storeSetAside))
       let refusal = await #expect(throws: NodeError.self) { try await undoing.run(from: former) }
-      #expect(refusal?.description.contains("may be older than this node's last restore") == true)
+      #expect(refusal?.description.contains("older than the last recovery or restore") == true)
     }
     try FileManager.default.removeItem(atPath: node.directory + "/key.pem")
     let failure = await #expect(throws: NodeError.self) { try await restoration.run(from: RestoreSource(path: target)) }

@@ -126,6 +126,17 @@ struct StoreSalvageTests {
     }
   }
 
+  @Test("without marks, a damaged end of the log is reported as a possible loss", arguments: [false, true])
+  func logEndWithoutMarks(isDamaged: Bool) async throws {
+    try await self.writeLog().stopWithoutCheckpoint()
+    try FileManager.default.removeItem(atPath: self.path + "/log/marks")
+    let start = try #require(try Rot.find(Array("BTF1".utf8), in: self.segment).last)
+    if isDamaged { try Rot.flip(self.segment, at: start + 100) }
+    let store = try self.open()
+    #expect(store.mayHaveLostLogEnd == isDamaged)
+    try await store.close()
+  }
+
   @Test("after an orderly close, damage to the log does not keep the store from opening")
   func appliedEntry() async throws {
     try await self.writeLog().close()

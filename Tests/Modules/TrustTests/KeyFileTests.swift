@@ -30,6 +30,22 @@ struct KeyFileTests {
     #expect(try FileManager.default.contentsOfDirectory(atPath: self.directory.path) == ["key"])
   }
 
+  @Test("A root key is read with any mode and from a pipe, and never replaces a file")
+  func rootKey() throws {
+    try RootKeyFile.create(self.keys, at: self.file)
+    #expect(try self.mode() == 0o600)
+    #expect(throws: KeyFileError.alreadyExists) { try RootKeyFile.create(PrincipalKeys(), at: self.file) }
+    try FileManager.default.setAttributes([.posixPermissions: 0o777], ofItemAtPath: self.file)
+    let pipe = Pipe()
+    try pipe.fileHandleForWriting.write(contentsOf: Data(contentsOf: URL(filePath: self.file)))
+    try pipe.fileHandleForWriting.close()
+    let piped = "/dev/fd/\(pipe.fileHandleForReading.fileDescriptor)"
+    for path in [self.file, piped, piped] {
+      #expect(try RootKeyFile.load(from: path).signing.verifyingKey == self.keys.signing.verifyingKey)
+    }
+    try pipe.fileHandleForReading.close()
+  }
+
   @Test("An existing file is never overwritten, nor the target of a link")
   func exists() throws {
     try KeyFile.create(self.keys, at: self.file)
@@ -43,7 +59,7 @@ struct KeyFileTests {
   }
 
   @Test(
-    "A key file that other users can access is refused", arguments: [0o640, 0o604, 0o660, 0o700, 0o601, 0o4600, 0o644])
+    "A key file that other users can access is refused", arguments: [0o640, 0o604, 0o660, 0o710, 0o601, 0o4600, 0o644])
   func tooOpen(mode: Int) throws {
     try KeyFile.create(self.keys, at: self.file)
     try FileManager.default.setAttributes([.posixPermissions: mode], ofItemAtPath: self.file)

@@ -85,12 +85,17 @@ struct DoctorTests {
         "- anonymous callers can read /, and all files with default modes outside closed and shared folders",
         "  shut them out, unless the domain is meant to be public: btrpc chmod o= /",
       ]
+      let key: [String] = [
+        "- the root key is in the directory of /node1, so a thief of that disk would own the domain",
+        "  copy it to two offline places, and then overwrite it: shred -u DIR/root-key.pem",
+      ]
       let level: [String] = [
         "- the cluster of / has format level 1, but supports 4",
         "  raise it once you will not go back to an earlier release: btrpc cluster raise-format",
       ]
       try await Self.eventuallySays(
-        cluster, status: 0, ["All is well: 3 processes in 1 cluster"] + level + unkept + open)
+        cluster, status: 0, ["All is well: 3 processes in 1 cluster"] + level + unkept + open + key)
+      try FileManager.default.removeItem(atPath: cluster.directory(0) + "/root-key.pem")
       try await cluster.btrpc("cluster", "raise-format")
       try await cluster.btrpc("chmod", "o=", "/")
       try await cluster.btrpc("mkdir", "/site")

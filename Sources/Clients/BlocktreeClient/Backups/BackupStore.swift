@@ -344,6 +344,19 @@ package struct BackupStore: Sendable {
     try await self.location.read(StoredBackup.relativePath(of: piece), at: 0, count: count)
   }
 
+  /// Whether each piece of a backup has its last byte. Does not verify the data.
+  package func hasAllPieces(of backup: StoredBackup) async -> Bool {
+    for list in backup.listPieces {
+      guard let pieces = try? await self.pieces(in: list) else { return false }
+      for piece in pieces {
+        let path: String = StoredBackup.relativePath(of: piece)
+        guard (try? await self.location.read(path, at: .init(clamping: piece.byteCount - 1), count: 1))?.count == 1
+        else { return false }
+      }
+    }
+    return true
+  }
+
   /// The path of a piece, for messages.
   func path(of piece: BackupPiece) -> String { "\(self.location.storePath)/\(StoredBackup.relativePath(of: piece))" }
 

@@ -140,9 +140,9 @@ extension ClusterClient {
     // A member can claim any incarnation.
     guard survey.incarnation < .max else { throw .malformedAnswer("incarnation") }
     let keys: PrincipalKeys
-    do { keys = try KeyFile.load(from: path) } catch {
+    do { keys = try RootKeyFile.load(from: path) } catch {
       throw BlocktreeError(
-        code: .failedPrecondition, reason: .profile, message: "\(ProfileError(path, keyFile: error))")
+        code: .failedPrecondition, reason: .profile, message: "\(ProfileError(path, rootKeyFile: error))")
     }
     guard let process = try? TreePath(parsing: survey.survivor.process) else { throw .malformedAnswer("process") }
     do {

@@ -129,6 +129,11 @@ struct ClientCallPolicy: CallPolicy {
     if failure.reason == .credentialRefused, !call.search.isCredentialRefused {
       failure = self.lastNonRefusalError ?? failure
     }
+    if failure.reason == .credentialRefused, let warrant = self.cluster.shared.incarnations.warrant(of: .root) {
+      failure = BlocktreeError(
+        code: failure.code, reason: failure.reason, message: failure.message,
+        metadata: failure.metadata.merging(["restored": "\(warrant.process)"]) { $1 }, retry: failure.retry)
+    }
     guard call.attempt.wasSent, failure.isTransient, !failure.hadNoEffect else { return }
     self.state.mayHaveTakenEffect = true
     // Only this cluster knows whether the change was made, so wait for its processes.

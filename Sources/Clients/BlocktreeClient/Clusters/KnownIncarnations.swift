@@ -22,6 +22,8 @@ package final class KnownIncarnations: Sendable {
     var generations: [TreePath: UInt64]
     /// The last valid header from each directory. An equal header needs no new verification of its signature.
     var lastValidHeaders: [TreePath: String] = [:]
+    /// The directories whose last answer came from an earlier incarnation.
+    var outdated: Set<TreePath> = []
   }
 
   /// The maximum number of directories to remember, which is more than a client ever needs.
@@ -61,6 +63,19 @@ package final class KnownIncarnations: Sendable {
     self.state.withLock { $0.warrants[generation]?.issuedAtMilliseconds ?? 0 }
   }
 
+  /// The warrant of the latest known incarnation of a directory's cluster.
+  package func warrant(of directory: TreePath) -> RecoveryWarrant? {
+    self.state.withLock { state in state.generations[directory].flatMap { state.warrants[$0] } }
+  }
+
+  package func wasLastAnswerOutdated(from directory: TreePath) -> Bool {
+    self.state.withLock { $0.outdated.contains(directory) }
+  }
+
+  fileprivate func noteOutdatedAnswer(from directory: TreePath) {
+    self.state.withLock { if $0.generations[directory] != nil { $0.outdated.insert(directory) } }
+  }
+
   package enum IncarnationStatus: Hashable, Sendable {
     case current
     /// The first answer that reports a recovery.
@@ -79,6 +94,7 @@ package final class KnownIncarnations: Sendable {
     _ text: String?, storedGeneration: UInt64? = nil, from directory: TreePath = .root
   ) -> IncarnationStatus {
     self.state.withLock { state in
+      if !state.outdated.isEmpty { state.outdated.remove(directory) }
       let generation = state.generations[directory]
       let known = generation.flatMap { state.warrants[$0] }
       guard let text else {
@@ -122,7 +138,7 @@ package final class KnownIncarnations: Sendable {
     try? await LocalFile.onThread { try Self.saveMerged(known, into: directory, root) }
   }
 
-  private static func saveMerged(
+  package static func saveMerged(
     _ known: [TreePath: RecoveryWarrant], into directory: String, _ root: RootCertificate
   ) throws(ProfileError) {
     try PrivateFiles.withLock(on: directory) { () throws(ProfileError) in
@@ -161,11 +177,11 @@ package final class KnownIncarnations: Sendable {
 package struct ResponseIncarnationCheck: ClientInterceptor {
   private let incarnations: KnownIncarnations
   private let directory: TreePath
+  private let process: TreePath
 
-  /// - Parameter directory: the directory that contains the process's credential.
-  package init(incarnations: KnownIncarnations, directory: TreePath) {
+  package init(incarnations: KnownIncarnations, process: TreePath) {
     self.incarnations = incarnations
-    self.directory = directory
+    (self.process, self.directory) = (process, process.parent ?? .root)
   }
 
   package func intercept<Input: Sendable, Output: Sendable>(
@@ -192,11 +208,14 @@ package struct ResponseIncarnationCheck: ClientInterceptor {
       await self.incarnations.saveReportedRecoveries()
       return response
     case .stale(let present):
+      self.incarnations.noteOutdatedAnswer(from: self.directory)
+      var details: [String: String] = ["incarnation": "\(present)", "process": "\(self.process)"]
+      details["restored"] = self.incarnations.warrant(of: self.directory)?.process.description
       return StreamingClientResponse(
         error: RPCError(
           GoogleRPCStatus(
             .unavailable, "The process belongs to an incarnation of the cluster that a recovery has ended.",
-            reason: BlocktreeError.Reason.staleIncarnation.rawValue, ["incarnation": "\(present)"])))
+            reason: BlocktreeError.Reason.staleIncarnation.rawValue, details)))
     }
   }
 }
@@ -224,7 +243,7 @@ extension Client {
 
 extension BlocktreeError.Reason {
   /// The process belongs to an earlier incarnation of its cluster, and does not know yet that a recovery has replaced
-  /// it. Its answers are invalid. Metadata: `incarnation`, the current one. The client asks other processes itself, and
-  /// throws this only if there are none.
+  /// it. Its answers are invalid. Metadata: `incarnation`, the current one; `process`; and `restored`, the node with
+  /// which the current one began. The client asks other processes itself, and throws this only if there are none.
   public static let staleIncarnation = BlocktreeError.Reason(rawValue: "STALE_INCARNATION")
 }

@@ -35,8 +35,6 @@ package enum AuthoritySource: Hashable, Sendable {
   }
 
   static func readRootKey(_ path: String) throws(ProfileError) -> SigningKey {
-    do { return try KeyFile.load(from: path).signing } catch .notFound {
-      throw ProfileError(path, .untrusted("the file does not exist"))
-    } catch { throw ProfileError(path, keyFile: error) }
+    do { return try RootKeyFile.load(from: path).signing } catch { throw ProfileError(path, rootKeyFile: error) }
   }
 }

@@ -29,6 +29,10 @@ public struct ProfileError: Error, Hashable, Sendable, CustomStringConvertible {
     self.problem = problem
   }
 
+  init(_ path: String, rootKeyFile error: KeyFileError) {
+    self = error == .notFound ? Self(path, .untrusted("the file does not exist")) : Self(path, keyFile: error)
+  }
+
   /// One line with the problem and its solution.
   public var description: String {
     switch self.problem {

@@ -117,9 +117,8 @@ final class SharedClientState: Sendable {
     func dialer(_ broker: LinkBroker?) -> Dialer {
       Dialer(
         security, group: eventLoop, limits: limits, broker: broker, links: links, followsLeader: true,
-        // A process serves the directory that contains its credential.
         interceptorsForPeer: { peer in
-          [ResponseIncarnationCheck(incarnations: incarnations, directory: peer.path.parent ?? .root)]
+          [ResponseIncarnationCheck(incarnations: incarnations, process: peer.path)]
             + (trace.map { [TraceInterceptor($0, peer: "\(peer.path)")] } ?? [])
         })
     }

@@ -67,6 +67,9 @@ extension Filesystem {
   }
 }
 
+/// The credential at a path, and whether an earlier user or device there was removed or got other keys.
+package typealias CredentialHistory = (present: CredentialFile?, hasFormerUser: Bool)
+
 /// Functions that look up other processes and their credentials, for a filesystem service whose own data is not enough.
 package struct RemoteLookups: Sendable {
   /// The processes of the parent cluster, which serve all paths outside the home; nil when none is known.
@@ -76,6 +79,8 @@ package struct RemoteLookups: Sendable {
   package var credential: @Sendable (TreePath) async -> CredentialFile?
   /// Whether the cluster that would store a credential confirms that it does not exist.
   package var confirmsAbsence: @Sendable (TreePath) async throws -> Bool
+  /// Throws if the cluster that would store the credential does not answer.
+  package var history: @Sendable (TreePath) async throws -> CredentialHistory
   /// The bytes that another node can still store; nil if it does not answer.
   package var freeByteCount: @Sendable (KnownProcess) async -> UInt64?
   /// For gateways: the processes with services whose credentials lie directly in a directory of this process's cluster,
@@ -88,6 +93,7 @@ package struct RemoteLookups: Sendable {
     parent: @escaping @Sendable () -> Redirection? = { nil },
     credential: @escaping @Sendable (TreePath) async -> CredentialFile? = { _ in nil },
     confirmsAbsence: @escaping @Sendable (TreePath) async throws -> Bool = { _ in false },
+    history: @escaping @Sendable (TreePath) async throws -> CredentialHistory = { _ in (nil, false) },
     freeByteCount: @escaping @Sendable (KnownProcess) async -> UInt64? = { _ in nil },
     processes: @escaping @Sendable (TreePath) async -> [KnownProcess] = { _ in [] },
     confirms: @escaping @Sendable (VerifiedCredential) -> Bool = { _ in false }
@@ -95,6 +101,7 @@ package struct RemoteLookups: Sendable {
     self.parent = parent
     self.credential = credential
     self.confirmsAbsence = confirmsAbsence
+    self.history = history
     self.freeByteCount = freeByteCount
     self.processes = processes
     self.confirms = confirms

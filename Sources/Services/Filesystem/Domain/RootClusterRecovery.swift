@@ -33,9 +33,13 @@ package struct RootClusterRecovery: Sendable {
 
   /// A copy of the root directory's record, with its key sealed to these principals' new keys instead of the old ones.
   ///
-  /// - Parameter authority: the key id of the owner's new authority, if any. It succeeds a sole authority.
+  /// - Parameters:
+  ///   - authority: the key id of the owner's new authority, if any. It succeeds a sole authority.
+  ///   - compromised: a principal whose old readcap stays, so that ``KeyHolderReview`` replaces the keys that it opens.
   /// - Throws: `noKey` when the root principal cannot open the key.
-  package func addingReadcaps(_ files: [CredentialFile], to directory: InodeRecord, authority: Digest32?) throws
+  package func addingReadcaps(
+    _ files: [CredentialFile], to directory: InodeRecord, authority: Digest32?, compromised: TreePath? = nil
+  ) throws
     -> InodeRecord
   {
     guard let key = Filesystem.openReadcap(of: directory, identity: self.process, agreementKey: self.root.agreement),
@@ -44,7 +48,7 @@ package struct RootClusterRecovery: Sendable {
     var attributes = directory.attributes.part
     if let authority, attributes.soleAuthority != nil { attributes.soleAuthority = authority }
     let paths = files.map(\.claims.domainPath.path)
-    attributes.readcaps.removeAll { paths.contains($0.principal) }
+    attributes.readcaps.removeAll { paths.contains($0.principal) && $0.principal != compromised }
     attributes.readcaps += try files.map { file in
       try Readcap(
         sealing: key, of: directory.fileID, domain: self.process.domain, to: file.claims.agreementKey,

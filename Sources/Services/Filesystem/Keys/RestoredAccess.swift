@@ -17,8 +17,18 @@ package enum RestoredAccess {
       try store.facts(prefix: StoredTasks.webLinkPrefix).keys.sorted().map { Change.Fact(key: $0, value: []) }
         + self.rekeyTasks(for: store, at: time)
     }
-    if facts.isEmpty { return }
-    try await UnservedStore.write(facts, to: store, term: term)
+    if !facts.isEmpty { try await UnservedStore.write(facts, to: store, term: term) }
+    try await self.reviewKeyHolders(in: store, term: term, at: time)
+  }
+
+  /// Stores the task that finds the keys of users whom other clusters have removed.
+  package static func reviewKeyHolders(in store: SectorStore, term: UInt64, at time: Int64) async throws {
+    if let home = try ClusterHome(of: store) {
+      let task: TaskRecord = .init(
+        kind: .rekey, path: home.path, file: home.directory, started: time, reviewsHolders: true)
+      let fact: Change.Fact = Change.Fact(key: StoredTasks.taskFactPrefix + task.id, value: task.bytes)
+      try await UnservedStore.write([fact], to: store, term: term)
+    }
     try await store.checkpoint()
   }
 

@@ -18,6 +18,7 @@ package struct TaskRunner: Sendable {
     await withDiscardingTaskGroup { group in
       group.addTask { await InheritedTrashRules(filesystem: self.core).run(jobs) }
       group.addTask { await self.findSiteHandovers(jobs) }
+      group.addTask { await self.recheckKeyHolders(jobs) }
       while !Task.isCancelled {
         let moment = self.core.member?.stateRevision
         let soonest = ContinuousClock.now + .milliseconds(400)
@@ -57,6 +58,16 @@ package struct TaskRunner: Sendable {
     }
   }
 
+  private func recheckKeyHolders(_ jobs: JobMonitor) async {
+    var attempted: Set<KeyHolder> = []
+    while !Task.isCancelled {
+      try? await ProcessWideTimer.next(every: .seconds(4)) { false }
+      await jobs.attempt("checking the holders of restored keys") {
+        if self.core.member?.isLeading == true { try await KeyHolderReview(keys: self.keys).recheck(&attempted) }
+      }
+    }
+  }
+
   /// Runs a task, and then the next ones that are due.
   func runDueTasks(from first: TaskProgress) async {
     var next: TaskProgress? = first
@@ -83,6 +94,10 @@ package struct TaskRunner: Sendable {
   /// - Returns: a message for people about files that the task could not process; empty if there are none.
   private func perform(_ progress: TaskProgress) async throws(FilesystemError) -> String {
     let record = progress.record
+    if record.reviewsHolders {
+      try await KeyHolderReview(keys: self.keys).run(progress)
+      return ""
+    }
     return switch record.kind {
     case .rekey: try await self.keys.rekey(record, progress)
     case .drain: try await self.performDrainTask(record, progress)

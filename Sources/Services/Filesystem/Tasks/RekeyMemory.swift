@@ -1,10 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
+internal import Sectors
 internal import Trust
 
 /// The state that a rekey task keeps between its runs on one leader.
 struct RekeyMemory: Sendable {
+  /// After a restore: the holders that are not checked yet; nil until the store was searched.
+  var unreviewed: [KeyHolder: FileID]?
   /// Whether this leader has stored the task, and has not walked yet. Otherwise an earlier release may have removed
   /// readcaps for the task, which leaves no trace.
   var maySkipWalk: Bool = false

@@ -35,9 +35,10 @@ package struct TaskQueue: Sendable {
     // have passed the changed files already.
     if member.isLeading,
       let open = present.first(where: {
-        ($0.record.kind, $0.record.file, $0.record.revokedPrincipal, $0.record.drainedGeneration) == (
-          kind, file, holder, generation
-        )
+        !$0.record.reviewsHolders
+          && ($0.record.kind, $0.record.file, $0.record.revokedPrincipal, $0.record.drainedGeneration) == (
+            kind, file, holder, generation
+          )
       }), open.requestAnotherRun()
     {
       if isStopped { open.stop() }

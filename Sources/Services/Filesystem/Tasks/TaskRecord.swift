@@ -15,7 +15,7 @@ package struct TaskRecord: Hashable, Sendable {
   }
 
   /// 32 hexadecimal digits: 16 that identify the owner (see ``quotaOwner``), and 16 random ones.
-  /// ``keysOnlySuffix`` can follow.
+  /// ``keysOnlySuffix`` or ``reviewSuffix`` can follow.
   package let id: String
   package let kind: Kind
   /// The path of the file or directory when the task began.
@@ -67,12 +67,12 @@ package struct TaskRecord: Hashable, Sendable {
   init(
     kind: Kind, path: TreePath, file: FileID, holder: RevokedPrincipal? = nil, generation: Generation? = nil,
     started: Int64,
-    taskOwner: TaskQuotaOwner? = nil
+    taskOwner: TaskQuotaOwner? = nil, reviewsHolders: Bool = false
   ) {
     let taskOwner = taskOwner ?? TaskQuotaOwner(number: .random(in: .min ... .max))
     self.id =
       taskOwner.digits + TaskQuotaOwner(number: .random(in: .min ... .max)).digits
-      + (holder?.keysOnly == true ? Self.keysOnlySuffix : "")
+      + (holder?.keysOnly == true ? Self.keysOnlySuffix : reviewsHolders ? Self.reviewSuffix : "")
     self.kind = kind
     self.path = path
     self.file = file
@@ -92,6 +92,10 @@ package struct TaskRecord: Hashable, Sendable {
   private static let encodingLabel = "blocktree/task"
   private static let idByteCountMax = 64
   private static let keysOnlySuffix = "-keys"
+  private static let reviewSuffix: String = "-review"
+
+  /// Whether this `rekey` checks the holders of keys after a restore. Earlier releases run it as an ordinary one.
+  var reviewsHolders: Bool { self.id.hasSuffix(Self.reviewSuffix) }
 
   var bytes: [UInt8] {
     var writer = CanonicalWriter(label: Self.encodingLabel)

@@ -18,6 +18,7 @@ final class NodeNetwork: Sendable {
   let knownProcesses: KnownProcesses
   let volumes: RemoteVolumes
   let links: NodeLinks
+  let incarnations: KnownIncarnations
 
   init(
     _ identity: NodeDirectory.Identity, knowing known: KnownProcesses, group: any EventLoop,
@@ -26,6 +27,7 @@ final class NodeNetwork: Sendable {
     let security = try identity.transportSecurity()
     // Refuse answers from former members of recovered clusters.
     let incarnations = KnownIncarnations(of: "", root: identity.root)
+    self.incarnations = incarnations
     var limits = limits
     // Use a short backoff, so that the process soon notices when the parent cluster returns. Calls have their own
     // pauses.
@@ -36,7 +38,7 @@ final class NodeNetwork: Sendable {
       Dialer(
         security, group: group, limits: limits, broker: links.broker, links: links.registry,
         interceptorsForPeer: {
-          [ResponseIncarnationCheck(incarnations: incarnations, directory: $0.path.parent ?? .root)]
+          [ResponseIncarnationCheck(incarnations: incarnations, process: $0.path)]
             + (isTraced ? [TraceInterceptor(peer: "\($0.path)")] : [])
         }))
     self.knownProcesses = known
@@ -87,6 +89,7 @@ final class KnownProcesses: Sendable {
     var find: Find?
     var readCredential: ReadCredential?
     var confirmAbsence: ConfirmAbsence?
+    var readHistory: ReadHistory?
   }
 
   /// Asks other processes for the processes in a directory that have a service, or for all; empty when no process
@@ -98,11 +101,14 @@ final class KnownProcesses: Sendable {
 
   /// Asks other processes whether a path certainly has no credential.
   typealias ConfirmAbsence = @Sendable (TreePath) async throws -> Bool
+  typealias ReadHistory = @Sendable (TreePath) async throws -> (present: CredentialFile?, hasFormerUser: Bool)
 
   /// The maximum number of directories above that are remembered.
   private static let directoryCountMax = 64
 
   private let state: Mutex<State>
+  /// The processes that were known at the start, by directory.
+  private let initial: [TreePath: [KnownProcess]]
 
   /// - Parameters:
   ///   - storedState: names the processes that existed when this one was added. The first process has none.
@@ -120,6 +126,7 @@ final class KnownProcesses: Sendable {
       if members.contains(where: { $0.path == path && $0.addresses == addresses }) { continue }
       state.ancestors[directory, default: []].append(.init(path: path, addresses: addresses))
     }
+    self.initial = state.ancestors
     self.state = Mutex(state)
   }
 
@@ -139,6 +146,12 @@ final class KnownProcesses: Sendable {
   var confirmAbsence: ConfirmAbsence? {
     get { self.state.withLock { $0.confirmAbsence } }
     set { self.state.withLock { $0.confirmAbsence = newValue } }
+  }
+
+  /// Nil until this process serves.
+  var readHistory: ReadHistory? {
+    get { self.state.withLock { $0.readHistory } }
+    set { self.state.withLock { $0.readHistory = newValue } }
   }
 
   /// Reads credential files that other clusters store; nil until this process serves.
@@ -168,6 +181,27 @@ final class KnownProcesses: Sendable {
     self.state.withLock { state in
       guard state.ancestors[directory] != nil || state.ancestors.count < Self.directoryCountMax else { return }
       state.ancestors[directory] = processes
+    }
+  }
+
+  /// Adds the addresses of a directory that a restart would try, and those that the last start has tried.
+  func addStartingPoints(of storedState: StoredNodeState, in directory: TreePath) {
+    let stored: [KnownProcess] = KnownProcesses(storedState, members: []).initial[directory] ?? []
+    self.state.withLock { state in
+      for process in stored + (self.initial[directory] ?? []) {
+        var known: [KnownProcess] = state.ancestors[directory] ?? []
+        if let index = known.firstIndex(where: { $0.path == process.path }) {
+          let addresses: [NetworkAddress] =
+            known[index].addresses + process.addresses.filter { !known[index].addresses.contains($0) }
+          known[index] = .init(
+            path: process.path, services: known[index].services,
+            addresses: Array(addresses.prefix(NetworkAddress.countMax)))
+        } else if stored.contains(process) {
+          // Other processes of the last start may have been removed since.
+          known.append(process)
+        }
+        state.ancestors[directory] = known
+      }
     }
   }
 

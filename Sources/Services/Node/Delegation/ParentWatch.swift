@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import BlocktreeClient
 internal import Filesystem
 internal import Inodes
 internal import Logging
@@ -19,6 +20,7 @@ struct ParentWatch: PeriodicService {
   let copies: ParentCache
   /// The identity of this process, which writes the superblock when it leads.
   let identity: NodeDirectory.Identity
+  let incarnations: KnownIncarnations
   let jobs: JobMonitor
   let logger: Logger
   var written: PersistedAncestors?
@@ -36,6 +38,11 @@ struct ParentWatch: PeriodicService {
     if round % Self.roundsPerProcessUpdate == 0 {
       if let cluster = self.parent.home.ancestors.last, let volume = try? await self.parent.volume() {
         await self.processes.updateProcesses(in: cluster.path, asking: volume)
+      }
+      await self.jobs.attempt("reaching the parent cluster") {
+        try self.requireCurrentParent()
+      } logFailure: {
+        self.logger.warning("the parent cluster is refused", metadata: ["error": "\($0)"])
       }
       // Refresh the records even without calls, so that the copies on the disk stay up to date.
       try? await self.ancestors.refresh()
@@ -64,6 +71,16 @@ struct ParentWatch: PeriodicService {
         await self.copies.write(copies, after: &self.written)
       }
     }
+  }
+
+  /// A site cannot tell an abandoned restore from a former member that has returned, so the operator must decide.
+  private func requireCurrentParent() throws {
+    guard let cluster = self.parent.home.ancestors.last, self.incarnations.wasLastAnswerOutdated(from: cluster.path),
+      let warrant = self.incarnations.warrant(of: cluster.path)
+    else { return }
+    throw NodeError.restoreFailed(
+      "the nodes of \(cluster.path) that answer have the data from before the restore or recovery of \(warrant.process); "
+        + "start the restored node, or restart this node if you have given that restore up")
   }
 
   /// Throws while the parent still sends callers to a retired cluster.

@@ -15,9 +15,15 @@ struct ProcessCache: Sendable {
   let pool: NIOThreadPool
   let logger: Logger
 
-  /// Looks up the processes in a directory, and stores them. If no process answers, nothing changes.
+  /// Looks up the processes in a directory, and stores them. If none answers, adds the addresses of a restart.
   func updateProcesses(in directory: TreePath, asking volume: RemoteVolume) async {
-    guard let found = try? await volume.findProcesses(in: directory) else { return }
+    guard let found = try? await volume.findProcesses(in: directory) else {
+      let stored: StoredNodeState? = try? await self.pool.runIfActive {
+        try StoredNodeState(readingFrom: self.directory.stateFile)
+      }
+      if let stored { self.knownProcesses.addStartingPoints(of: stored, in: directory) }
+      return
+    }
     let processes = found.processes.compactMap { process -> KnownProcess? in
       guard let path = try? TreePath(parsing: process.path), path.parent == directory else { return nil }
       return .init(

@@ -39,6 +39,7 @@ package struct NodeDirectory: Sendable {
   package var parentCacheFile: String { "\(self.path)/above" }
   package func store(generation: UInt64) -> String { "\(self.path)/generation-\(generation)" }
   package func formerCredentials(generation: UInt64) -> String { "\(self.path)/former-\(generation)" }
+  func incarnation(generation: UInt64) -> String { "\(self.path)/incarnation-\(generation)" }
   package func warrant(generation: UInt64) -> String { "\(self.path)/warrant-\(generation)" }
 
   /// The generations whose stores are in this directory.

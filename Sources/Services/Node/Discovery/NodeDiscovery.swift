@@ -85,6 +85,7 @@ struct NodeDiscovery: Sendable {
     self.operators = operators
     self.revocation = RevocationCheck(principals: cluster, lookup: self.lookup)
     known.fetchCredentialFile = { path in (try? await routes.readCredential(path))?.file }
+    known.readHistory = { try await routes.history(of: $0) }
     known.confirmAbsence = { try await routes.confirmsAbsence(of: $0) }
     known.queryProcesses = { directory, service in
       guard case .found(let found)? = try? await routes.find(.contained, service, directory).outcome else { return [] }

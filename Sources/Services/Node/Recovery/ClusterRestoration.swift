@@ -48,7 +48,7 @@ package struct ClusterRestoration: Sendable {
     /// The profile of the domain's owner, if it was not lost; nil for the one next to the root key, where `init` makes
     /// it.
     package var ownerProfile: String?
-    /// The id of the user who runs this with `sudo`. The file with the root principal's key may belong to this user.
+    /// The id of the user who runs this with `sudo`. The named profiles may belong to this user.
     package var sudoUserID: UInt32?
 
     package init() {}
@@ -107,7 +107,8 @@ package struct ClusterRestoration: Sendable {
     /// Sorted by path.
     package var principals: [PrincipalInBackup] = []
     /// The incarnation that the cluster begins; nil when it stays in that of the backup.
-    package var incarnation: UInt64?
+    package var incarnation: UInt64? { self.warrant?.incarnation }
+    var warrant: RecoveryWarrant?
     package var recreatedProcess: RecreatedProcess?
     package var recreatedOwner: RecreatedOwner?
     /// Nil unless damage was to be skipped.
@@ -142,6 +143,8 @@ package struct ClusterRestoration: Sendable {
     let identity: NodeDirectory.Identity?
     var generation: UInt64 = Generation.root.rawValue
     var home: ClusterHome = .root
+
+    var incarnations: IncarnationRecord { .init(self.directory, root: self.root, generation: self.generation) }
   }
 
   package func run(from source: RestoreSource) async throws -> Result {
@@ -204,9 +207,17 @@ package struct ClusterRestoration: Sendable {
     do {
       var (result, reissued): (Result, CredentialReissue.Outcome?) = try await self.build(source, at: temporary, node)
       let sectorSize: Int = result.backup.sectorSize
+      let (warrant, hasNewProfile): (RecoveryWarrant?, Bool) = (
+        result.warrant, result.recreatedOwner?.hasFormerKeys == false
+      )
       func writeNodeFiles() throws {
         try reissued?.write(to: directory, sectorSize: sectorSize)
         try Self.saveGenerationNumber(node.generation, in: directory)
+        try node.incarnations.note(warrant)
+        // The new profile can then explain why former members refuse it.
+        if let warrant, hasNewProfile {
+          try KnownIncarnations.saveMerged([.root: warrant], into: directory.profile, node.root)
+        }
       }
       // A new directory is not visible yet, so the import can stay resumable until these files are written.
       let isNew: Bool = directory.path != self.directory.path
@@ -297,12 +308,17 @@ package struct ClusterRestoration: Sendable {
     let copy: RestoreImport = RestoreImport(
       source: source, directory: place, generation: node.generation, domain: node.root.domain,
       skipsDamage: self.skipsDamage, progress: self.progress)
-    let imported: RestoreImport.Outcome = try await LocalFile.onThread { try copy.run() }
+    let imported: RestoreImport.Outcome
+    do { imported = try await LocalFile.onThread { try copy.run() } } catch NodeError.malformed(let path, let why) {
+      let other: String? = try? await source.completeAlternative()
+      throw NodeError.malformed(
+        path, why: why + (other.map { "; or restore the earlier backup \($0), which has all its files" } ?? ""))
+    }
     self.progress?.begin("preparing the restored store", total: 0)
     let review: ImportedStoreReview = try await .run(at: place, imported, home: node.home.path)
     let answering: [TreePath] = try await self.answeringMembers(
       among: review.members + MemberListFile.read(node.directory), source, node)
-    if source.isStore, node.rootKeys == nil { try self.requireSingleHistory(of: source, review, node) }
+    if source.isStore, node.rootKeys == nil { try self.requireSingleHistory(review, node) }
     var (reissued, hasNewKeys): (CredentialReissue.Outcome?, Bool) = (nil, false)
     if let rootKeys = node.rootKeys, node.generation == Generation.root.rawValue {
       let reissue: CredentialReissue = try CredentialReissue(
@@ -315,17 +331,15 @@ package struct ClusterRestoration: Sendable {
     guard let identity = reissued?.identity ?? node.identity else { throw NodeError.missing(node.directory.credential) }
     let keys: RestoredKeys = RestoredKeys(
       process: identity.file, keys: identity.keys, holders: holders, home: node.home, isOnNewMachine: hasNewKeys)
-    let warrants: RecoveryWarrantFile = RecoveryWarrantFile(
-      path: node.directory.warrant(generation: node.generation), root: node.root, generation: node.generation)
     let made: (warrant: RecoveryWarrant?, principals: [PrincipalInBackup], keyWarnings: [String]) =
       try await SoleMemberTransition.run(
-        place, identity, term: imported.term, known: try warrants.read(), key: node.rootKeys?.signing, &former,
+        place, identity, term: imported.term, known: node.incarnations, key: node.rootKeys?.signing, &former,
         self.credentialValidityChoices, keys)
     // Do not begin a list in an old directory: the next restore would take it for complete.
     if hasList || !OwnerOnlyFiles.exists(node.directory.credential) { try list.write(former) }
     var result: Result = Result(
       source: source, backup: imported.summary, process: identity.credential.path, hasFormerCredentialList: hasList,
-      principals: made.principals, incarnation: made.warrant?.incarnation, storeWarnings: imported.storeWarnings,
+      principals: made.principals, warrant: made.warrant, storeWarnings: imported.storeWarnings,
       warnings: made.keyWarnings + review.warnings, answeringMembers: answering)
     let hasAddresses: Bool = self.processSettings.listen != nil || self.processSettings.advertise != nil
     if hasAddresses, OwnerOnlyFiles.exists(node.directory.credential) {
@@ -341,18 +355,15 @@ package struct ClusterRestoration: Sendable {
     return (result, reissued)
   }
 
-  /// Refuses a salvage in the same incarnation if nodes or clients may know a newer state. Only a new incarnation makes
+  /// Refuses a salvage in the same incarnation if other nodes may know a newer state. Only a new incarnation makes
   /// them give it up, and that takes the root key.
-  private func requireSingleHistory(of source: RestoreSource, _ review: ImportedStoreReview, _ node: Destination) throws
-  {
+  private func requireSingleHistory(_ review: ImportedStoreReview, _ node: Destination) throws {
+    // Nodes that an earlier restore has left behind keep their credentials, but are not members.
+    if MemberListFile.listsNoOtherMember(node.directory), review.hasOneMember { return }
     if let other = review.members.first(where: { $0.path != node.identity?.credential.path }) {
       throw NodeError.restoreFailed(
         "\(other.path) is a member, too, and may have newer data; start the other nodes, and run 'btnode rejoin' here; "
           + "if they are all lost, add --root-key FILE")
-    }
-    let own: StoreLocation = StoreLocation(node.directory.store(generation: node.generation), files: HostFiles())
-    if !own.isAt(source.path), try StoredNodeState(readingFrom: node.directory.stateFile).completedRecovery != nil {
-      throw NodeError.restoreFailed("\(source.path) may be older than this node's last restore; add --root-key FILE")
     }
   }
 
@@ -377,7 +388,7 @@ package struct ClusterRestoration: Sendable {
 
   private func rootKeys() throws(NodeError) -> PrincipalKeys? {
     guard let rootKeyPath else { return nil }
-    do { return try KeyFile.load(from: rootKeyPath, orOf: self.processSettings.sudoUserID) } catch {
+    do { return try RootKeyFile.load(from: rootKeyPath) } catch {
       throw .keyFile(rootKeyPath, error)
     }
   }

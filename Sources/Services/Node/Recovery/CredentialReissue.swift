@@ -110,7 +110,9 @@ struct CredentialReissue {
       owner?.authority = try self.makeAuthority()
       newAuthority = owner?.authority?.keys.signing.verifyingKey.keyID
     }
-    try await self.write(replacements, authority: newAuthority, top, to: store, as: identity, term: source.term)
+    try await self.write(
+      replacements, authority: newAuthority, compromised: isOwnerLockedOut ? ownerEntry?.path : nil, top, to: store,
+      as: identity, term: source.term)
     for (old, new) in replacements where old.credential.claims.keyID != new.claims.keyID {
       former.note(
         FormerCredential(old.credential, removed: WallClock.nanoseconds(), isReplaced: true, verifier: verifier))
@@ -146,7 +148,8 @@ struct CredentialReissue {
   }
 
   private func write(
-    _ replacements: [(old: CredentialEntry, new: CredentialFile)], authority: Digest32?, _ top: InodeRecord,
+    _ replacements: [(old: CredentialEntry, new: CredentialFile)], authority: Digest32?, compromised: TreePath?,
+    _ top: InodeRecord,
     to store: SectorStore, as identity: NodeDirectory.Identity, term: UInt64
   ) async throws {
     let recovery: RootClusterRecovery = RootClusterRecovery(
@@ -155,7 +158,8 @@ struct CredentialReissue {
     for (old, new) in replacements {
       records.append(recovery.replacing(try await Self.record(old.fileID, in: store), by: new))
     }
-    records.append(try recovery.addingReadcaps(replacements.map(\.new), to: top, authority: authority))
+    records.append(
+      try recovery.addingReadcaps(replacements.map(\.new), to: top, authority: authority, compromised: compromised))
     try await UnservedStore.replaceRecords(
       records, in: store, acceptedBy: .init(credential: identity.credential, key: identity.keys.signing), term: term,
       time: WallClock.nanoseconds())

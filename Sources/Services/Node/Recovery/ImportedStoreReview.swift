@@ -2,6 +2,8 @@
 
 internal import BlocktreeClient
 internal import Inodes
+internal import Raft
+internal import Replication
 internal import SectorStore
 internal import Sectors
 internal import Trust
@@ -10,6 +12,8 @@ internal import Trust
 struct ImportedStoreReview: Sendable {
   /// The processes that may have been members.
   private(set) var members: [KnownProcess] = []
+  /// False if the store has lost its membership.
+  private(set) var hasOneMember: Bool = false
   /// The owner of the root directory, if that user's credential is lost.
   private(set) var lostOwner: TreePath?
 
@@ -34,6 +38,7 @@ struct ImportedStoreReview: Sendable {
     let credentials: CredentialIndex = try UnservedStore.credentials(of: store)
     self.members = credentials.processes(in: home).filter { $0.credential.claims.services.contains(.sector) }
       .map { KnownProcess(path: $0.path, addresses: $0.credential.addresses?.addresses.addresses ?? []) }
+    self.hasOneMember = (try? store.membership()).flatMap { Membership(bytes: $0.bytes) }?.members.count == 1
     guard home.isRoot, let owner = try UnservedStore.record(.rootDirectory, in: store)?.attributes.part.rules.owner,
       owner.parent?.isRoot == true, credentials.entry(owner) == nil
     else { return }

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Filesystem
 internal import FoundationEssentials
 private import Glibc
+private import Inodes
 internal import Logging
 internal import NIOPosix
 internal import SectorStore
@@ -19,10 +21,14 @@ extension Node {
   func openStoreOfLatestIncarnation(_ context: NodeContext, _ storage: MemberStorage) async throws -> SectorStore? {
     let store = try await self.openExistingStore(storage.generation, context.pool)
     let (member, own) = (store.configuration.presetMemberID, context.identity.credential.path)
+    let record: IncarnationRecord = .init(
+      self.directory, root: context.identity.root, generation: storage.generation.rawValue)
     let warrant: RecoveryWarrant?
     do {
       let present = try ClusterIncarnation(of: store, root: context.identity.root)
       if let begun = present.warrant, begun.process == own, begun.member == member { self.noteCompletedRecovery(begun) }
+      // A full disk must not prevent a start. The next one tries again.
+      try? record.note(present.warrant)
       let known = ClusterIncarnation(try storage.warrantFile.read())
       warrant = known.supersedes(present) ? known.warrant : nil
     } catch {
@@ -42,7 +48,7 @@ extension Node {
       return nil
     }
     let completed = try StoredNodeState(readingFrom: self.directory.stateFile).completedRecovery
-    guard completed != Self.digest(of: warrant) else {
+    guard completed != IncarnationRecord.digest(of: warrant) else {
       // Without other members, the process cannot get the newer data by joining again.
       if MemberListFile.listsNoOtherMember(self.directory) {
         throw NodeError.inconsistent(
@@ -58,17 +64,18 @@ extension Node {
     }
     try await self.recover(warrant, context, storage)
     self.noteCompletedRecovery(warrant)
+    try? record.note(warrant)
     return try await self.openExistingStore(storage.generation, context.pool)
   }
 
   /// Stores outside of the store that its recovery is complete. If that fails, the next start tries again.
   private func noteCompletedRecovery(_ warrant: RecoveryWarrant) {
-    do { try StoredNodeState.update(in: self.directory) { $0.completedRecovery = Self.digest(of: warrant) } } catch {
+    do {
+      try StoredNodeState.update(in: self.directory) { $0.completedRecovery = IncarnationRecord.digest(of: warrant) }
+    } catch {
       self.logger.warning("the end of the recovery was not written", metadata: ["error": "\(error)"])
     }
   }
-
-  private static func digest(of warrant: RecoveryWarrant) -> Data { Data(Digest32(sha256: warrant.bytes).bytes) }
 
   /// Makes the store the only member of its cluster's next incarnation, with everything that is in its log. A crash
   /// during the recovery is harmless: each start repeats it until it is complete, and the process serves nothing
@@ -87,6 +94,7 @@ extension Node {
         let term = max(log.hardState.term, log.appliedTerm) + Self.recoveryTermGap
         try await ClusterRecovery.makeStoreSoleMember(
           store, as: context.identity.credential.path, term: term, warrant: warrant)
+        try await RestoredAccess.reviewKeyHolders(in: store, term: term, at: WallClock.nanoseconds())
       }
       try await store.close()
     } catch {

@@ -82,6 +82,21 @@ package enum RestoreSource: Hashable, Sendable {
     return last.id
   }
 
+  /// The newest earlier backup beside this one that lacks no file, if this one does. A copy may have been interrupted.
+  func completeAlternative() async throws -> String? {
+    let (folder, name): (String, String) = OwnerOnlyFiles.split(self.path)
+    guard !self.isStore, let store = try await BackupStore.openIfPresent(LocalBackupLocation(folder)),
+      let own = try await store.backup(String(name.dropLast(".backup".count))), await !store.hasAllPieces(of: own)
+    else { return nil }
+    for entry in try await store.listBackups().reversed() where "\(entry.id).backup" < name {
+      guard let other = try? entry.backup.get(),
+        (other.summary.domain, other.summary.generation) == (own.summary.domain, own.summary.generation)
+      else { continue }
+      if await store.hasAllPieces(of: other) { return "\(folder)/\(entry.id).backup" }
+    }
+    return nil
+  }
+
   /// False for standard input and pipes.
   func canBeReadAgain() throws -> Bool {
     try self.path != "-" && LocalFile.describe(self.path, followsLink: true).kind != .other

@@ -14,15 +14,11 @@ internal import Trust
 package struct SiteReattachment: Sendable {
   private let directory: NodeDirectory
   private let rootKeyPath: String
-  private let sudoUserID: UInt32?
 
-  /// - Parameters:
-  ///   - rootKey: the root principal's key file.
-  ///   - sudoUserID: the user who runs this with `sudo`, and may own that file.
-  package init(_ directory: NodeDirectory, rootKey: String, sudoUserID: UInt32?) {
+  /// - Parameter rootKey: the root principal's key file.
+  package init(_ directory: NodeDirectory, rootKey: String) {
     self.directory = directory
     self.rootKeyPath = rootKey
-    self.sudoUserID = sudoUserID
   }
 
   /// Can be repeated after a failure.
@@ -47,8 +43,7 @@ package struct SiteReattachment: Sendable {
     let keys = RestoredKeys(
       process: identity.file, keys: identity.keys, holders: [rootKeys.agreement], home: home.clusterHome,
       isOnNewMachine: false)
-    let warrants = RecoveryWarrantFile(
-      path: self.directory.warrant(generation: generation), root: identity.root, generation: generation)
+    let record: IncarnationRecord = IncarnationRecord(self.directory, root: identity.root, generation: generation)
     do {
       let store: SectorStore = try await LocalFile.onThread { try SectorStore.open(at: place) }
       let term: UInt64 = try SoleMemberTransition.firstTerm(after: store.status().appliedTerm, of: place)
@@ -59,8 +54,9 @@ package struct SiteReattachment: Sendable {
       _ = try await SoleMemberTransition.copyCredential(of: self.directory, to: place, term: term)
       var former: FormerCredentials = FormerCredentials()
       let made = try await SoleMemberTransition.run(
-        place, identity, term: term, known: try warrants.read(), key: rootKeys.signing, &former,
+        place, identity, term: term, known: record, key: rootKeys.signing, &former,
         ClusterRestoration.CredentialValidityChoices(), keys)
+      try record.note(made.warrant)
       // These copies are from the parent's lost history.
       OwnerOnlyFiles.removeTree(self.directory.parentCacheFile)
       try ClusterRestoration.saveGenerationNumber(generation, in: self.directory)
@@ -71,7 +67,7 @@ package struct SiteReattachment: Sendable {
   }
 
   private func rootKeys() throws(NodeError) -> PrincipalKeys {
-    do { return try KeyFile.load(from: self.rootKeyPath, orOf: self.sudoUserID) } catch {
+    do { return try RootKeyFile.load(from: self.rootKeyPath) } catch {
       throw .keyFile(self.rootKeyPath, error)
     }
   }

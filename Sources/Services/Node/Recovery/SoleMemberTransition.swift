@@ -62,7 +62,7 @@ enum SoleMemberTransition {
   /// - Returns: the warrant of the next incarnation, nil without the key, as the incarnation then stays the same; and
   ///   the principals of the backup.
   static func run(
-    _ directory: String, _ identity: NodeDirectory.Identity, term: UInt64, known: RecoveryWarrant?, key: SigningKey?,
+    _ directory: String, _ identity: NodeDirectory.Identity, term: UInt64, known: IncarnationRecord, key: SigningKey?,
     _ former: inout FormerCredentials, _ choice: ClusterRestoration.CredentialValidityChoices, _ keys: RestoredKeys
   ) async throws -> (
     warrant: RecoveryWarrant?, principals: [ClusterRestoration.PrincipalInBackup], keyWarnings: [String]
@@ -88,7 +88,7 @@ enum SoleMemberTransition {
       let present: ClusterIncarnation = try ClusterIncarnation(of: store, root: identity.root)
       var warrant: RecoveryWarrant?
       if let key {
-        let incarnation = max(present.number.rawValue, known?.incarnation ?? 1) + 1
+        let incarnation = try known.next(after: present)
         do {
           warrant = try RecoveryWarrant(
             signedBy: key, root: identity.root, generation: store.configuration.generation, incarnation: incarnation,
@@ -97,10 +97,8 @@ enum SoleMemberTransition {
         } catch {
           throw NodeError.restoreFailed("the key is not that of the domain's root principal")
         }
-      } else if ClusterIncarnation(known).supersedes(present) {
-        throw NodeError.restoreFailed(
-          "the backup is older than the last recovery of the cluster; to restore it, name the root principal's key "
-            + "with --root-key")
+      } else {
+        try known.requireCurrent(present)
       }
       try await ClusterRecovery.makeStoreSoleMember(
         store, as: credential.path, term: term, warrant: warrant, former: former)

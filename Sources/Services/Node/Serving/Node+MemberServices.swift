@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
+internal import BlocktreeSchema
+internal import Filesystem
 internal import GRPCCore
 internal import Inodes
 internal import Logging
@@ -45,6 +47,10 @@ extension Node {
       RepairServiceHandler(cluster),
       ClusterServiceHandler(
         cluster, upkeep: parts.scrub, transfers: parts.transfers, jobs: context.jobs, release: Release.name,
+        reportKeys: { [rootKey = self.directory.rootKey, filesystem = parts.filesystem] status in
+          status.hasRootKey_p = OwnerOnlyFiles.exists(rootKey)
+          status.strayKeys = await filesystem?.keyHolders.report() ?? []
+        },
         clock: { WallClock.milliseconds() },
         askFormatLevel: askFormatLevel
       ) { warrant in

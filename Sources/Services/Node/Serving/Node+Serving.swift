@@ -51,6 +51,11 @@ extension Node {
       store.stopWithoutCheckpoint()
       throw NodeError.inconsistent("the store in \(place) is of generation \(store.configuration.generation)")
     }
+    if store.mayHaveLostLogEnd {
+      self.logger.warning(
+        "the end of the log is damaged or was never completed, so the last changes may be lost; check the newest files",
+        metadata: ["store": "\(place)"])
+    }
     return store
   }
 
@@ -163,6 +168,10 @@ extension Node {
         parent: { parent.flatMap { network.knownProcesses.redirection(to: $0) } },
         credential: { await network.knownProcesses.verifiedCredentialFile(of: $0, sectors.verifier) },
         confirmsAbsence: { try await network.knownProcesses.confirmAbsence?($0) ?? false },
+        history: {
+          guard let read = network.knownProcesses.readHistory else { throw SectorError.notServing }
+          return try await read($0)
+        },
         freeByteCount: { await network.freeByteCount(of: $0) }),
       now: WallClock.nanoseconds)
     if let home = context.home {

@@ -27,6 +27,8 @@ package struct DomainCreation: Sendable {
   /// How many days to keep removed and replaced files; 0 to delete them at once. Owners can change this later.
   package var trashDays: Int
   package var formatLevel: UInt32
+  /// A new file for the root key; nil for one in the node's directory.
+  package var rootKeyPath: String?
 
   package static let formatLevelMax: UInt32 = FormatLevel.newest.rawValue
   /// The longest time that ``trashDays`` accepts.
@@ -78,6 +80,11 @@ package struct DomainCreation: Sendable {
     }
     let listen = try LocalAddress.withChosenPort(self.listen)
     let address = try self.advertise ?? LocalAddress.advertised(for: listen)
+    let folder: String = URL(filePath: directory.path).resolvingSymlinksInPath().path
+    if self.rootKeyPath.map({ URL(filePath: $0).deletingLastPathComponent().resolvingSymlinksInPath().path }) == folder
+    {
+      throw NodeError.setting("root-key-to", expected: "a file outside the node's directory")
+    }
     return try await OwnerOnlyFiles.createDirectoryAtomically(directory.path) { temporary in
       try await self.createFiles(
         NodeDirectory(temporary), process: process, user: user, listen: listen, address: address)
@@ -100,7 +107,7 @@ package struct DomainCreation: Sendable {
       .process, at: process, by: authority, addresses: [address], services: [.sector, .filesystem], now)
     let person = try Self.issueCredential(.user, at: user, by: authority, addresses: [], services: [], now)
 
-    try directory.create(rootKeys, at: directory.rootKey)
+    if self.rootKeyPath == nil { try directory.create(rootKeys, at: directory.rootKey) }
     try directory.create(node.keys, at: directory.key)
     try OwnerOnlyFiles.write(Array(authority.root.pemRepresentation.utf8), to: directory.rootCertificate)
     try OwnerOnlyFiles.write(node.file.bytes, to: directory.credential)
@@ -111,6 +118,10 @@ package struct DomainCreation: Sendable {
     storedState.generation = Generation.root.rawValue
     storedState.sectorSize = self.sectorSize
     try storedState.write(to: directory.stateFile)
+    // This is the last step before the domain appears, so that other failures leave no useless key behind.
+    if let rootKeyPath {
+      do { try RootKeyFile.create(rootKeys, at: rootKeyPath) } catch { throw NodeError.keyFile(rootKeyPath, error) }
+    }
 
     return Result(
       domain: authority.domain, process: process, user: user, address: address,

@@ -40,14 +40,14 @@ package struct NodeSetup: Sendable {
   /// Makes a domain that refuses callers without a credential, and keeps removed and replaced files for
   /// ``trashDays``.
   package func createDomain(
-    _ processName: String, user: String, dns: String?
+    _ processName: String, user: String, dns: String?, rootKeyPath: String? = nil
   ) async throws -> (Outcome, DomainCreation.Result) {
     let directory = try self.chooseDirectory(for: processName)
     let own: ProcessAddresses = try self.chooseAddresses(connectedFrom: nil)
     var creation = DomainCreation(
       listen: own.listen, advertise: own.advertised, processName: processName, userName: user, dns: dns, isClosed: true,
       trashDays: Self.trashDays, formatLevel: DomainCreation.formatLevelMax)
-    creation.detected = own.detected
+    (creation.detected, creation.rootKeyPath) = (own.detected, rootKeyPath)
     let result = try await creation.run(at: directory)
     return (Outcome(directory: directory, listen: own.listen, address: own.advertised), result)
   }

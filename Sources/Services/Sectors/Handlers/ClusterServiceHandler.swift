@@ -20,10 +20,14 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
   private let maintenance: (any StoreMaintenance)?
   private let transfers: SnapshotTransfers?
   private let jobs: JobMonitor
+  private let reportKeys: KeyReport
   private let askFormatLevel: FormatLevels.Query
   private let releaseVersion: String
   private let filesystemID: [UInt8]
   private let nowMilliseconds: @Sendable () -> UInt64
+
+  /// Adds the keys that are in wrong places to a status for an owner.
+  package typealias KeyReport = @Sendable (inout Blocktree_V1_ClusterServiceGetStatusResponse) async -> Void
 
   /// The most set-aside stores that an answer lists.
   private static let listedStoresSetAsideMax = 16
@@ -38,11 +42,12 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
   ///     durable when the function returns.
   package init(
     _ cluster: SectorCluster, upkeep: (any StoreMaintenance)? = nil, transfers: SnapshotTransfers? = nil,
-    jobs: JobMonitor, release: String,
+    jobs: JobMonitor, release: String, reportKeys: @escaping KeyReport = { _ in },
     clock: @escaping @Sendable () -> UInt64, askFormatLevel: @escaping FormatLevels.Query,
     recovered: @escaping @Sendable (RecoveryWarrant) async throws -> Void
   ) {
     self.cluster = cluster
+    self.reportKeys = reportKeys
     self.maintenance = upkeep
     self.transfers = transfers
     self.jobs = jobs
@@ -68,9 +73,10 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
       response.storesSetAside = Array(maintenance.storesSetAside.prefix(Self.listedStoresSetAsideMax))
     }
     let failures: [JobMonitor.Failure] = self.jobs.failures
-    if failures.isEmpty { return response }
+    if failures.isEmpty, caller.kind == .process { return response }
     // Errors can name paths. A store that cannot tell its owner must still report its status.
     let showsErrors: Bool = (try? await self.cluster.roles.mayMaintain(caller)) ?? false
+    if showsErrors, caller.kind == .user { await self.reportKeys(&response) }
     response.failingJobs = failures.map { failure in
       Blocktree_V1_ClusterFailingJob.with {
         $0.name = failure.job

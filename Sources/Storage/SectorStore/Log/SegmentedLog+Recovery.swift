@@ -166,6 +166,8 @@ extension SegmentedLog {
       throw .damaged(.log(segment: sequence, offset: UInt64(self.end)))
     }
     guard isLast else { return }
+    self.mayHaveLostEnd =
+      self.marks?.logEnd == nil && LogRemains.hasFrames(from: self.end, in: bytes, header.segmentNonce)
     if let mark = self.marks?.logEnd, (sequence, self.end) < (mark.sequence, mark.offset) {
       throw .damaged(.log(segment: sequence, offset: UInt64(self.end)))
     }

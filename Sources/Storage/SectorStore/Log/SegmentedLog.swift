@@ -70,6 +70,8 @@ package struct SegmentedLog: Sendable {
   package private(set) var lastTerm: UInt64 = 0
   /// Damage that was found on opening in segments that were no longer needed.
   var harmlessDamage: DamagePlace?
+  /// Whether unreadable frames were dropped at the end, and no mark tells damage from an interrupted write.
+  var mayHaveLostEnd: Bool = false
   /// The last hard state that was set; durable after the next `sync`.
   package private(set) var hardState = LogTermAndVote()
 

@@ -107,6 +107,11 @@ struct LogRemains {
     }
   }
 
+  /// Whether a segment has parts of its own frames at or after an offset.
+  static func hasFrames(from offset: Int, in bytes: [UInt8], _ nonce: UInt64) -> Bool {
+    self.nonce(ofFrameAt: offset, in: bytes) == nonce || !self.frames(after: offset, in: bytes, nonce).isEmpty
+  }
+
   private static func frames(after offset: Int, in bytes: [UInt8], _ nonce: UInt64) -> [(offset: Int, batchStart: Int)]
   {
     bytes.withUnsafeBytes { raw in

@@ -13,19 +13,26 @@ extension Diagnosis {
 
   /// Members that have not heard of a restore or recovery. Together, they may still accept changes.
   static func formerIncarnations(_ facts: DomainFacts, _ clusters: [DomainFacts.Cluster]) -> [Finding] {
-    clusters.compactMap { cluster -> Finding? in
+    // Warrants tell the sides apart more reliably, but nodes behind NAT cannot be asked for them.
+    let explained: [String] = facts.splits.flatMap { $0.former + $0.restored }
+    return clusters.compactMap { cluster -> Finding? in
       let names: [String] = facts.processes.filter { process in
         process.directory.utf8.elementsEqual(cluster.directory.utf8)
+          && !explained.contains(process.name)
           && process.status.map { self.isOfOtherHistory($0, than: cluster.view) } == true
       }.map(\.name)
-      guard !names.isEmpty else { return nil }
-      return Finding(
-        .critical, names,
-        "\(self.list(names)) still \(names.count == 1 ? "serves" : "serve") the data from before the restore or recovery of "
-          + "\(cluster.view.process), and changes made there will be lost",
-        "save any newer files, stop \(names.count == 1 ? "it" : "each"), run this, and start it again",
-        self.rejoinCommand)
-    }
+      return names.isEmpty ? nil : self.formerIncarnation(names, restored: [cluster.view.process])
+    } + facts.splits.map { $0.finding(profileDirectory: facts.profileDirectory) }
+  }
+
+  static func formerIncarnation(_ names: [String], restored: [String]) -> Finding {
+    Finding(
+      .critical, names,
+      "\(self.list(names)) still \(names.count == 1 ? "serves" : "serve") the data from before the restore or recovery of "
+        + "\(self.list(restored)), and changes made there will be lost",
+      "save any newer files, and stop \(names.count == 1 ? "it" : "them"); set up a removed node anew, and for any other, "
+        + "run this and start it again", self.rejoinCommand
+    )
   }
 
   /// A restore on a new machine does not know later recoveries, so two histories can have the same incarnation.

@@ -18,6 +18,7 @@ extension Diagnosis {
     var groups: [FaultGroup: [DomainFacts.Process]] = [:]
     let explained: [String] =
       facts.staleAddresses.filter { $0.source == .profile }.map(\.process) + facts.outdatedProcesses.map(\.process)
+      + facts.splits.flatMap(\.former)
     for process in facts.processes where !explained.contains(process.name) {
       guard let fault = self.fault(of: process, facts) else { continue }
       // If one process refuses the caller, all processes do. Report this only once.
@@ -40,7 +41,7 @@ extension Diagnosis {
   }
 
   /// Why a process does not answer; nil if it does.
-  private static func fault(of process: DomainFacts.Process, _ facts: DomainFacts) -> ConnectionFault? {
+  static func fault(of process: DomainFacts.Process, _ facts: DomainFacts) -> ConnectionFault? {
     switch process.answer {
     case .failure(let fault): return fault
     case .success(let examination):
@@ -130,6 +131,13 @@ extension Diagnosis {
         why,
         "see its log; if it has no store, and no other process has the data, put the store back or restore a backup",
         self.restoreCommand)
+    case .other(let why)
+    where processes.first?.directory != "/" && facts.clusters.contains(where: { $0.directory == "/" && $0.hasLeader }):
+      // A site refuses outside callers while it cannot ask its parent about them.
+      return finding(
+        why,
+        "see the log of \(isOne ? "the process" : "each"); if you have given up a restore of the parent cluster, restart \(it)"
+      )
     case .other(let why): return finding(why, "see the log of \(isOne ? "the process" : "each")")
     }
   }

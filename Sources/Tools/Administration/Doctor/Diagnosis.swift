@@ -101,6 +101,7 @@ package struct Diagnosis: Sendable {
       ("recovery.md#one-disk-is-lost", self.failedStores(facts)),
       ("recovery.md#damaged-data", self.storageDamage(facts)),
       ("recovery.md#restore", facts.keylessDirectories.compactMap { $0.finding(facts) }),
+      ("backups-reference.md#users-who-were-removed-after-the-backup", MisplacedKeys.strayKeys(in: clusters)),
       ("operating.md#renew-certificates", self.certificates(facts)),
       ("disks.md#too-little-room-to-catch-up", self.membersWithoutRoom(facts, clusters)),
       ("disks.md#a-full-disk", self.disks(facts)),
@@ -116,6 +117,7 @@ package struct Diagnosis: Sendable {
       ("firewalls.md", self.relayedProcesses(facts)),
       ("clusters.md#add-a-process", self.smallClusters(facts, clusters)),
       ("security.md#what-to-do", facts.isOpenToAnonymous ? [self.anonymousReaders] : []),
+      ("security.md#a-stolen-disk", MisplacedKeys.rootKeys(in: facts)),
     ]
   }
 

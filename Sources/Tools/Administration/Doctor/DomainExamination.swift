@@ -90,6 +90,7 @@ package struct DomainExamination: Sendable {
     async let stale: [StaleAddress] = StaleAddress.find(in: reached, self.client, within: self.queryTimeout)
     async let outdated: [OutdatedProcess] = OutdatedProcess.find(
       in: reached, self.client.profile, within: self.queryTimeout)
+    async let splits: [ClusterSplit] = ClusterSplit.find(in: reached, self.client, within: self.queryTimeout)
     let directoriesWithLeader = facts.clusters.filter(\.hasLeader).map(\.directory)
     async let spaceLimits = ClusterListing.spaceLimits(in: directoriesWithLeader, self.client)
     async let deletions = ClusterListing.earlyDeletions(in: directoriesWithLeader, self.client)
@@ -97,6 +98,7 @@ package struct DomainExamination: Sendable {
     async let isRestricted: Bool = directoriesWithLeader.isEmpty ? false : self.isRefusedAsRootOwner()
     let tasks = await ClusterListing.tasks(in: facts.clusters.map(\.directory), self.client)
     facts.tasks = tasks.items
+    facts.splits = await splits
     (facts.staleAddresses, facts.outdatedProcesses) = await (stale, outdated)
     facts.isOpenToAnonymous = await root?.anonymous.mayEnter ?? false
     facts.spaceLimits = await spaceLimits.items ?? []

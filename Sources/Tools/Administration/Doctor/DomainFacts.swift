@@ -91,6 +91,7 @@ package struct DomainFacts: Sendable {
   package var gaps: [String] = []
   /// Whether the caller does not own `/`, so that private directories may hide processes.
   package var isRestricted: Bool = false
+  var splits: [ClusterSplit] = []
   var keylessDirectories: [KeylessDirectory] = []
 
   package init(now: Timestamp, release: String, processes: [Process]) {

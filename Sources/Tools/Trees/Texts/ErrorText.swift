@@ -161,7 +161,9 @@ package enum ErrorText {
     case .peerNotTrusted: "\(error.message); does the address belong to a process of this domain?"
     case .notLeader: "the cluster has no leader at the moment; check that most of its processes run, and try again"
     case .staleIncarnation:
-      "the process belongs to the cluster as it was before a recovery; use another process"
+      "\(error.metadata["process"] ?? "the node") has the data from before a recovery or restore of "
+        + "\(error.metadata["restored"] ?? "its cluster"); use the restored node, or if that was a test restore, delete "
+        + "lives.json in your profile"
     case .processNeeded where error.metadata["cause"] == "relay":
       "the other members reach each other only through this process; "
         + "first add a member that they can dial, or forward a port to one of them, set its 'advertise', and restart "
@@ -171,6 +173,9 @@ package enum ErrorText {
       "this is the only process that stores the domain; add another process first"
     case .operationReused: "another request, or other data, was stored with this operation id; run it again"
     case .operationTooOld, .sessionUnknown: "the result is unknown; check, and run it again if necessary"
+    case .credentialRefused where error.metadata["restored"] != nil:
+      "the process refuses your credential: it was replaced or removed, or the node has the data from before the restore "
+        + "of \(error.metadata["restored"] ?? ""); 'btrpc doctor' tells which"
     case .credentialRefused:
       "the process refuses your credential: it was replaced or removed, or has expired; ask for a new one"
     case .noBackups: error.message.hasSuffix(".") ? String(error.message.dropLast()) : error.message

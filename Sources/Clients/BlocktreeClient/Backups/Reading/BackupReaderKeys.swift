@@ -28,7 +28,8 @@ package struct BackupReaderKeys: Sendable {
 
   /// Reads the root key, which opens everything that is not cut off.
   package init(rootKey path: String) throws {
-    let keys = try Profile.readKeys(path)
+    let keys: PrincipalKeys
+    do { keys = try RootKeyFile.load(from: path) } catch { throw ProfileError(path, rootKeyFile: error) }
     // Only the key of a root certificate matters, and the domain's id follows from it.
     self.init(root: try CertificateAuthority(newRoot: keys.signing, at: .now).root, agreement: keys.agreement)
   }

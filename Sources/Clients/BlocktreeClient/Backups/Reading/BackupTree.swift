@@ -277,7 +277,7 @@ package final class BackupTree: Sendable {
     if count > 0 { self.state.withLock { $0.unnamedCounts[directory.path] = count } }
   }
 
-  private func names(in directory: FoundFile) async throws -> [PathComponent: Inodes.DirectoryEntry] {
+  func names(in directory: FoundFile) async throws -> [PathComponent: Inodes.DirectoryEntry] {
     if let known = self.state.withLock({ $0.names[directory.file] }) { return known }
     var content = try self.content(of: directory)
     var names: [PathComponent: Inodes.DirectoryEntry] = try await self.siteNames(in: directory)

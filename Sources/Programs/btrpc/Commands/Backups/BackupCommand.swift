@@ -243,7 +243,7 @@ struct BackupVerify: AsyncParsableCommand {
 
       The command reads all stored data once. Then it restores the latest backup, or the one that you name, into a \
       temporary directory, and checks that each file has all of its data. No node needs to run. With --root-key, it \
-      also checks that this key opens the backup, as a restore will need it to.
+      also checks that this key opens the backup, and lists the key-isolated directories that also need a profile.
 
       The exit status is 1 if something is damaged. 'btrpc doctor' also reports a failed test restore.
 
@@ -272,7 +272,9 @@ struct BackupVerify: AsyncParsableCommand {
     completion: .directory)
   var temporary: String?
 
-  @Option(help: ArgumentHelp("Also test this root key.", valueName: "file"), completion: .file())
+  @Option(
+    help: ArgumentHelp("Also test this root key, and list the directories that it does not open.", valueName: "file"),
+    completion: .file())
   var rootKey: String?
 
   @Flag(name: .shortAndLong, help: "Show no progress.")
@@ -290,6 +292,9 @@ struct BackupVerify: AsyncParsableCommand {
     var mayBeStale: Bool
     /// All backups that may lack acknowledged changes.
     var staleBackups: [String]
+    /// With --root-key: the directories that it does not open.
+    var isolatedDirectories: [String]?
+    var sitesWithoutParentBackup: [String]?
   }
 
   /// Records the result of the trial in the matching plans of the profile, too, for `btrpc doctor`.
@@ -310,16 +315,17 @@ struct BackupVerify: AsyncParsableCommand {
     defer { progress?.finish() }
     let (wanted, temporary) = (self.id, self.temporary)
     let keys: BackupReaderKeys? = try self.rootKey.map { try BackupReaderKeys(rootKey: $0) }
-    let (summary, stale, (trialResult, damage)) = try await self.target.withStore(self.options) { store in
+    let (summary, stale, closed, (trialResult, damage)) = try await self.target.withStore(self.options) { store in
       try await store.withLockEvenIfReadOnly { isReadOnly in
         let (id, backup, _) = try await Self.chooseBackup(wanted, in: store)
-        if let keys { try await Self.require(keys, toOpen: id, in: store) }
+        var closed: ClosedDirectories?
+        if let keys { closed = try await Self.directories(closedTo: keys, in: id, store) }
         let stale = try await store.readableBackups().filter(\.backup.summary.mayBeStale).map(\.id)
         let result = try await store.verifyAndTestRestore(
           id, backup, in: temporary, isReadOnly: isReadOnly, progress: progress)
         let identity: String? = try? await BackupStoreIdentity.read(at: store.location)
         self.target.remembered(self.options).setHasDamage(!result.damage.backups.isEmpty, of: identity)
-        return (backup.summary, stale, result)
+        return (backup.summary, stale, closed, result)
       }
     }
     progress?.finish()
@@ -328,7 +334,8 @@ struct BackupVerify: AsyncParsableCommand {
       restored: trialResult.id, isWell: trialResult.problem == nil,
       isComplete: trialResult.problem == nil && summary.damagedFiles.isEmpty, problem: trialResult.problem,
       damagedBackups: damage.backups,
-      damagedPieces: damage.pieces, mayBeStale: summary.mayBeStale, staleBackups: stale)
+      damagedPieces: damage.pieces, mayBeStale: summary.mayBeStale, staleBackups: stale,
+      isolatedDirectories: closed?.isolated.sorted(), sitesWithoutParentBackup: closed?.withoutParentBackup.sorted())
     if self.options.json {
       try JSONOutput.print(report)
     } else if let problem = report.problem {
@@ -337,7 +344,7 @@ struct BackupVerify: AsyncParsableCommand {
       let state: String = report.isComplete ? "all backups are complete" : "the backup is incomplete"
       try CommandOutput.printLine(
         Terminal.escaped("\(state); \(report.restored) was restored, and \(DamagedFilesReport.trialResult(summary))"))
-      if keys != nil { try CommandOutput.printLine("the root key fits") }
+      for line in keys == nil ? [] : Self.lines(for: closed) { try CommandOutput.printLine(Terminal.escaped(line)) }
     }
     if !self.options.json, !stale.isEmpty {
       try CommandOutput.printLine(
@@ -346,18 +353,30 @@ struct BackupVerify: AsyncParsableCommand {
     if !report.isWell { throw ExitCode.failure }
   }
 
-  /// A site's backup has nothing that is sealed to the root key, so only its domain is compared.
-  private static func require(_ keys: BackupReaderKeys, toOpen id: String, in store: BackupStore) async throws {
-    let backups: [ReadableBackup] = try await ReadableBackup.all(in: store).readable.filter { $0.id == id }
-    guard backups.first?.domain == keys.domain else {
+  /// Throws if the key belongs to another domain. Returns nil if damage has prevented the search.
+  private static func directories(closedTo keys: BackupReaderKeys, in id: String, _ store: BackupStore) async throws
+    -> ClosedDirectories?
+  {
+    guard let choice = BackupChoice(try await ReadableBackup.all(in: store).readable, of: keys.domain, id: id) else {
       throw CommandFailure("the key is not the root key of the domain that \(id) belongs to")
     }
-    guard backups.first?.generation == 1 else { return }
-    do { _ = try await BackupTree(keys, BackupChoice(backups, of: keys.domain)).list(.root) } catch let error
-      as BlocktreeError where error.isBackupDamage
+    do { return try await ClosedDirectories(in: BackupTree(keys, choice)) } catch let error as BlocktreeError
+      where error.isBackupDamage
     {
       // The check that follows reports damage, and sets it aside.
+      return nil
     }
+  }
+
+  private static func lines(for closed: ClosedDirectories?) -> [String] {
+    guard let closed else { return ["the root key belongs to the domain, but damage has prevented its test"] }
+    let exceptions: [String] =
+      closed.isolated.sorted().map { "  \($0) is key-isolated, and also needs a profile that has its key" }
+      + closed.withoutParentBackup.sorted().map {
+        "  \($0) also needs a backup of its parent cluster from the same time, and a profile if it is key-isolated"
+      }
+    return [exceptions.isEmpty ? "the root key fits" : "the root key fits the domain, but does not open everything:"]
+      + exceptions
   }
 
   /// The named backup, or the last one. Warns of newer ones that it skips.

@@ -38,11 +38,19 @@ struct TasksCommand: ClientCommand {
     if let gap, gap.isOutage { ListingGaps.check(gap, at: path) }
     var tasks: [BackgroundTask] = found
     var ended: [BackgroundTask] = []
-    if self.taskWaitFlags.wait {
+    while self.taskWaitFlags.wait, !tasks.allSatisfy(\.isOver) {
       for (number, task) in tasks.enumerated() where !task.isOver {
         tasks[number] = try await self.taskWaitFlags.waitForEnd(of: task, client, isQuiet: self.options.json)
         ended.append(tasks[number])
       }
+      // A rekey can begin further ones. Other tasks are left out, because schedules could prolong the wait forever.
+      guard ended.contains(where: { $0.kind == .rekey }) else { break }
+      let (later, laterGap) = try await withErrorPath(path) { try await client.tasksAndGap(at: path) }
+      if let laterGap, laterGap.isOutage { ListingGaps.check(laterGap, at: path) }
+      let known: Set<String> = Set(tasks.map(\.id))
+      let begun: [BackgroundTask] = later.filter { $0.kind == .rekey && !known.contains($0.id) }
+      tasks += begun
+      ended += begun.filter(\.isOver)
     }
     if self.options.json {
       try JSONOutput.print(tasks.map(TaskJSON.init))

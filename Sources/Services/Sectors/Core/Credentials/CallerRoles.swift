@@ -41,6 +41,13 @@ package final class CallerRoles: Sendable {
     return !self.credentials.sectorHostDirectories.contains { $0.isAncestor(of: directory) && !$0.isRoot }
   }
 
+  /// Whether a user or device at this path was removed, or got other keys. False if a damaged file may be its
+  /// successor.
+  package func hasFormerUser(at path: TreePath) -> Bool {
+    self.credentials.former(path)?.kind == .user
+      && (self.credentials.damaged.isEmpty || self.credentials.entry(path) != nil)
+  }
+
   /// Whether this cluster serves a path, and has no credential there, not even an expired or damaged one. At a site,
   /// the parent cluster must agree, because it stores the directories from before the delegation.
   package func confirmsAbsence(of path: TreePath) -> Bool {

@@ -1,0 +1,33 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import ArgumentParser
+private import Glibc
+internal import Node
+
+/// The option for the place of a new domain's root key.
+struct RootKeyDestination: ParsableArguments {
+  @Option(
+    name: .customLong("root-key-to"),
+    help: ArgumentHelp(
+      "For a new domain: write the root key only to this new file, for example on a USB stick (default: root-key.pem in "
+        + "the node's directory).", valueName: "file"), completion: .file())
+  var path: String?
+
+  /// Gives the new key to the user who has called `sudo`, and returns advice on keeping it.
+  func handOver(besides directory: NodeDirectory) -> String {
+    guard let path else {
+      return """
+        \(directory.rootKey) is the root principal's key. It is not needed from day to day: move it to a safe place
+        that is offline. Its holder controls the domain, and without it a lost authority cannot be replaced.
+        """
+    }
+    // This fails on exFAT, where the mount decides the owner.
+    if let user = OwnerProfileInstaller.sudoUser { _ = lchown(path, user.number, .max) }
+    var (key, node): (stat, stat) = (stat(), stat())
+    let isOnSameDisk: Bool = stat(path, &key) == 0 && stat(directory.path, &node) == 0 && key.st_dev == node.st_dev
+    return """
+      \(path) is the only copy of the root key. Keep it offline, with a second copy in another place.
+      Its holder controls the domain, and you need it to restore a backup.
+      """ + (isOnSameDisk ? "\nWarning: the key is on the node's own disk. Was the stick mounted?" : "")
+  }
+}

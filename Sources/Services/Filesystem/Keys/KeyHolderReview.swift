@@ -1,0 +1,134 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import BlocktreeSchema
+internal import Inodes
+internal import Sectors
+internal import Support
+private import SwiftProtobuf
+internal import Trust
+
+/// Withdraws the keys that a restore has given back to removed users and devices.
+///
+/// Only a recorded removal or replacement counts. A missing credential does not, because a restore of its cluster also
+/// loses newer users. Such holders are only reported. So are nodes: the operator decides whether to encrypt all their
+/// data again.
+package struct KeyHolderReview: Sendable {
+  private enum Standing {
+    case valid
+    case removed
+    case unexplained
+  }
+
+  let keys: KeyRotation
+  private var core: Filesystem { self.keys.core }
+
+  private static let reportedCountMax: Int = 64
+
+  /// Checks all holders in this cluster's store. Throws at the end if a cluster has not answered.
+  func run(_ progress: TaskProgress) async throws(FilesystemError) {
+    let member: SectorCluster = try await self.core.requireMember()
+    var holders: [KeyHolder: FileID]? = progress.rekeyMemory.unreviewed
+    if holders == nil {
+      progress.set(step: "finding the holders of restored keys")
+      do { holders = try await KeyHolder.all(in: member) } catch { throw .sector(error) }
+    }
+    var unreviewed: [KeyHolder: FileID] = holders ?? [:]
+    defer { progress.updateRekeyMemory { $0.unreviewed = unreviewed } }
+    var silent: Set<TreePath> = []
+    for (holder, file) in unreviewed {
+      let directory: TreePath = holder.principal.parent ?? .root
+      guard !silent.contains(directory), let standing = try? await self.standing(of: holder, member) else {
+        silent.insert(directory)
+        continue
+      }
+      if standing == .removed { try await self.withdraw(holder) }
+      do { try await holder.noteStray(at: standing == .valid ? nil : file, in: member) } catch { throw .sector(error) }
+      unreviewed[holder] = nil
+    }
+    guard let directory = silent.min() else { return }
+    progress.set(step: "waiting for the cluster that stores \(directory)")
+    progress.updateRekeyMemory { $0.silentSite = directory }
+    throw .sector(.busy)
+  }
+
+  /// Checks the reported holders again: their readcaps, their credentials and this node's own keys can change.
+  ///
+  /// - Parameter attempted: the holders for which this has begun a task. Another walk would get no further.
+  func recheck(_ attempted: inout Set<KeyHolder>) async throws {
+    guard let member = self.core.member else { return }
+    var present: [KeyHolder: FileID]?
+    for (holder, known) in try KeyHolder.strays(in: member) where !self.isWithdrawing(holder) {
+      var file: FileID? = known
+      if !holder.holdsKey(of: try await self.core.newestRecord(known)) {
+        if present == nil { present = try await KeyHolder.all(in: member) }
+        file = present?[holder]
+      }
+      let standing: Standing? = file == nil ? nil : try? await self.standing(of: holder, member)
+      try await holder.noteStray(at: standing == .valid ? nil : file, in: member)
+      guard standing == .removed, !attempted.contains(holder), let file,
+        (try? await self.core.locateInode(file))?.state.key != nil
+      else { continue }
+      try await self.withdraw(holder)
+      attempted.insert(holder)
+    }
+  }
+
+  /// The holders that keep readcaps without a valid credential, and that no task is working on.
+  package func report() async -> [Blocktree_V1_ClusterStrayKey] {
+    guard let member = self.core.member, member.isLeading, let strays = try? KeyHolder.strays(in: member) else {
+      return []
+    }
+    let listed: [(key: KeyHolder, value: FileID)] = Array(
+      strays.filter { !self.isWithdrawing($0.key) }.sorted { $0.key.principal < $1.key.principal }
+        .prefix(Self.reportedCountMax))
+    if listed.isEmpty { return [] }
+    // The status must not wait for a quorum, or for another cluster.
+    let named: [Blocktree_V1_ClusterStrayKey]? = try? await withTimeout(.seconds(1)) {
+      var messages: [Blocktree_V1_ClusterStrayKey] = []
+      for (holder, file) in listed {
+        guard holder.holdsKey(of: try await self.core.newestRecord(file)) else {
+          // The holder may have other keys. `recheck` searches for them.
+          messages.append(.with { $0.principal = holder.principal.description })
+          continue
+        }
+        var message: Blocktree_V1_ClusterStrayKey = holder.message(at: file)
+        message.path = (try? await self.keys.absolutePath(of: file))?.description ?? ""
+        messages.append(message)
+      }
+      return messages
+    }
+    return named ?? listed.map { $0.key.message(at: $0.value) }
+  }
+
+  /// Throws if the cluster that stores the holder's credential does not answer.
+  private func standing(of holder: KeyHolder, _ member: SectorCluster) async throws -> Standing {
+    let path: TreePath = holder.principal
+    if path.isRoot { return .valid }
+    let entry: CredentialEntry? = member.credentials.entry(path)
+    // A site has only copies of the credentials in its home.
+    let isStoredHere: Bool =
+      entry.map { $0.fileID.generation == member.generation }
+      ?? (member.roles.isAuthoritativeForCredential(path) || member.credentials.isLockedOut(path))
+    let history: CredentialHistory =
+      isStoredHere
+      ? CredentialHistory(present: entry?.credential, hasFormerUser: member.roles.hasFormerUser(at: path))
+      : try await self.core.remoteLookups.history(path)
+    if let key = history.present?.claims.agreementKey, Digest32(sha256: key.x963Representation) == holder.keyID {
+      return .valid
+    }
+    return history.hasFormerUser ? .removed : .unexplained
+  }
+
+  private func isWithdrawing(_ holder: KeyHolder) -> Bool {
+    self.keys.tasks.table.unfinishedTasks.contains {
+      $0.record.revokedPrincipal?.principal == holder.principal && $0.record.revokedPrincipal?.keyID == holder.keyID
+    }
+  }
+
+  private func withdraw(_ holder: KeyHolder) async throws(FilesystemError) {
+    if self.isWithdrawing(holder) { return }
+    _ = try await self.keys.tasks.beginTask(
+      .rekey, self.core.home.path, self.core.home.fileID,
+      withdrawing: .init(principal: holder.principal, keyID: holder.keyID))
+  }
+}

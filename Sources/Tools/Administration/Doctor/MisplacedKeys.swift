@@ -1,0 +1,33 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import BlocktreeClient
+internal import BlocktreeSchema
+
+/// Findings about keys that are where they should not be.
+enum MisplacedKeys {
+  static func strayKeys(in clusters: [DomainFacts.Cluster]) -> [Finding] {
+    clusters.flatMap(\.view.strayKeys).map { key in
+      guard key.hasFileID else {
+        return Finding(
+          .info, [key.principal], "the search for further keys of \(key.principal) has not ended",
+          "check again in a moment", "btrpc doctor")
+      }
+      let file: String =
+        key.path.isEmpty ? "the file with the id \(key.fileID.generation):\(key.fileID.inode)" : key.path
+      return Finding(
+        .warning, [key.principal],
+        "since a restore, \(file) can be decrypted with a key of \(key.principal) that has no valid credential",
+        "revoke the key, and grant it again if \(key.principal) still needs it",
+        "btrpc revoke \(key.path.isEmpty ? "PATH" : ShellWord.quoted(key.path)) \(ShellWord.quoted(key.principal))")
+    }
+  }
+
+  static func rootKeys(in facts: DomainFacts) -> [Finding] {
+    facts.processes.filter { $0.status?.hasRootKey_p == true }.map {
+      Finding(
+        .info, [$0.name],
+        "the root key is in the directory of \($0.name), so a thief of that disk would own the domain",
+        "copy it to two offline places, and then overwrite it", "shred -u DIR/root-key.pem")
+    }
+  }
+}

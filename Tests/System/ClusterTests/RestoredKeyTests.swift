@@ -1,0 +1,25 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import Foundation
+import TestSupport
+import Testing
+
+@Suite("Keys after restores", .needsMake, .needs("python"), .timeLimit(.minutes(20)), .timed)
+struct RestoredKeyTests {
+  private func run(_ name: String, _ arguments: String...) async throws {
+    let programs = try URL(filePath: Program.path(of: "btnode")).deletingLastPathComponent().path()
+    let script = Built.package.appending(path: "Tests/System/Clients/\(name)").path()
+    let end = try await Program(
+      Installed.python, [script, programs] + arguments, environment: ["PYTHONDONTWRITEBYTECODE": "1"]
+    ).end(within: .seconds(8 * 60))
+    #expect(end.status == 0, "\(arguments): \(end.lines)\n\(end.errors.suffix(4_000))")
+  }
+
+  @Test("present users can work, and the keys of removed ones open no new file")
+  func seeded() async throws {
+    for seed in 1...usually(1, soak: 10) { try await self.run("restores.py", "\(seed)") }
+  }
+
+  @Test("the root key stays off the node, a check names what it cannot open, and doctor explains a split")
+  func split() async throws { try await self.run("split.py") }
+}
