@@ -22,6 +22,7 @@ HOME, KEYED, USERS = {ROOT: "/", SITE: "/site"}, {ROOT: "/a", SITE: "/site/b"}, 
 class Backup(NamedTuple):
     file: Path
     users: set[str]
+    removals: set[str]
     holders: set[str]
     key_epoch: int
     #: Counts the restores with the root key.
@@ -74,7 +75,8 @@ class World(Domain):
     def back_up(self, node: str) -> None:
         file = self._folder / f"{Path(node).name}-{len(self.backups[node])}.backup"
         self.btrpc("cluster", "backup", file, "--path", HOME[node])
-        self.backups[node].append(Backup(file, set(self.present), *self.keys(node), self.incarnations[node]))
+        removals = self.removed - self.forgotten
+        self.backups[node].append(Backup(file, set(self.present), removals, *self.keys(node), self.incarnations[node]))
 
     def restore(self, node: str, backup: Backup, way: str) -> None:
         self.kill(node)
@@ -92,9 +94,12 @@ class World(Domain):
             self.repair()
             return
         self.incarnations[node] += way != "without key"
+        self.removed |= backup.removals & own
+        self.forgotten -= backup.removals & own
         readmitted = self.forgotten & backup.users & own
         expect(all(user in report.decode() for user in readmitted), f"not named: {readmitted} in {report!r}")
         self.removed -= readmitted
+        self.forgotten -= readmitted
         self.present = self.present - own | backup.users & own - self.removed
         if is_new:
             # The new machine cannot know the last incarnation, which the site would insist on.
