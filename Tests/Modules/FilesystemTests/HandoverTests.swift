@@ -112,7 +112,7 @@ struct HandoverTests: TeamSuite {
   func quota() async throws {
     try await self.with { ann, bob, _, _ in
       for number in 0..<5 { try await bob.save("/p/team/\(number)", 1) }
-      // Her own trash gives way.
+      // Her trash stays, and takes one of the three sectors.
       try await ann.save("/p/old", 1)
       try await ann.remove("/p/old")
       try await ann.limit(to: 3)
@@ -120,7 +120,8 @@ struct HandoverTests: TeamSuite {
       #expect(await ann.handOver().map { $0.contains("the quota of /ann is full") } == [true])
       await ann.filesystem.parts.tasks.loadHandovers()
       #expect(!ann.filesystem.tasks.hasUnfinishedTasks)
-      #expect(try await bob.limit(to: 100) == 3)
+      #expect(try await bob.limit(to: 100) == 4)
+      #expect(try await ann.kept(in: "/p").keys.contains(1))
       #expect(try await ann.limit(to: 100) == 3)
       #expect(await ann.handOver() == [""])
       #expect(try await bob.limit(to: 100) == 0)

@@ -173,10 +173,10 @@ struct Handover {
     }
   }
 
-  /// Like the move of a single file, the edit may displace the manager's own trash.
+  /// The edit displaces no trash: no user has written anything, and the move may be undone in a moment.
   private func newEdit() -> Edit {
     var edit: Edit = Edit(self.core, caller: .principal(self.core.identity.path))
-    edit.roomRequest = RoomRequest(writer: self.share.manager, reach: .ownItems)
+    edit.roomRequest = RoomRequest(writer: nil, reach: .nothing)
     return edit
   }
 }
