@@ -192,6 +192,43 @@ struct VersionTests {
     }
   }
 
+  @Test("Thinning keeps the work that another user has overwritten, also as a copy", arguments: [false, true])
+  func colleague(isInPlace: Bool) async throws {
+    try await InProcessDomain.withClock { clock, filesystem in
+      try await self.keep(Self.month, filesystem)
+      try await self.setMode("/", 0o777, filesystem)
+      try await filesystem.put("/plan", [0], mode: 0o666)
+      for number in UInt8(1)...16 {
+        let request = self.request(as: number == 12 ? Self.ann : InProcessDomain.owner)
+        clock.advance(seconds: 2)
+        if isInPlace {
+          _ = try await filesystem.truncate(path("/plan"), to: 0, request)
+          _ = try await filesystem.write([number], to: path("/plan"), at: 0, request)
+        } else {
+          try await filesystem.put("/plan", [number], mode: 0o666, as: request)
+        }
+      }
+      #expect(try await self.contents(filesystem).flatMap { $0 } == [0, 1, 2, 3, 4, 5, 6, 11, 12, 15])
+      _ = try await filesystem.trashKeeper.scan(elapsed: nil)
+      clock.advance(seconds: 7_200)
+      _ = try await filesystem.trashKeeper.scan(elapsed: 7_200)
+      #expect(try await self.contents(filesystem).flatMap { $0 } == [0, 11, 12, 15])
+    }
+  }
+
+  @Test("Users who take turns cannot make more versions than a file can list")
+  func turns() async throws {
+    try await InProcessDomain.withClock { _, filesystem in
+      try await self.keep(Self.month, filesystem)
+      try await self.setMode("/", 0o777, filesystem)
+      for number in 0..<VersionList.countMax + 5 {
+        let caller = number.isMultiple(of: 2) ? InProcessDomain.owner : Self.ann
+        try await filesystem.put("/plan", [UInt8(number % 200)], mode: 0o666, as: self.request(as: caller))
+      }
+      #expect(try await self.trash(filesystem).count == VersionList.countMax)
+    }
+  }
+
   @Test("Programs that do not know about the trash fill it with no new files, locks and links")
   func minimumAge() async throws {
     try await InProcessDomain.withClock { clock, filesystem in

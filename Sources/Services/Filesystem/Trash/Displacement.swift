@@ -183,7 +183,7 @@ final class Displacement: Sendable {
     }
     // The removed file becomes the newest version.
     let name: TrashName = self.newName(.version, of: file.name, for: removed.keptSeconds, after: history.versions)
-    try await history.thinBurst(at: name.removalTimeMilliseconds, self.access, &edit)
+    try await history.thinBurst(before: aside.fileID, at: name.removalTimeMilliseconds, self.access, &edit)
     try await history.pass(from: former, to: next, self.access, &edit)
     let kept: DirectoryEntry = try await TrashEntries.renameIntoTrash(aside, in: directory, as: name, &edit)
     try await KeptMarks.set(on: kept, formerly: aside.name, below: self.way, &edit)
@@ -223,7 +223,7 @@ final class Displacement: Sendable {
       plan = try await self.plan(for: entry, as: .version, of: successor.name, history, in: directory, retention, &edit)
     }
     if let plan, retention.cause != .restoration {
-      try await history.thinBurst(at: plan.name.removalTimeMilliseconds, self.access, &edit)
+      try await history.thinBurst(before: entry.fileID, at: plan.name.removalTimeMilliseconds, self.access, &edit)
     }
     try await history.pass(from: former, to: successor.attributes, self.access, &edit)
     if successor.name != entry.name {

@@ -1,5 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Inodes
+private import Trust
+
 /// Decides which former versions of a file to delete early, because there are many of them.
 ///
 /// The older versions are, the fewer remain: about 70 of a file that changes every minute for a month. The first
@@ -36,6 +39,17 @@ struct VersionThinning: Sendable {
       if replaced - kept < distance { indexes.append(index) } else { kept = replaced }
     }
     return indexes
+  }
+
+  /// Whether thinning may delete a version. Work that another user has overwritten may exist nowhere else, so it stays
+  /// until the file's list of versions is full. An unknown author counts as another user.
+  static func mayDelete(_ version: Edit.RecordDraft?, replacedBy successor: Edit.RecordDraft?, versionCount: Int)
+    -> Bool
+  {
+    if versionCount >= VersionList.countMax { return true }
+    guard let author = version?.currentContent?.actingFor else { return false }
+    return author == successor?.currentContent?.actingFor
+      && version?.currentAttributes?.rules.owner == successor?.currentAttributes?.rules.owner
   }
 
   /// Whether a file has so many recent versions that a new one takes the place of a short-lived one.

@@ -7,6 +7,7 @@ internal import Trust
 struct UploadedCopy: TrashCopy {
   let original: FileID
   let contentVersion: Version
+  private let author: TreePath?
   private let upload: Upload
   private let content: FileContentIO.ChangedContent
 
@@ -34,8 +35,8 @@ struct UploadedCopy: TrashCopy {
       }
       let content = try await upload.completeContentForSharedCommit()
       return UploadedCopy(
-        original: entry.fileID, contentVersion: known.record.content.part.plainVersion, upload: upload,
-        content: content)
+        original: entry.fileID, contentVersion: known.record.content.part.plainVersion,
+        author: known.record.content.part.actingFor, upload: upload, content: content)
     } catch {
       await upload.abandon()
       throw error.isConflict ? .keyOutdated(entry.fileID) : error
@@ -48,8 +49,13 @@ struct UploadedCopy: TrashCopy {
     let component = try await TrashEntries.requireFree(name, in: self.upload.parent, &edit)
     let rules = try await edit.attributes(of: entry.fileID).rules
     let values = try await UploadNaming.preservedExtendedAttributes(of: entry, &edit)
-    return try await UploadNaming.insertUploadedFile(
+    let copy: DirectoryEntry = try await UploadNaming.insertUploadedFile(
       self.upload, as: component, change: self.content, rules, values, &edit)
+    // Thinning depends on who wrote the content, not on who caused the copy.
+    var draft: Edit.RecordDraft = try await edit.draft(copy.fileID)
+    draft.content?.actingFor = self.author
+    edit.put(draft)
+    return copy
   }
 
   func deleteUnlessNamed() async { await self.upload.abandon() }
