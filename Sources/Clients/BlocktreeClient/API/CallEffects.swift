@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeSchema
+internal import FoundationEssentials
 package import GRPCCore
 internal import SwiftProtobuf
 private import Synchronization
@@ -8,8 +9,8 @@ private import Synchronization
 /// Decides whether a failed call may have changed something, from its error and from the requests that it has sent.
 package final class CallEffects: Sendable {
   private struct State {
-    /// Kept until the write is known to be longer than one step.
-    var firstWriteRequest: [UInt8]?
+    /// Whether a node stores the data of this write step by step.
+    var isStepwise: Bool = false
     var byteCount: Int = 0
     var hasSent: Bool = false
     /// Whether a node may have applied a part of the call. Its error then concerns only the rest.
@@ -41,13 +42,15 @@ package final class CallEffects: Sendable {
     self.state.withLock { state in
       defer { state.hasSent = true }
       if self.method.method == "Session" { state.hasSentStep = true }
-      guard self.method == Blocktree_V1_FilesystemService.Method.Write.descriptor else { return }
-      if !state.hasSent { state.firstWriteRequest = request }
-      state.byteCount += request.count
-      guard state.byteCount > Client.transferByteCountMax, let first = state.firstWriteRequest.take(),
-        let header = try? Blocktree_V1_WriteRequest(serializedBytes: first).header
+      guard self.method == Blocktree_V1_FilesystemService.Method.Write.descriptor,
+        !state.hasSent || state.isStepwise && !state.hasSentStep,
+        let message = try? Blocktree_V1_WriteRequest(serializedBytes: request)
       else { return }
-      state.hasSentStep = [.append, .atOffset].contains(header.writeMode) && !header.hasOperation
+      if !state.hasSent {
+        state.isStepwise = [.append, .atOffset].contains(message.header.writeMode) && !message.header.hasOperation
+      }
+      state.byteCount += message.data.count
+      state.hasSentStep = state.isStepwise && state.byteCount > Client.transferByteCountMax
     }
   }
 
