@@ -73,11 +73,45 @@ struct MakingRoomTests {
       }
     }
 
-    func items() async throws -> [String] {
-      let directory = try await self.filesystem.stat(path("/home"), follow: true, for: InProcessDomain.owner)
-      let state = try #require(try await self.filesystem.locateInode(directory.fileID)).state
-      let entries = try await self.filesystem.newestEntries(in: state) { $0.name.isInTrash } ?? []
-      return entries.compactMap { TrashName($0.name)?.original.description }.sorted()
+    static func keeping(_ request: OperationContext) -> OperationContext {
+      var request = request
+      request.replacementTrashPolicy = .filesAndEmptyDirectories
+      return request
+    }
+
+    /// Uploads one sector of new content with its size, and keeps a replaced file.
+    func save(_ name: String, by request: OperationContext) async throws {
+      var upload = try await self.filesystem.beginUpload(
+        path("/home/\(name)"), mode: Mode(truncating: 0o666), mustBeNew: false, Self.keeping(request))
+      upload.announcedByteCount = 4_096
+      try await upload.append((0..<4_096).map { _ in .random(in: 0 ... .max) })
+      _ = try await upload.finish(modified: nil)
+    }
+
+    /// Appends to the file `log` as Bob. Returns false if a limit refuses it.
+    func append(_ size: Int) async throws -> Bool {
+      do throws(FilesystemError) {
+        _ = try await self.filesystem.write(Self.bytes(size)[...], to: path("/home/log"), at: nil, bob)
+        return true
+      } catch {
+        guard case .sector(.quotaExceeded) = error else { throw error }
+        return false
+      }
+    }
+
+    var searchCount: UInt64 { self.filesystem.trashKeeper.searchCount }
+
+    func directory(_ text: String) async throws -> InodeState {
+      let directory = try await self.filesystem.stat(path(text), follow: true, for: InProcessDomain.owner)
+      return try #require(try await self.filesystem.locateInode(directory.fileID)).state
+    }
+
+    func entries(in directory: String) async throws -> [DirectoryEntry] {
+      try await self.filesystem.newestEntries(in: self.directory(directory)) { $0.name.isInTrash } ?? []
+    }
+
+    func items(in directory: String = "/home") async throws -> [String] {
+      try await self.entries(in: directory).compactMap { TrashName($0.name)?.original.description }.sorted()
     }
   }
 
@@ -159,7 +193,7 @@ struct MakingRoomTests {
     }
   }
 
-  @Test("A write in place displaces only the writer's own items")
+  @Test("A write in place spares the items that other users have deleted")
   func inPlace() async throws {
     try await Home.with(limit: 9) { home in
       try await home.addItem("ann", 4, by: Self.ann)
@@ -240,15 +274,165 @@ struct MakingRoomTests {
     }
   }
 
-  @Test("Of very many items, the oldest are retained")
-  func manyItems() async throws {
-    try await InProcessDomain.withFilesystem { _, filesystem in
-      let entry = DirectoryEntry(name: try PathComponent("item"), fileID: .rootDirectory, type: .file, key: nil)
-      var items = OldestTrashItems()
-      for time in (0...Int64(2 * OldestTrashItems.countMax)).reversed() {
-        items.add(.init(entry: entry, directory: filesystem.homeDirectory, removalTime: time))
+  @Test("Of very many items, the oldest are retained, and a newer one does not get ahead of the rest")
+  func manyItems() throws {
+    func item(_ time: Int64) throws -> TrashItemLocation {
+      let name = try PathComponent(".trash-\(time)-1-1-item")
+      return try #require(TrashItemLocation(.init(name: name, fileID: .rootDirectory, type: .file, key: nil), in: []))
+    }
+    var candidates = EvictionCandidates()
+    for time in (0...Int64(2 * EvictionCandidates.countMax)).reversed() {
+      candidates.collect(try item(2 * time), as: .other)
+    }
+    candidates.collect(try item(3), as: .olderVersion)
+    candidates.finishSearch()
+    #expect(candidates.count == EvictionCandidates.countMax + 1)
+    candidates.trim(to: 3)
+    for time: Int64 in [1, 5] { candidates.insert(try item(time), as: .other) }
+    candidates.insert(try item(9), as: .olderVersion)
+    var times: [Int64] = []
+    while let next = candidates.takeOldest(of: [.olderVersion, .other]) { times.append(next.item.removalTime) }
+    #expect(times == [0, 1, 2, 3, 4] && candidates.needsSearch(for: [.other]))
+  }
+
+  // MARK: Writes from mounts
+
+  @Test("A write in place takes own items, then those that its writer deleted, then older versions")
+  func expendableItems() async throws {
+    try await Home.with(limit: 8) { home in
+      try await home.addItem("ann", 1, by: Self.ann)
+      for _ in 0..<3 { try await home.save("letter", by: Self.ann) }
+      try await home.put("deleted", 1, by: Self.ann)
+      try await home.discard("deleted", by: Self.bob)
+      try await home.addItem("bob", 1, by: Self.bob)
+      try await home.put("log", 2, by: Self.bob)
+      for left in [["ann", "deleted", "letter", "letter"], ["ann", "letter", "letter"], ["ann", "letter"]] {
+        #expect(try await home.append(1))
+        #expect(try await home.items() == left)
       }
-      #expect(items.oldest.prefix(3).map(\.removalTime) == [0, 1, 2] && !items.retainsAllAddedItems)
+      #expect(home.searchCount == 1)
+      #expect(try await !home.append(1))
+      #expect(try await home.items() == ["ann", "letter"])
+    }
+  }
+
+  @Test("Creating a file for writing may displace as much as its writes, but an upload from a pipe may not")
+  func creation() async throws {
+    try await Home.with(limit: 4) { home in
+      try await home.put("film", 4, by: Self.ann)
+      try await home.discard("film", by: Self.bob)
+      #expect(try await !home.upload(1, announcing: nil))
+      _ = try await home.filesystem.parts.uploads.makeFileAfterPreparing(
+        path("/home/new"), mode: Mode(truncating: 0o644), takesName: false, Self.bob
+      ) { _ in }
+      #expect(try await home.items() == [])
+    }
+  }
+
+  @Test("A version stays if the write takes the only newer one")
+  func newerVersionGoesFirst() async throws {
+    try await Home.with(limit: 4) { home in
+      try await home.save("letter", by: Self.ann)
+      try await home.put("draft", 1, by: Self.bob)
+      _ = try await home.filesystem.rename(
+        path("/home/draft"), to: path("/home/letter"), noReplace: false, Home.keeping(Self.bob))
+      try await home.save("letter", by: Self.bob)
+      try await home.put("log", 1, by: Self.bob)
+      #expect(try await home.items() == ["letter", "letter"])
+      #expect(try await !home.append(2))
+      #expect(try await home.append(1))
+      #expect(try await !home.append(1))
+      #expect(try await home.items() == ["letter"])
+    }
+  }
+
+  @Test("A kept candidate stays if its writer has lost the right to delete it", arguments: [0o777, 0o755, 0o1777])
+  func rightsAreCheckedAgain(mode: UInt32) async throws {
+    try await Home.with(limit: 4) { home in
+      try await home.filesystem.makeDirectory("/home/ann", mode: 0o777, as: Self.ann)
+      for name in ["ann/a", "ann/b"] {
+        try await home.put(name, 1, by: Self.ann)
+        try await home.discard(name, by: Self.bob)
+      }
+      try await home.put("log", 1, by: Self.bob)
+      #expect(try await home.append(1))
+      var change = AttributeChange()
+      change.mode = Mode(truncating: mode)
+      _ = try await home.filesystem.setAttributes(path("/home/ann"), follow: true, change, Self.ann)
+      #expect(try await home.append(1) == (mode == 0o777))
+      #expect(try await home.items(in: "/home/ann") == (mode == 0o777 ? [] : ["b"]))
+    }
+  }
+
+  // MARK: Kept candidates
+
+  @Test("One search serves many writes, also if each adds a version", arguments: [false, true])
+  func searchesOnce(byOwner: Bool) async throws {
+    try await Home.with(limit: byOwner ? 1_000 : 20) { home in
+      for number in 0..<20 { try await home.addItem("old\(number)", 1, by: byOwner ? Self.bob : Self.ann) }
+      if byOwner { try await home.limit(owner: "/bob", to: 20) }
+      try await withThrowingDiscardingTaskGroup { group in
+        for number in 0..<8 { group.addTask { try await home.save("new\(number)", by: Self.bob) } }
+      }
+      for number in 0..<8 { try await home.save("new\(number)", by: Self.bob) }
+      #expect(home.searchCount == 1)
+      #expect(try await home.items().count == 12)
+    }
+  }
+
+  @Test("The writer's items go first, even if they are newer than the search", arguments: [false, true])
+  func newOwnItem(isMoved: Bool) async throws {
+    try await Home.with(limit: 6) { home in
+      for name in ["a", "b", "c", "d"] { try await home.addItem(name, 1, by: Self.ann) }
+      try await home.filesystem.makeDirectory("/home/bob", mode: 0o777, as: Self.bob)
+      try await home.save("bob/own", by: Self.bob)
+      try await home.save("first", by: Self.bob)
+      try await home.discard("bob/own", by: Self.bob)
+      if isMoved {
+        _ = try await home.filesystem.rename(path("/home/bob"), to: path("/home/moved"), noReplace: true, Self.bob)
+      }
+      try await home.save("second", by: Self.bob)
+      #expect(try await home.items() == ["b", "c", "d"])
+      #expect(home.searchCount == (isMoved ? 2 : 1))
+    }
+  }
+
+  @Test("A kept candidate is not deleted after it was restored, or out of a deleted folder")
+  func changedCandidates() async throws {
+    try await Home.with(limit: 6) { home in
+      try await home.addItem("first", 1, by: Self.ann)
+      try await home.addItem("restored", 1, by: Self.ann)
+      try await home.filesystem.makeDirectory("/home/tree", mode: 0o777, as: Self.ann)
+      try await home.addItem("tree/inner", 1, by: Self.ann)
+      try await home.addItem("last", 2, by: Self.ann)
+      try await home.save("one", by: Self.bob)
+      let item = try #require(try await home.entries(in: "/home").first { "\($0.name)".hasSuffix("-restored") })
+      _ = try await home.filesystem.rename(
+        path("/home/\(item.name)"), to: path("/home/restored"), noReplace: true, Self.ann)
+      try await home.discard("tree", by: Self.ann)
+      try await home.save("two", by: Self.bob)
+      #expect(try await home.items() == ["tree"])
+      #expect(try await home.filesystem.get("/home/restored") == Home.bytes(1))
+    }
+  }
+
+  @Test("A write is refused only after a new search")
+  func searchesBeforeRefusing() async throws {
+    try await Home.with(limit: 3) { home in
+      try await home.addItem("bob", 1, by: Self.bob)
+      try await home.put("log", 1, by: Self.bob)
+      try await home.put("film", 1, by: Self.bob)
+      #expect(try await home.append(1))
+      // The candidates lack this item, as they would if another node had made it.
+      let name = TrashName(try PathComponent("film"), removed: 1, keptSeconds: 9, mark: 6_000_000)
+      let directory = try await home.directory("/home")
+      var edit = Edit(home.filesystem, caller: Self.bob.caller)
+      try await edit.openDirectory(directory)
+      let entry = try #require(try await edit.entry(PathComponent("film"), in: directory))
+      try await TrashEntries.renameIntoTrash(entry, in: directory, as: name, &edit)
+      #expect(try await home.filesystem.commit(&edit) != nil)
+      #expect(try await home.append(1))
+      #expect(home.searchCount == 2)
     }
   }
 }

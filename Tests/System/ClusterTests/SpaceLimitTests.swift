@@ -10,6 +10,31 @@ import Testing
 struct SpaceLimitTests {
   private static func bytes(_ count: Int) -> [UInt8] { [UInt8](repeating: 7, count: count) }
 
+  @Test("100 new files cause at most two searches in a quota that is full of trash", .needs("mounts"))
+  func fullOfTrash() async throws {
+    try await DaemonCluster.with(1, metrics: true) { cluster in
+      let trash = try await FullTrash(in: cluster)
+      for (name, scope) in FullTrash.quotas {
+        let count = try await trash.searchCount(at: 0, limiting: scope) {
+          try await cluster.btrpc("put", "-r", trash.newFiles, "/team/copied-\(name)")
+        }
+        #expect((1...2).contains(count))
+      }
+      // The restart drops the candidates.
+      try await cluster.stop(0)
+      try await cluster.start(0)
+      try await cluster.settle()
+      for (name, scope) in FullTrash.quotas {
+        let count = try await trash.searchCount(at: 0, limiting: scope) {
+          try await MountedFolder.with("/team", profile: cluster.profileDirectory) { folder in
+            _ = try await Program.succeed("cp", ["-r", trash.newFiles, "\(folder)/mounted-\(name)"])
+          }
+        }
+        #expect((1...2).contains(count))
+      }
+    }
+  }
+
   @Test("all processes count the same, also after kills, elections and snapshots, and refuse what exceeds a limit")
   func sameEverywhere() async throws {
     try await DaemonCluster.with(3) { cluster in

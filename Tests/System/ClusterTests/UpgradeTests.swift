@@ -4,6 +4,7 @@ import BlocktreeClient
 import BlocktreeSchema
 import DaemonClusters
 import Foundation
+import GRPCCore
 import SwiftProtobuf
 import TestSupport
 import Testing
@@ -366,6 +367,38 @@ struct UpgradeTests {
           return try await cluster.metric("blocktree_cluster_leases", of: cluster.leader()) > 0
         }
       }
+    }
+  }
+
+  @Test(
+    "a follower under a leader of the former release searches a full trash at most twice",
+    .enabled("Releases before 1.1 do not tell a follower which files are open") {
+      try await !Self.isFormerBefore([1, 1])
+    })
+  func fullOfTrash() async throws {
+    let former = try #require(ReleasePrograms.former)
+    try await DaemonCluster.with(3, metrics: true, release: former) { cluster in
+      let trash = try await FullTrash(in: cluster)
+      try await Self.exchange(0, of: cluster, by: .present)
+      try await cluster.settle()
+      try await cluster.transferLeadership(to: 1)
+      for (name, scope) in FullTrash.quotas {
+        let count = try await trash.searchCount(at: 0, limiting: scope) {
+          try await cluster.withConnection(to: 0) { connection in
+            for number in 0..<100 {
+              _ = try await Blocktree_V1_FilesystemService.Client(wrapping: connection.client).write { stream in
+                try await stream.write(
+                  .with {
+                    ($0.header.path, $0.header.writeMode) = ("/team/\(number)/\(name)", .create)
+                    $0.data = Data(repeating: 1, count: 3_000)
+                  })
+              }
+            }
+          }
+        }
+        #expect((1...2).contains(count))
+      }
+      #expect(try await cluster.leader() == 1)
     }
   }
 

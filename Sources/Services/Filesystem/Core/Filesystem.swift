@@ -389,6 +389,7 @@ package final class Filesystem: Sendable {
       return error.isConflict ? nil : .done(requests.map { _ in .failure(error) })
     }
     var outcomes: [RequestOutcome] = []
+    var room: RoomRequest?
     loop: for request in requests {
       // Heartbeats share this thread.
       if outcomes.count % 8 == 7 { await Task.yield() }
@@ -405,6 +406,8 @@ package final class Filesystem: Sendable {
         let file = try await request.work(&edit)
         try await edit.complete(request.operation, about: file)
         outcomes.append(.performed(file))
+        let own: RoomRequest = edit.roomRequest.take() ?? edit.defaultRoomRequest
+        room = room?.shared(with: own) ?? own
       } catch {
         edit = before
         if error.isConflict {
@@ -414,8 +417,7 @@ package final class Filesystem: Sendable {
         outcomes.append(.failed(error))
       }
     }
-    // If a shared commit does not fit, its requests are retried one by one, and each makes its own room.
-    if outcomes.count > 1 { edit.roomRequest = RoomRequest(writer: nil, reach: .nothing) }
+    edit.roomRequest = room
     let committed: [FileID: InodeRecord]
     do throws(FilesystemError) {
       guard let records = try await self.commit(&edit) else { return nil }

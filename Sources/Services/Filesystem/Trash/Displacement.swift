@@ -27,6 +27,8 @@ final class Displacement: Sendable {
     var mayMoveVersions: Bool = true
     var mayKeepFile: Bool = true
     var newItem: TrashName?
+    /// The entry that the last attempt has added to the trash, or has turned into a version.
+    var keptEntry: DirectoryEntry?
   }
 
   /// A version's time may be this many milliseconds ahead, so that it follows one from a process with a faster clock.
@@ -39,25 +41,28 @@ final class Displacement: Sendable {
   private let access: PathAccess
   /// The directories from the home to that directory.
   private let way: [InodeRecord]
+  /// The file's path; nil if nothing is kept.
+  private let path: TreePath?
   private let request: OperationContext
   /// How long to keep the file; nil to delete it. An error matters only for a file that is worth keeping.
   private let keptSeconds: Result<UInt32?, FilesystemError>
   private let state: Mutex<State> = Mutex(State())
 
   init(
-    _ trash: Trash, _ retention: Retention, keptSeconds: Result<UInt32?, FilesystemError>,
-    _ access: PathAccess, below way: [InodeRecord], _ request: OperationContext
+    _ trash: Trash, _ retention: Retention, keptSeconds: Result<UInt32?, FilesystemError>, at place: ResolvedPath?,
+    _ request: OperationContext
   ) {
     self.trash = trash
     self.retention = retention
     self.keptSeconds = keptSeconds
-    self.access = access
-    self.way = way
+    self.access = place?.access ?? .open
+    self.way = place?.wayRecords ?? []
+    self.path = place?.path
     self.request = request
   }
 
   convenience init(keepingNothing trash: Trash, _ request: OperationContext) {
-    self.init(trash, Retention(.rename, .nothing, request), keptSeconds: .success(nil), .open, below: [], request)
+    self.init(trash, Retention(.rename, .nothing, request), keptSeconds: .success(nil), at: nil, request)
   }
 
   /// Whether a directory goes to the trash with its contents.
@@ -80,11 +85,17 @@ final class Displacement: Sendable {
   ) async throws(FilesystemError) -> DirectoryChangeResult {
     var result: DirectoryChangeResponse
     repeat {
+      self.state.withLock { $0.keptEntry = nil }
       do throws(FilesystemError) { result = .success(try await commit()) } catch { result = .failure(error) }
     } while await self.prepareRetry(after: &result)
     let state = self.state.withLock { $0 }
     await state.copy?.deleteUnlessNamed()
     let success: DirectoryChangeResult = try result.get()
+    if let entry = state.keptEntry, let names = self.path?.components.dropLast(),
+      let item = TrashItemLocation(entry, in: Array(names.dropFirst(self.filesystem.home.path.components.count)))
+    {
+      self.trash.ledger.observer.didAdd(item)
+    }
     if state.newItem != nil || state.hasDeletedVersions { await self.trash.ledger.requestScan() }
     return success
   }
@@ -187,6 +198,7 @@ final class Displacement: Sendable {
     try await history.pass(from: former, to: next, self.access, &edit)
     let kept: DirectoryEntry = try await TrashEntries.renameIntoTrash(aside, in: directory, as: name, &edit)
     try await KeptMarks.set(on: kept, formerly: aside.name, below: self.way, &edit)
+    self.state.withLock { $0.keptEntry = kept }
     return history.versions + [FileHistory.Item(entry: kept, name: name)]
   }
 
@@ -395,6 +407,7 @@ final class Displacement: Sendable {
       kept = try await TrashEntries.renameIntoTrash(entry, in: directory, as: plan.name, &edit)
     }
     try await KeptMarks.set(on: kept, formerly: entry.name, below: self.way, &edit)
+    self.state.withLock { $0.keptEntry = kept }
     return kept
   }
 

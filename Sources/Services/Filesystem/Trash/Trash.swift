@@ -63,7 +63,7 @@ struct Trash: Sendable {
         keptSeconds = .failure(error)
       }
     }
-    return Displacement(self, retention, keptSeconds: keptSeconds, place.access, below: place.wayRecords, request)
+    return Displacement(self, retention, keptSeconds: keptSeconds, at: place, request)
   }
 
   /// The properties of a file that ``Retention`` needs.

@@ -6,6 +6,8 @@ internal import Sectors
 protocol TrashObserver: AnyObject, Sendable {
   /// The cluster has a trash from now on.
   func didRegisterTrash()
+  /// A file has become an item, or a removed file has become a version.
+  func didAdd(_ item: TrashItemLocation)
   /// Items were added, restored or deleted.
   func didChangeItems()
 }

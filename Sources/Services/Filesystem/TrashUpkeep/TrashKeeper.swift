@@ -16,6 +16,8 @@ package struct TrashKeeper: Sendable {
 
     func didRegisterTrash() { self.changeFlag.noteChange() }
 
+    func didAdd(_ item: TrashItemLocation) { self.roomSearches.noteNewItem(item) }
+
     func didChangeItems() {
       self.roomSearches.forgetFailures()
       self.changeFlag.noteChange()
@@ -26,6 +28,8 @@ package struct TrashKeeper: Sendable {
   let state: State
 
   var ledger: TrashLedger { TrashLedger(filesystem: self.filesystem, observer: self.state) }
+  /// How often this node has searched the trash for items that can make room.
+  package var searchCount: UInt64 { self.state.roomSearches.count }
   private var member: SectorCluster? { self.filesystem.member }
 
   /// Counts the items in the trash, and deletes expired ones.

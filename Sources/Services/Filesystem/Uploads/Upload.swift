@@ -57,8 +57,9 @@ package struct Upload: Sendable {
   var replacedContent: ContentComparison?
   /// The replaced content, if the complete upload has the same bytes and time.
   var duplicate: ContentComparison.Stamp?
-  /// The expected size without holes. If nil, the upload displaces only the writer's own items in the trash.
+  /// The expected size without holes. If nil, the upload displaces only the items of ``reachWithoutSize``.
   package var announcedByteCount: UInt64?
+  var reachWithoutSize: RoomRequest.Reach = .ownItems
   var hasCheckedRoom: Bool = false
   /// Whether this is a copy of the writer's file for the trash, without which the operation can still succeed.
   var isOptionalOwnItem: Bool = false
@@ -433,8 +434,10 @@ extension RoomRequest {
     }
     // After more data than announced, the length is unknown again.
     let remaining: UInt64? = announced.flatMap { $0 >= stored ? ($0 - stored) * sectorSize : nil }
+    let reach: Reach = remaining == nil ? upload.reachWithoutSize : .allItems
     self.init(
-      writer: upload.request.caller.path, reach: remaining == nil || upload.isOptionalOwnItem ? .ownItems : .allItems)
+      writer: upload.request.caller.path, reach: upload.isOptionalOwnItem ? .ownItems : reach,
+      isOptional: upload.isOptionalOwnItem)
     self.protectedFiles = [upload.parent.fileID]
     if let file = upload.request.protectedFile { self.protectedFiles.insert(file) }
     let (keepsVersion, isRequired) = (upload.displacement.mayKeepFile, upload.request.defaultSecondsInTrash > 0)

@@ -154,6 +154,8 @@ package struct Uploads: Sendable {
   ) async throws(FilesystemError) -> (info: FileInfo, state: InodeState, sharedDirectory: DirectoryInShare?) {
     var upload = try await self.beginUpload(
       path, mode: mode, unix: unix, mustBeNew: true, takesName: takesName, request)
+    // The file is opened for writing, so creating it may displace as much as those writes.
+    upload.reachWithoutSize = .expendableItems
     do throws(FilesystemError) {
       try await prepare(upload.fileID)
       let info = try await upload.finish(modified: nil)

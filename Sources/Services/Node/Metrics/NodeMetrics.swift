@@ -155,7 +155,11 @@ struct NodeMetrics: Sendable {
       MetricFamily(
         "blocktree_directory_sectors_read_total", .counter,
         help: "Sectors of directories that the filesystem service has read because they were not cached.",
-        .integer(filesystem.core.directorySectorCountRead))
+        .integer(filesystem.core.directorySectorCountRead)),
+      MetricFamily(
+        "blocktree_trash_searches_total", .counter,
+        help: "Searches of the trash for items that can make room for a write.",
+        .integer(filesystem.trashKeeper.searchCount)),
     ]
   }
 

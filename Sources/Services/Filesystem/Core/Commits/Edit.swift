@@ -120,7 +120,7 @@ struct Edit: Sendable {
   var failsIfRemovingOpenFile = false
   /// The holder of leases that has requested all changes of this edit.
   var leaseHolder: LeaseHolderID?
-  /// The items in the trash that the commit may displace; nil for the default of ``effectiveRoomRequest``.
+  /// The items in the trash that the commit may displace; nil for ``defaultRoomRequest``.
   var roomRequest: RoomRequest?
   /// Whether the edit adds items to the trash that a retry can leave out. They must not displace other owners' items.
   var addsOptionalItems: Bool = false
@@ -152,14 +152,16 @@ struct Edit: Sendable {
 
   var actingFor: TreePath? { Self.actingFor(self.caller, self.filesystem.identity.path) }
 
-  /// The items in the trash that the commit may displace. Inodes that the edit has read or changes are protected.
-  ///
   /// By default, a client's edit is a complete change, and may displace all items. This process's own work, such as a
   /// drain, takes many commits of which a later one may fail, so it displaces nothing.
+  var defaultRoomRequest: RoomRequest {
+    RoomRequest(writer: self.caller.path, reach: self.actingFor == nil ? .nothing : .allItems)
+  }
+
+  /// The items in the trash that the commit may displace. Inodes that the edit has read or changes are protected.
   var effectiveRoomRequest: RoomRequest {
-    var request =
-      self.roomRequest ?? RoomRequest(writer: self.caller.path, reach: self.actingFor == nil ? .nothing : .allItems)
-    if self.addsOptionalItems, request.reach == .allItems { request.reach = .ownItems }
+    var request: RoomRequest = self.roomRequest ?? self.defaultRoomRequest
+    if self.addsOptionalItems, request.reach != .nothing { (request.reach, request.isOptional) = (.ownItems, true) }
     request.protectedFiles.formUnion(self.drafts.keys)
     request.protectedFiles.formUnion(self.directories.keys)
     request.protectedFiles.formUnion(self.recordsRead.keys)

@@ -7,8 +7,10 @@ internal import Trust
 struct RoomRequest: Sendable {
   enum Reach: Hashable, Sendable {
     case nothing
-    /// For a part of a write of unknown length, which may be refused in the end.
+    /// For an upload of unknown length, which may be refused in the end.
     case ownItems
+    /// For a write to an open file or in place. Its length is unknown, too, but a mount has no other way to write.
+    case expendableItems
     case allItems
   }
 
@@ -35,7 +37,16 @@ struct RoomRequest: Sendable {
   /// The principal whose items go first.
   let writer: TreePath?
   var reach: Reach
+  /// Whether the change is retried in a smaller form if it does not fit, so that no write fails.
+  var isOptional: Bool = false
   /// Inodes that must stay, together with removed directories that contain them.
   var protectedFiles: Set<FileID> = []
   var upload: UploadPart?
+
+  /// The request for a commit that contains two changes. If it does not fit, they are retried one by one.
+  func shared(with other: RoomRequest) -> RoomRequest {
+    RoomRequest(
+      writer: self.writer, reach: self.writer == other.writer && self.reach == other.reach ? self.reach : .nothing,
+      isOptional: true, protectedFiles: self.protectedFiles.union(other.protectedFiles))
+  }
 }

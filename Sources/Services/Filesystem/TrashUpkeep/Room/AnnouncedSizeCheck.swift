@@ -92,12 +92,12 @@ struct AnnouncedSizeCheck: Sendable {
   private func trashCovers(_ shortage: Shortage) async throws(FilesystemError) -> Bool {
     guard let maker else { return false }
     let searches: RoomSearches = maker.keeper.state.roomSearches
-    guard maker.keeper.ledger.record != nil, !searches.hasFailed(self.request, shortage) else { return false }
-    let start: ContinuousClock.Instant = .now
+    guard maker.keeper.ledger.record != nil, let space = shortage.missing.keys.first else { return false }
+    // Parallel uploads take turns, so that they share the result of one search.
+    guard await searches.lock(space) else { return true }
+    defer { searches.unlock(space) }
     var planner: EvictionPlanner = EvictionPlanner(maker, self.request, shortage)
     planner.ignoresOpenings = true
-    if try await planner.plan() != nil { return true }
-    if !planner.hasSkippedProtectedItem { searches.noteFailure(self.request, shortage, after: .now - start) }
-    return false
+    return try await planner.plan() != nil
   }
 }

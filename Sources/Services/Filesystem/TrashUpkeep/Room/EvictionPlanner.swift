@@ -7,103 +7,173 @@ internal import Trust
 
 /// Chooses items in the trash whose deletion is certain to end a shortage. Deletes nothing.
 ///
-/// The quota of an owner covers folders that are closed to the writer. Their items do not make room below that quota.
+/// It begins with the candidates of an earlier search, and searches again if they are not enough. The quota of an owner
+/// covers folders that are closed to the writer. Their items do not make room below that quota.
 struct EvictionPlanner: Sendable {
   typealias Freed = [Shortage.Space: UInt64]
 
   /// Items that free space together: one item, or several that contain names of the same file.
   struct Step: Sendable {
-    var items: [OldestTrashItems.Item]
+    var items: [EvictionExaminer.Item]
     var freed: Freed = [:]
-  }
-
-  /// An inode in an item, and the directory of each name that it has there.
-  private struct Names: Sendable {
-    let inode: DeletableInode
-    /// Whether the writer may change the directories from the item's own one down to this inode.
-    var isRemovableByWriter: Bool = true
-    var directories: [FileID] = []
   }
 
   /// The names of a file with several names that were found so far.
   private struct LinkedFile: Sendable {
     var directories: [FileID] = []
-    var items: [OldestTrashItems.Item] = []
+    var items: [EvictionExaminer.Item] = []
     var isRemovableByWriter: Bool = true
     /// The spaces for which a step counts the file already.
     var countedSpaces: Set<Shortage.Space> = []
   }
 
+  /// The state of one pass over the candidates. Their number and the deadline limit its size.
+  private struct Attempt: Sendable {
+    /// The space that the steps leave missing.
+    var shortage: Shortage
+    var examiner: EvictionExaminer
+    var steps: [Step] = []
+    var linkedFiles: [FileID: LinkedFile] = [:]
+    var examined: Set<TrashItemLocation> = []
+    var doomed: Set<FileID> = []
+    /// The candidates that a later plan may need. Those that get deleted are dropped then.
+    var retained: [(item: TrashItemLocation, rank: EvictionRank)] = []
+    /// The retained candidates that free nothing. A step can still take one, together with another name of its file.
+    var useless: Set<TrashItemLocation> = []
+  }
+
   private let maker: RoomMaker
   private let request: RoomRequest
-  private var shortage: Shortage
-  private var deadline: ContinuousClock.Instant = .now
-  private var steps: [Step] = []
-  /// The deadline limits its size.
-  private var linkedFiles: [FileID: LinkedFile] = [:]
-  private(set) var hasSkippedProtectedItem: Bool = false
+  private let whole: Shortage
+  private var remainingTime: Duration
+  private var hasSkippedProtectedItem: Bool = false
   /// Whether to count open files as if they were closed, for an estimate that deletes nothing.
   var ignoresOpenings: Bool = false
 
-  /// A removed directory with more inodes is not deleted early. Limits the memory of a plan.
-  private static let inodesPerItemMax: Int = 250_000
+  private var searches: RoomSearches { self.maker.keeper.state.roomSearches }
+  private var stages: [[EvictionRank]] { EvictionRank.stages(for: self.request.reach) }
 
-  private var filesystem: Filesystem { self.maker.filesystem }
-
-  init(_ maker: RoomMaker, _ request: RoomRequest, _ shortage: Shortage) {
-    (self.maker, self.request, self.shortage) = (maker, request, shortage)
+  /// - Parameter whole: the shortage of the whole write.
+  init(_ maker: RoomMaker, _ request: RoomRequest, _ whole: Shortage) {
+    (self.maker, self.request, self.whole, self.remainingTime) = (maker, request, whole, maker.timeout)
   }
 
   /// The steps in the order of deletion; nil if the items that were examined in time are not enough.
-  mutating func plan() async throws(FilesystemError) -> [Step]? {
-    var search = EvictionSearch(
-      self.filesystem, for: self.shortage, writer: self.request.writer, timeout: self.maker.timeout)
-    try await search.run()
-    self.deadline = .now + self.maker.timeout
-    var otherItems = search.otherItems
-    let writer: [UInt8]? = self.request.writer?.bytes
-    for item in search.ownItems.oldest where !self.shortage.isEmpty {
-      guard let contents = await self.contents(of: item) else { continue }
-      if contents.values.allSatisfy({ $0.inode.owner == writer }) {
-        try await self.add(item, contents)
-      } else {
-        otherItems.add(item)
-      }
+  ///
+  /// - Parameter piece: the shortage of one commit of an upload. After a plan for the whole upload, the next plans
+  ///   cover only that, so that the work does not grow with the square of the upload's length.
+  mutating func plan(piece: Shortage? = nil) async throws(FilesystemError) -> [Step]? {
+    let key: RoomSearches.Key = RoomSearches.Key(writer: self.request.writer, spaces: Set(self.whole.missing.keys))
+    let start: ContinuousClock.Instant = .now
+    if var found = self.searches.take(key) {
+      defer { self.searches.keep(found, for: key) }
+      let isCovered: Bool = self.request.upload.map { found.candidates.coveredUploads.contains($0.file) } ?? false
+      let steps: [Step]? = try await self.choose(among: &found.candidates, isCovered ? piece ?? self.whole : self.whole)
+      if let steps { return steps }
+      if self.request.isOptional, !self.stages.joined().contains(where: found.candidates.mayLackItems) { return nil }
     }
-    if self.request.reach == .allItems, search.hasAllOwnItems {
-      for item in otherItems.oldest where !self.shortage.isEmpty {
-        guard let contents = await self.contents(of: item),
-          contents.values.allSatisfy({ self.shortage.concerns(owner: $0.inode.owner) })
-        else { continue }
-        try await self.add(item, contents)
-      }
+    if self.searches.hasFailed(self.request, self.whole) { return nil }
+    var found: RoomSearches.Found = try await self.searches.search { () async throws(FilesystemError) in
+      var search: EvictionSearch = EvictionSearch(
+        self.maker.filesystem, for: self.whole, writer: self.request.writer, timeout: self.maker.timeout)
+      return try await search.run()
     }
-    return self.shortage.isEmpty ? self.steps : nil
+    defer { self.searches.keep(found, for: key) }
+    if let steps = try await self.choose(among: &found.candidates, self.whole) { return steps }
+    if !self.hasSkippedProtectedItem { self.searches.noteFailure(self.request, self.whole, after: .now - start) }
+    return nil
+  }
+
+  /// Drops the candidates that turn out to be useless, and corrects the ranks of the others.
+  private mutating func choose(
+    among candidates: inout EvictionCandidates, _ shortage: Shortage
+  ) async throws(FilesystemError) -> [Step]? {
+    let deadline: ContinuousClock.Instant = .now + self.remainingTime
+    var attempt: Attempt = Attempt(
+      shortage: shortage, examiner: EvictionExaminer(self.maker.filesystem, for: self.request, until: deadline))
+    defer {
+      for (item, rank) in attempt.retained.reversed() where !attempt.useless.contains(item) {
+        candidates.insert(item, as: rank)
+      }
+      self.remainingTime = deadline - .now
+    }
+    for stage in self.stages {
+      while !attempt.shortage.isEmpty, .now < deadline, let (item, rank) = candidates.takeOldest(of: stage) {
+        guard attempt.examined.insert(item).inserted else { continue }
+        try await self.consider(item, ranked: rank, in: stage, &attempt, &candidates)
+      }
+      if candidates.needsSearch(for: stage) { break }
+    }
+    guard attempt.shortage.isEmpty else { return nil }
+    if !self.ignoresOpenings, let upload = self.request.upload, upload.remainingByteCount > 0 {
+      candidates.coveredUploads.insert(upload.file)
+    }
+    return attempt.steps
+  }
+
+  private mutating func consider(
+    _ location: TrashItemLocation, ranked rank: EvictionRank, in stage: [EvictionRank], _ attempt: inout Attempt,
+    _ candidates: inout EvictionCandidates
+  ) async throws(FilesystemError) {
+    let dependsOnRights: Bool = rank != .own && !stage.contains(.other)
+    let outcome: EvictionExaminer.Outcome? = try? await attempt.examiner.examine(
+      location, checksRights: dependsOnRights || self.whole.missing.keys.contains(where: \.isOwnerQuota),
+      doomed: stage == [.olderVersion] ? attempt.doomed : nil)
+    switch outcome {
+    case .unusable?: return
+    case .moved(let record)?:
+      guard !candidates.mayLackOwnItems, record.attributes.part.rules.owner == self.request.writer else { return }
+      candidates.mayLackOwnItems = !candidates.containsOwnItem(location.file)
+    case .present(_, let present, _, _)? where !stage.contains(present):
+      candidates.insert(location, as: present)
+      attempt.examined.remove(location)
+    case .present(let item, let present, let contents, let isRemovable)?:
+      // One user's quota must not cost the files of another.
+      guard contents.values.allSatisfy({ self.whole.concerns(owner: $0.inode.owner) }) else { return }
+      attempt.retained.append((location, present))
+      guard contents.values.allSatisfy({ attempt.shortage.concerns(owner: $0.inode.owner) }) else { return }
+      if try await !self.add(item, contents, isRemovableByWriter: isRemovable, to: &attempt) {
+        attempt.useless.insert(location)
+      }
+    case .protected?:
+      self.hasSkippedProtectedItem = true
+      attempt.retained.append((location, rank))
+    case nil: attempt.retained.append((location, rank))
+    }
   }
 
   /// Adds a step for an item if deleting it reduces the shortage.
-  private mutating func add(_ item: OldestTrashItems.Item, _ contents: [FileID: Names]) async throws(FilesystemError) {
+  ///
+  /// - Returns: false if the item cannot help a later plan either.
+  private func add(
+    _ item: EvictionExaminer.Item, _ contents: [FileID: EvictionExaminer.Names], isRemovableByWriter: Bool,
+    to attempt: inout Attempt
+  ) async throws(FilesystemError) -> Bool {
     let closed: Set<FileID> =
       self.ignoresOpenings ? Set(contents.keys) : try await self.maker.filesNotOpen(among: Array(contents.keys))
     var step = Step(items: [item])
-    let isRemovableByWriter: Bool = contents.values.allSatisfy(\.isRemovableByWriter)
+    var mayHelp: Bool = closed.count < contents.count
     for (file, names) in contents where file.generation == self.maker.member.generation {
-      var linked: LinkedFile = self.linkedFiles[file] ?? LinkedFile()
+      var linked: LinkedFile = attempt.linkedFiles[file] ?? LinkedFile()
       linked.directories += names.directories
       if !isRemovableByWriter { linked.isRemovableByWriter = false }
       let freed: Freed = try await self.freed(of: names.inode, linked.directories, isOpen: !closed.contains(file))
         .filter { !linked.countedSpaces.contains($0.key) && (linked.isRemovableByWriter || !$0.key.isOwnerQuota) }
-      if self.shortage.isReduced(by: freed) {
+      if self.whole.isReduced(by: freed) { mayHelp = true }
+      if attempt.shortage.isReduced(by: freed) {
         step.freed.merge(freed) { UInt64(clamping: Int128($0) + Int128($1)) }
         step.items += linked.items
         linked.countedSpaces.formUnion(freed.keys)
       }
       linked.items.append(item)
-      if names.inode.directories.count > 1 { self.linkedFiles[file] = linked }
+      if names.inode.directories.count > 1 { attempt.linkedFiles[file] = linked }
     }
-    if step.freed.isEmpty { return }
-    self.shortage.subtract(step.freed)
-    self.steps.append(step)
+    if step.freed.isEmpty { return mayHelp }
+    attempt.shortage.subtract(step.freed)
+    attempt.steps.append(step)
+    attempt.doomed.formUnion(step.items.map(\.entry.fileID))
+    attempt.useless.subtract(step.items.map(\.location))
+    return true
   }
 
   /// The space that is freed when an inode loses one name in each of some directories.
@@ -122,59 +192,5 @@ struct EvictionPlanner: Sendable {
     }
     for (scope, count) in growth where count < 0 { freed[.quota(scope)] = count.magnitude }
     return freed
-  }
-
-  /// All inodes of an item; nil if the item must stay, is damaged, or cannot be examined in time.
-  private mutating func contents(of item: OldestTrashItems.Item) async -> [FileID: Names]? {
-    var contents: [FileID: Names] = [:]
-    let isDeletable = try? await self.collect(
-      item.entry, in: item.directory.fileID, self.writerAccess(to: item), into: &contents, depth: 0)
-    return isDeletable == true ? contents : nil
-  }
-
-  /// The writer's access in the directory of an item; nil if the item is closed to the writer.
-  private func writerAccess(to item: OldestTrashItems.Item) async -> PathAccess? {
-    guard let access = item.writerAccess, let writer = self.request.writer else { return nil }
-    let isOpen: Bool? = try? await self.filesystem.reading(item.directory, as: .principal(writer)) {
-      edit throws(FilesystemError) in
-      try await KeptAccess(self.filesystem, for: .principal(writer)).isOpen(
-        item.entry, in: item.directory, access, &edit)
-    }
-    return isOpen == true ? access : nil
-  }
-
-  /// Adds an entry with everything below it. Returns whether all of that may be deleted.
-  ///
-  /// - Parameter access: the writer's access in the directory; nil if the writer may not change it.
-  private mutating func collect(
-    _ entry: DirectoryEntry, in directory: FileID, _ access: PathAccess?, into contents: inout [FileID: Names],
-    depth: Int
-  ) async throws(FilesystemError) -> Bool {
-    if self.request.protectedFiles.contains(entry.fileID) {
-      self.hasSkippedProtectedItem = true
-      return false
-    }
-    guard .now < self.deadline, depth < EvictionSearch.depthMax, contents.count < Self.inodesPerItemMax,
-      entry.type != .credential, let record = try await self.filesystem.newestRecord(entry.fileID)
-    else { return false }
-    contents[entry.fileID, default: Names(inode: DeletableInode(record))].directories.append(directory)
-    if access == nil { contents[entry.fileID]?.isRemovableByWriter = false }
-    guard entry.type == .directory else { return true }
-    var inside: PathAccess?
-    if let access, let writer = self.request.writer,
-      access.permitsEntering(record.attributes.part, with: .write, for: .principal(writer))
-    {
-      inside = access.entering(record.attributes.part, for: .principal(writer))
-    }
-    var scan = DirectoryScan(try await self.filesystem.state(of: entry))
-    guard scan.directory.key != nil else { return false }
-    while let page = try await self.filesystem.nextPage(of: &scan) {
-      for child in page.entries {
-        guard try await self.collect(child, in: entry.fileID, inside, into: &contents, depth: depth + 1) else {
-          return false
-        }
-      }
-    }
-    return true
   }
 }

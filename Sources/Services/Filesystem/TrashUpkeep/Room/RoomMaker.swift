@@ -104,15 +104,12 @@ struct RoomMaker: Sendable {
     guard !Task.isCancelled, self.member.freeze == .open, await searches.lock(space) else { return false }
     defer { searches.unlock(space) }
     // Another change may have made room meanwhile.
-    if try await self.shortage(for: demand).isEmpty { return true }
+    let piece: Shortage = try await self.shortage(for: demand)
+    if piece.isEmpty { return true }
     let total = try await self.shortage(for: whole)
-    guard self.canReduce(total), !searches.hasFailed(request, total) else { return false }
-    let start = ContinuousClock.now
+    guard self.canReduce(total) else { return false }
     var planner = EvictionPlanner(self, request, total)
-    guard let steps = try await planner.plan() else {
-      if !planner.hasSkippedProtectedItem { searches.noteFailure(request, total, after: .now - start) }
-      return false
-    }
+    guard let steps = try await planner.plan(piece: piece) else { return false }
     var itemCount = 0
     let fits: Bool? = try? await self.perform(steps, until: demand, deletedCount: &itemCount)
     if itemCount > 0 {
@@ -127,23 +124,35 @@ struct RoomMaker: Sendable {
   private func perform(
     _ steps: [EvictionPlanner.Step], until demand: SpaceDemand, deletedCount: inout Int
   ) async throws(FilesystemError) -> Bool {
-    let deleter = TrashDeleter(filesystem: self.filesystem, needsLeadership: false)
     var shortage = try await self.shortage(for: demand)
     var (usedBefore, unconfirmed): (UInt64, UInt64) = (self.member.status().usedBytes, 0)
+    var batch: [EvictionExaminer.Item] = []
     for step in steps where shortage.isReduced(by: step.freed) {
       guard self.canReduce(shortage) else { return false }
-      for item in step.items {
-        if try await deleter.delete(item.entry, from: item.directory) { deletedCount += 1 }
-      }
+      batch += step.items
       if shortage.missing[.disk] != nil { unconfirmed += min(step.freed[.disk] ?? 0, Self.unconfirmedByteCountMax) }
       shortage.subtract(step.freed)
       if unconfirmed >= (shortage.isEmpty ? 1 : Self.unconfirmedByteCountMax) {
+        try await self.delete(exchange(&batch, with: []), deletedCount: &deletedCount)
         await self.keeper.state.fullDisk.confirmFreedSpace(of: self.member, usedBefore: usedBefore)
         (usedBefore, unconfirmed) = (self.member.status().usedBytes, 0)
       }
     }
+    try await self.delete(batch, deletedCount: &deletedCount)
     // If other changes have taken space meanwhile, the retry makes a new plan.
     return shortage.isEmpty || deletedCount > 0
+  }
+
+  /// Deletes the files of each directory in few commits.
+  private func delete(_ items: [EvictionExaminer.Item], deletedCount: inout Int) async throws(FilesystemError) {
+    let deleter = TrashDeleter(filesystem: self.filesystem, needsLeadership: false)
+    for (_, group) in Dictionary(grouping: items, by: \.directory.fileID).sorted(by: { $0.key < $1.key }) {
+      guard let directory = group.first?.directory else { continue }
+      var rest: [DirectoryEntry] = group.map(\.entry)
+      if rest.count > 1 { rest = try await deleter.deleteFilesTogether(among: rest, from: directory) }
+      deletedCount += group.count - rest.count
+      for entry in rest where try await deleter.delete(entry, from: directory) { deletedCount += 1 }
+    }
   }
 
   private func canReduce(_ shortage: Shortage) -> Bool {

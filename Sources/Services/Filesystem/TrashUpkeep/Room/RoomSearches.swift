@@ -1,10 +1,33 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import DequeModule
 internal import Synchronization
 internal import Trust
 
-/// Limits the searches of the trash, because each one visits many directories.
+/// Limits the searches of the trash, because each one visits many directories. It keeps their candidates for later
+/// commits, and adds the items that this node moves to the trash meanwhile.
 final class RoomSearches: Sendable {
+  struct Key: Hashable, Sendable {
+    let writer: TreePath?
+    let spaces: Set<Shortage.Space>
+  }
+
+  /// The result of a search.
+  struct Found: Sendable {
+    var candidates: EvictionCandidates
+    fileprivate let expiry: ContinuousClock.Instant
+    /// How many of this node's new items the candidates account for.
+    fileprivate var newItemCount: Int
+  }
+
+  private struct Kept: Sendable {
+    /// The least recently used first.
+    var results: [(key: Key, found: Found)] = []
+    /// This node's last new items, the oldest first.
+    var newItems: Deque<TrashItemLocation> = []
+    var newItemCount: Int = 0
+  }
+
   private struct Failure: Sendable {
     let writer: TreePath?
     let reach: RoomRequest.Reach
@@ -12,7 +35,16 @@ final class RoomSearches: Sendable {
     let expiry: ContinuousClock.Instant
   }
 
-  /// A faster search is simply repeated.
+  /// Until a result expires, a write can miss its writer's items that another node has moved to the trash.
+  private static let resultLifetimeMin: Duration = .seconds(60)
+  /// How long the result of a slow search is kept, as a multiple of the time that the search has taken.
+  private static let resultLifetimeToSearchRatio: Int = 20
+  private static let resultCountMax: Int = 256
+  /// The most kept candidates of one rank in one result, and the most new items.
+  private static let keptPerRankMax: Int = 4_096
+  /// The most candidates in all results. Each takes about 150 bytes.
+  private static let keptCountMax: Int = 131_072
+  /// The failure of a faster search is not cached.
   private static let cachedDurationMin: Duration = .milliseconds(250)
   /// How long a failure is cached, as a multiple of the time that the search has taken.
   private static let lifetimeToSearchRatio: Int = 5
@@ -21,6 +53,62 @@ final class RoomSearches: Sendable {
 
   private let lockedSpaces: Mutex<Set<Shortage.Space>> = Mutex([])
   private let failures: Mutex<[Failure]> = Mutex([])
+  private let kept: Mutex<Kept> = Mutex(Kept())
+  private let searchCount: Atomic<UInt64> = Atomic(0)
+
+  /// The number of searches since this node started.
+  var count: UInt64 { self.searchCount.load(ordering: .relaxed) }
+
+  // MARK: Results
+
+  func search(
+    _ body: () async throws(FilesystemError) -> EvictionCandidates
+  ) async throws(FilesystemError) -> Found {
+    self.searchCount.add(1, ordering: .relaxed)
+    let (start, newItemCount): (ContinuousClock.Instant, Int) = (.now, self.kept.withLock { $0.newItemCount })
+    let candidates: EvictionCandidates = try await body()
+    let lifetime: Duration = max(Self.resultLifetimeMin, (.now - start) * Self.resultLifetimeToSearchRatio)
+    return Found(candidates: candidates, expiry: .now + lifetime, newItemCount: newItemCount)
+  }
+
+  /// Removes the result of an earlier search; nil if there is none, or if it is outdated.
+  func take(_ key: Key) -> Found? {
+    self.kept.withLock { kept in
+      kept.results.removeAll { $0.found.expiry <= .now }
+      guard let index = kept.results.firstIndex(where: { $0.key == key }) else { return nil }
+      var found: Found = kept.results.remove(at: index).found
+      let count: Int = kept.newItemCount - found.newItemCount
+      guard count <= kept.newItems.count else { return nil }
+      // The planner finds out the true rank of each item.
+      for item in kept.newItems.suffix(count) { found.candidates.insert(item, as: .own) }
+      found.newItemCount = kept.newItemCount
+      return found
+    }
+  }
+
+  /// Keeps a result for later commits.
+  func keep(_ found: Found, for key: Key) {
+    var found: Found = found
+    found.candidates.trim(to: Self.keptPerRankMax)
+    self.kept.withLock { kept in
+      kept.results.removeAll { $0.key == key }
+      kept.results.append((key, found))
+      var count: Int = kept.results.reduce(0) { $0 + $1.found.candidates.count }
+      while count > Self.keptCountMax || kept.results.count > Self.resultCountMax {
+        count -= kept.results.removeFirst().found.candidates.count
+      }
+    }
+  }
+
+  func noteNewItem(_ item: TrashItemLocation) {
+    self.kept.withLock { kept in
+      if kept.newItems.count >= Self.keptPerRankMax { kept.newItems.removeFirst() }
+      kept.newItems.append(item)
+      kept.newItemCount += 1
+    }
+  }
+
+  // MARK: Locks
 
   /// Waits until no other change makes room in a space. Returns false if the task was cancelled.
   func lock(_ space: Shortage.Space) async -> Bool {
@@ -31,6 +119,8 @@ final class RoomSearches: Sendable {
   }
 
   func unlock(_ space: Shortage.Space) { self.lockedSpaces.withLock { _ = $0.remove(space) } }
+
+  // MARK: Failures
 
   /// Whether a recent search for the same writer has failed to find as much space, or less.
   func hasFailed(_ request: RoomRequest, _ shortage: Shortage) -> Bool {
