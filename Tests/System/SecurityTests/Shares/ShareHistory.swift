@@ -9,10 +9,11 @@ struct ShareHistory {
   private var edge: ShareEdgePromises
   private var kept: KeptItemPromises
   private var saves: SavePromises
+  private var vanishing: VanishingPromises
   private var links: WebLinkPromises
 
   init(_ world: ShareWorld) {
-    (self.world, self.saves) = (world, .init(world: world))
+    (self.world, self.saves, self.vanishing) = (world, .init(world: world), .init(world: world))
     (self.edge, self.kept, self.links) = (.init(world: world), .init(world: world), .init(world: world))
   }
 
@@ -36,6 +37,9 @@ struct ShareHistory {
       if world.chance(isLong ? 15 : 5) { try await self.links.makeOrWithdraw(in: self.tree) }
       try await self.links.check()
     }
+    if world.chance(25) { try await self.vanishing.checkBurst(in: &self.tree) }
+    if world.chance(10) { try await self.vanishing.checkHandoverWithoutRoom(in: &self.tree) }
+    if world.chance(25) { try await self.vanishing.checkWritesAtQuota(in: &self.tree) }
     if world.chance(15) {
       try await self.saves.checkFullQuota(in: self.tree)
     } else {
@@ -62,6 +66,7 @@ struct ShareHistory {
     try await self.edge.check(step)
     try await self.kept.check(step)
     try await self.saves.check(step)
+    try self.vanishing.check(step)
     return step
   }
 }

@@ -9,11 +9,13 @@ enum ShareSituation: CaseIterable {
   case restored, restoringRefused, linkRestored, linkRestoringRefused, closedItemMoved, closedItemRemoved
   case foreignFileSaved, savedWithVersions, savedWithDormantGrant, savedWithDormantKey, trashDisplaced, trashSpared
   case accessGiven, accessDenied, accessByOtherName, ownDirectoryUnreachable, linkOpens, linkClosed
+  case versionThinned, colleaguesVersionKept, handoverWithoutRoom, ownItemDisplaced, foreignItemDisplaced, writeRefused
   case handedOver, handoverRaced, handoverRestarted, fileFreed, itemFreed, itemLeftToExpire
 
   /// The situations that a few seeds must reach.
   static let common: [Self] = [
     .consentRefused, .foreignFileLeft, .foreignDirectoryLeft, .movedBack, .itemOpen, .itemClosedToNewcomer,
     .foreignFileSaved, .accessGiven, .accessDenied, .linkOpens, .linkClosed, .handedOver, .fileFreed,
+    .versionThinned, .colleaguesVersionKept,
   ]
 }

@@ -13,6 +13,7 @@ final class ShareWorld {
     case links = "A link gives no more than its maker has"
     case leaving = "Leaving a share gives no access"
     case kept = "A kept item is open to those who could restore it, and may remove files now"
+    case vanishing = "A kept item vanishes only by a command, by expiry, by thinning, or for a user's write"
     case saving = "A save in a share costs its writer"
     case handover = "A folder that leaves a share costs the mover"
     case deadEnd = "Some user can free the space of each file"
