@@ -254,13 +254,12 @@ struct VersionTests {
       let names = try await self.trash(filesystem).map { $0.split(separator: "-").last.map(String.init) }
       #expect(Set(names) == ["removed", "replaced", "empty", "symbolic"] && names.count == 4)
       #expect(try await filesystem.names("/").contains("link"))
-      // The file at that name is new now.
-      try await filesystem.put("/newest", text)
+      // The file at that name is new now, but a file with versions is not temporary.
+      try await filesystem.put("/newest", text + [1])
       _ = try await filesystem.rename(path("/newest"), to: path("/replaced"), noReplace: false, request)
-      #expect(try await self.trash(filesystem).count == 4)
-      // A file with versions is not temporary.
-      try await remove("/replaced")
       #expect(try await self.trash(filesystem).count == 5)
+      try await remove("/replaced")
+      #expect(try await self.trash(filesystem).count == 6)
     }
   }
 
@@ -301,6 +300,66 @@ struct VersionTests {
           .description
       }
       #expect(try await self.contents(filesystem).map(\.first) == [0])
+    }
+  }
+
+  @Test(
+    "A mount keeps its own saves of a file with versions, but only a few of a burst",
+    arguments: ["rename", "aside"], [true, false])
+  func ownSaves(method: String, hasVersions: Bool) async throws {
+    try await InProcessDomain.withClock { clock, filesystem in
+      try await self.keep(Self.month, filesystem)
+      var token = try await filesystem.put("/f", .init(repeating: 0, count: 20)).contentToken.description
+      if hasVersions { token = "" }
+      for save in UInt8(1)...20 {
+        clock.advance(seconds: 1)
+        var request = self.request(minimumAge: Self.hour)
+        request.origin = RequestOrigin(process: 1, ownContentToken: token)
+        let (content, isAside) = ([UInt8](repeating: save, count: 20), method == "aside")
+        if isAside { _ = try await filesystem.rename(path("/f"), to: path("/f~"), noReplace: false, request) }
+        token = try await filesystem.put(isAside ? "/f" : "/new", content, as: request).contentToken.description
+        if isAside {
+          _ = try await filesystem.remove(path("/f~"), expecting: .file, keeping: .filesAndEmptyDirectories, request)
+        } else {
+          _ = try await filesystem.rename(path("/new"), to: path("/f"), noReplace: false, request)
+        }
+      }
+      let kept = try await self.contents(filesystem).compactMap(\.first)
+      #expect(kept == (hasVersions ? [0, 1, 2, 3, 4, 5, 6, 19] : []))
+    }
+  }
+
+  @Test("A program that creates a file again keeps the content that was saved in another way")
+  func checkoutOverSave() async throws {
+    try await InProcessDomain.withClock { _, filesystem in
+      try await self.keep(Self.month, filesystem)
+      try await filesystem.put("/f", .init(repeating: 0, count: 20))
+      var request = self.request(minimumAge: Self.hour)
+      let token = try await filesystem.put("/f", .init(repeating: 1, count: 20), as: request).contentToken.description
+      request.origin = RequestOrigin(process: 1, ownContentToken: token)
+      _ = try await filesystem.remove(path("/f"), expecting: .file, keeping: .filesAndEmptyDirectories, request)
+      try await filesystem.put("/f", .init(repeating: 2, count: 20), as: request)
+      #expect(try await self.contents(filesystem).map(\.first) == [0, 1])
+    }
+  }
+
+  @Test("A mount keeps its new content if another user has renamed it aside", arguments: [true, false], [true, false])
+  func renamedAside(byOtherUser: Bool, isReplaced: Bool) async throws {
+    try await InProcessDomain.withClock { _, filesystem in
+      try await self.keep(Self.month, filesystem)
+      try await self.setMode("/", 0o777, filesystem)
+      let token = try await filesystem.put("/f", .init(repeating: 1, count: 20), mode: 0o666).contentToken.description
+      let editor = self.request(as: byOtherUser ? Self.ann : InProcessDomain.owner)
+      _ = try await filesystem.rename(path("/f"), to: path("/f~"), noReplace: false, editor)
+      try await filesystem.put("/f", .init(repeating: 2, count: 20), mode: 0o666, as: editor)
+      var request = self.request(minimumAge: Self.hour)
+      request.origin = RequestOrigin(process: 1, ownContentToken: token)
+      if isReplaced {
+        _ = try await filesystem.rename(path("/f"), to: path("/f~"), noReplace: false, request)
+      } else {
+        _ = try await filesystem.remove(path("/f~"), expecting: .file, keeping: .filesAndEmptyDirectories, request)
+      }
+      #expect(try await self.contents(filesystem).map(\.first) == (byOtherUser ? [1] : []))
     }
   }
 

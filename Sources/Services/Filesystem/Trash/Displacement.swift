@@ -161,8 +161,13 @@ final class Displacement: Sendable {
         ofRemoved: entry, in: directory, isFromMount: self.retention.isForMount, &edit)
     {
       var history = try await FileHistory(of: saved, in: directory, &edit)
-      let successor = Successor(name: saved.name, attributes: try await edit.attributes(of: saved.fileID))
-      history.add(try await self.displace(entry, in: directory, by: successor, &edit))
+      let successor = Successor(
+        name: saved.name, attributes: try await edit.attributes(of: saved.fileID), versions: history.versions)
+      let added: [FileHistory.Item] = try await self.displace(entry, in: directory, by: successor, &edit)
+      if let item = self.newItem, added.map(\.name) == [item] {
+        try await history.thinBurst(before: entry.fileID, at: item.removalTimeMilliseconds, self.access, &edit)
+      }
+      history.add(added)
       return try await history.store(in: saved, &edit)
     }
     _ = try await self.displace(entry, in: directory, by: nil, &edit)
@@ -186,6 +191,7 @@ final class Displacement: Sendable {
       return history.versions
     }
     self.state.withLock { $0.hasMovedVersions = true }
+    if edit.knownDraft(file.fileID)?.getsFirstName == true { self.filesystem.savesInProgress.markRebuilt(file.fileID) }
     guard isWorthAVersion else {
       // A linker removes and creates its output in each build.
       try await history.pass(from: former, to: next, self.access, &edit)
@@ -210,6 +216,8 @@ final class Displacement: Sendable {
     var key: FileKey?
     /// The former content that an uploaded file equals.
     var duplicate: ContentComparison.Stamp?
+    /// The versions that it has taken over already, when the displaced file was renamed aside.
+    var versions: [FileHistory.Item] = []
   }
 
   /// Deletes an entry or moves it to the trash. A truncated file keeps its entry. The caller must have checked the
@@ -232,7 +240,9 @@ final class Displacement: Sendable {
     let retention: Retention = self.retention.asReplacement
     var plan: Plan?
     if try await !self.isDuplicate(entry, of: successor, &edit) {
-      plan = try await self.plan(for: entry, as: .version, of: successor.name, history, in: directory, retention, &edit)
+      var known: FileHistory = history
+      known.add(successor.versions)
+      plan = try await self.plan(for: entry, as: .version, of: successor.name, known, in: directory, retention, &edit)
     }
     if let plan, retention.cause != .restoration {
       try await history.thinBurst(before: entry.fileID, at: plan.name.removalTimeMilliseconds, self.access, &edit)
@@ -310,7 +320,8 @@ final class Displacement: Sendable {
       }
     }
     if let plan {
-      let file: Retention.File = try await self.describe(entry, history, &edit)
+      var file: Retention.File = try await self.describe(entry, history, &edit)
+      file.isRebuilt = self.filesystem.savesInProgress.isRebuilt(entry.fileID)
       let kept = try await self.keep(entry, plan, history, in: directory, &edit)
       if self.request.origin != nil, self.retention.minimumAge > 0,
         self.retention.asReplacement.fate(of: file) == .delete
@@ -382,7 +393,8 @@ final class Displacement: Sendable {
   private func describe(
     _ entry: DirectoryEntry, _ history: FileHistory, _ edit: inout Edit
   ) async throws(FilesystemError) -> Retention.File {
-    self.trash.describe(try await edit.draft(entry.fileID), newestVersion: history.versions.last?.name)
+    self.trash.describe(
+      try await edit.draft(entry.fileID), newestVersion: history.versions.last?.name, for: edit.caller)
   }
 
   private func newName(

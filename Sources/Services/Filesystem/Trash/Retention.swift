@@ -31,6 +31,10 @@ struct Retention: Sendable {
     var newestVersionAge: Int64?
     /// Nil if the content is not stored yet.
     var contentToken: ContentToken?
+    /// Whether another user has given the file its present name, as an editor does with the content that it replaces.
+    var isRenamedByOtherUser: Bool = false
+    /// Whether a program has removed the previous file and created this one, as a linker does in each build.
+    var isRebuilt: Bool = false
   }
 
   /// The largest file that is copied. A larger one would delay the operation for too long.
@@ -96,7 +100,9 @@ struct Retention: Sendable {
   private func isWorthKeeping(_ file: File) -> Bool {
     let isOwn: Bool =
       self.ownContentToken.map { file.type == .directory || $0 == file.contentToken?.description } ?? true
-    let isTemporary = self.minimumAge > 0 && file.age < self.minimumAge && isOwn
+    let isTemporary: Bool =
+      self.minimumAge > 0 && file.age < self.minimumAge && isOwn && !file.isRenamedByOtherUser
+      && (file.newestVersionAge == nil || file.isRebuilt)
     let isShort = self.isForMount && file.type == .file && file.size <= Self.lockFileByteCountMax
     let isDocument = file.age >= Self.closedLockFileAgeMax || file.size > 0 && file.newestVersionAge != nil
     let isLock = isShort && (file.mayBeOpen || !isDocument)
@@ -105,7 +111,7 @@ struct Retention: Sendable {
     case .removal:
       // The program expects that the number of names falls, and the content stays available.
       if isLock || self.minimumAge > 0 && file.hasOtherNames { return false }
-      return !isTemporary || file.newestVersionAge != nil
+      return !isTemporary
     case .truncation:
       // Truncating a file does not change when it was created, so the newest version limits the number of copies.
       let isRepeated: Bool = isOwn && file.newestVersionAge ?? .max < max(self.minimumAge, 1)

@@ -67,8 +67,9 @@ struct Trash: Sendable {
   }
 
   /// The properties of a file that ``Retention`` needs.
-  func describe(_ draft: Edit.RecordDraft, newestVersion: TrashName?) -> Retention.File {
+  func describe(_ draft: Edit.RecordDraft, newestVersion: TrashName?, for caller: CallerIdentity) -> Retention.File {
     let created = Int128(draft.currentAttributes?.created ?? 0)
+    let renamer: TreePath? = draft.old?.links.part.actingFor
     return Retention.File(
       type: draft.currentAttributes?.type ?? .file, size: draft.currentContent?.size ?? 0,
       age: Int64(clamping: (Int128(self.filesystem.now()) - created) / 1_000_000_000),
@@ -78,7 +79,8 @@ struct Trash: Sendable {
         (self.ledger.timestamp - $0.removalTimeMilliseconds) / 1_000
       },
       contentToken: draft.currentContent?.plainVersion == draft.old?.content.part.plainVersion
-        ? draft.old?.contentToken : nil)
+        ? draft.old?.contentToken : nil,
+      isRenamedByOtherUser: draft.currentAttributes?.type == .file && renamer != nil && renamer != caller.path)
   }
 
   // MARK: Items

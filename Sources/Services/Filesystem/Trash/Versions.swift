@@ -16,7 +16,7 @@ struct Versions: Sendable {
     // Most truncations end here, and need not wait for the directory.
     guard let found = place.found?.entry, !found.name.isInTrash, let parent = place.parentWithinHome,
       let record = try await self.filesystem.newestRecord(found.fileID),
-      retention.fate(of: trash.describe(Edit.RecordDraft(record), newestVersion: nil)) != .delete,
+      retention.fate(of: trash.describe(Edit.RecordDraft(record), newestVersion: nil, for: request.caller)) != .delete,
       case let displacement = await trash.displacement(at: place, retention, request), displacement.mayKeepFile
     else { return }
     let byteCount = 2 * self.filesystem.sectors.sectorSize

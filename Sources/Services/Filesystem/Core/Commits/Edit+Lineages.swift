@@ -84,5 +84,5 @@ extension Edit {
 }
 
 extension Edit.RecordDraft {
-  fileprivate var getsFirstName: Bool { (self.old?.links.part.count ?? 0) == 0 }
+  var getsFirstName: Bool { (self.old?.links.part.count ?? 0) == 0 }
 }

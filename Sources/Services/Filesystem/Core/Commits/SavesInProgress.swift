@@ -40,6 +40,8 @@ final class SavesInProgress: Sendable {
   /// The renames by their new names.
   private let renames: Mutex<ApproximateLRUCache<VacatedName.Location, Save>> = Mutex(
     .init(bytesMax: SavesInProgress.countMax))
+  /// The files that programs have created in place of removed ones.
+  private let rebuilt: Mutex<ApproximateLRUCache<FileID, Bool>> = Mutex(.init(bytesMax: SavesInProgress.countMax))
 
   /// Notes a removal, or a rename within a directory. A note of a change that is not committed matches no entry.
   func note(_ save: Save) {
@@ -55,6 +57,10 @@ final class SavesInProgress: Sendable {
     save.isWorthAVersion = false
     self.note(save)
   }
+
+  func markRebuilt(_ file: FileID) { self.rebuilt.withLock { $0.insert(true, for: file, byteCount: 1) } }
+
+  func isRebuilt(_ file: FileID) -> Bool { self.rebuilt.withLock { $0.value(for: file) } ?? false }
 
   func forget(_ location: VacatedName.Location) { self.saves.withLock { $0.remove(location) } }
 
