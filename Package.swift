@@ -355,7 +355,7 @@ package.targets += folder(
         "CNghttp2", "CZlib", "TestDomains", "TestSupport", "Transport", "Trust", .grpcCore, .grpcProtobuf, .logging,
         .nioCore, .nioEmbedded, .nioPosix, .nioSSL, .nioTLS, .protobuf,
       ]),
-    tests("TreesTests", ["BlocktreeClient", "DaemonClusters", "EmbeddedClusters", "TestSupport", "Trees"]),
+    tests("TreesTests", ["BlocktreeClient", "DaemonClusters", "EmbeddedClusters", "TestSupport", "Trees", "Trust"]),
     tests("TrustTests", ["TestDomains", "TestSupport", "Trust", .crypto, .x509, .asn1]),
     tests(
       "WebTests",

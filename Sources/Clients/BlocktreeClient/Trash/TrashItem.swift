@@ -121,27 +121,33 @@ extension FileOperations {
   ///
   /// - Throws: with the code `unimplemented` if the process is of an earlier release, which has no trash.
   public func trash(of path: String, includesInfo: Bool = false) async throws -> [DirectoryEntry] {
-    let path = try self.treePath(path)
     var entries: [DirectoryEntry] = []
-    var cursor = Data()
+    var cursor: [UInt8]?
     repeat {
       try Task.checkCancellation()
-      let request = Blocktree_V1_ListRequest.with {
-        $0.path = path
-        $0.cursor = cursor
-        $0.withInfo = includesInfo
-        $0.trash = true
-      }
-      let response = try await self.perform(FileRequest(call: request))
-      guard case .list(let page) = response.result else { throw BlocktreeError.malformedAnswer("list") }
-      // A process of an earlier release ignores `trash`, and lists all entries.
-      guard page.entries.allSatisfy(\.hasTrash) else {
-        throw BlocktreeError(
-          code: .unimplemented, reason: nil, message: "The process is of an earlier release, which has no trash.")
-      }
-      entries += try page.entries.map { try DirectoryEntry($0) }
+      let page: DirectoryPage = try await self.trashPage(of: path, from: cursor, includesInfo: includesInfo)
+      entries += page.entries
       cursor = page.nextCursor
-    } while !cursor.isEmpty
+    } while cursor != nil
     return entries
+  }
+
+  /// One page of ``trash(of:includesInfo:)``. A page can be empty although more pages follow.
+  package func trashPage(of path: String, from cursor: [UInt8]?, includesInfo: Bool) async throws -> DirectoryPage {
+    let path = try self.treePath(path)
+    let request = Blocktree_V1_ListRequest.with {
+      $0.path = path
+      $0.cursor = Data(cursor ?? [])
+      $0.withInfo = includesInfo
+      $0.trash = true
+    }
+    let response = try await self.perform(FileRequest(call: request))
+    guard case .list(let page) = response.result else { throw BlocktreeError.malformedAnswer("list") }
+    // A process of an earlier release ignores `trash`, and lists all entries.
+    guard page.entries.allSatisfy(\.hasTrash) else {
+      throw BlocktreeError(
+        code: .unimplemented, reason: nil, message: "The process is of an earlier release, which has no trash.")
+    }
+    return try DirectoryPage(page)
   }
 }

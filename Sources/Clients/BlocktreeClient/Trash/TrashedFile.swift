@@ -34,6 +34,16 @@ package struct TrashedFile: Sendable {
   }
 }
 
+extension TrashedFile {
+  /// The item for an entry of a directory's trash; nil for any other entry.
+  package init?(_ entry: DirectoryEntry, in directory: TreePath) throws {
+    guard let item = entry.trash else { return nil }
+    try self.init(
+      originalPath: directory.child(item.originalName), currentPath: directory.child(item.name), entry: entry,
+      item: item)
+  }
+}
+
 extension TreePath {
   /// Appends a name without checking the path's length. Names in the trash are longer than the original ones, and only
   /// the requests for a path that became too long must fail.

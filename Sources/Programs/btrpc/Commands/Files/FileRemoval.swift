@@ -5,7 +5,7 @@ internal import BlocktreeClient
 private import Synchronization
 internal import Trust
 
-/// Removes files and directories, for `btrpc rm` and `btrpc trash empty`.
+/// Removes files and directories, for `btrpc rm`.
 struct FileRemoval: Sendable {
   let client: Client
   let options: GlobalOptions

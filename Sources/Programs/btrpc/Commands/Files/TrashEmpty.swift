@@ -3,6 +3,7 @@
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
+private import Synchronization
 internal import Trust
 
 /// `btrpc trash empty`
@@ -77,16 +78,18 @@ struct TrashEmpty: ClientCommand {
     if let directory = file.removedWith {
       return "this stays in the trash, as it was removed together with \(directory); name that directory"
     }
-    let removal = FileRemoval(client: client, options: self.options, isPermanent: true, isVerbose: false)
+    let removedCount: Mutex<Int> = Mutex(0)
     do {
-      switch try await removal.remove(RemotePath(file.currentPath), directories: .all) {
-      case .removed(let item): return item.map { _ in TreeRemoval.keptDirectoryText }
-      case .incomplete: return "parts of this stay in the trash"
+      let deletion: TrashDeletion = TrashDeletion(client, report: ContinueOnError.report)
+      switch try await deletion.delete(file, didRemove: { removedCount.withLock { $0 += 1 } }) {
+      // A version can be gone because it was deleted together with its file.
+      case .deleted, .gone: return nil
+      case .keptForClosedItems: return TreeRemoval.keptDirectoryText
+      case .incomplete: return "parts of this stay in the trash (\(removedCount.withLock { $0 }) removed)"
       }
     } catch let failure as PathFailure {
       guard let error = failure.error as? BlocktreeError, error.affectsOneFile else { throw failure }
-      // A missing item has expired, or was deleted together with its file.
-      return error.reason == .notFound ? nil : ErrorText.text(for: failure.error)
+      return ErrorText.text(for: failure.error)
     }
   }
 }
