@@ -3,7 +3,7 @@
 internal import BlocktreeClient
 private import Synchronization
 
-/// The space that a new file can take. That includes the trash, which makes room when a write needs it.
+/// The space that an upload can take. That includes the part of the trash that makes room for it.
 ///
 /// The domain counts the trash only for a whole disk. Below a quota, a limited search finds at least a part of it.
 final class FreeSpace: Sendable {
@@ -11,6 +11,14 @@ final class FreeSpace: Sendable {
     /// The directories of the latest removals, the newest first. The search begins with them.
     var directories: [WebPath] = []
     var counts: [SpaceLimit.Scope: (trash: UInt64, used: UInt64, expiry: ContinuousClock.Instant)] = [:]
+  }
+
+  /// One page of a directory.
+  private struct Visit: Hashable {
+    let path: WebPath
+    /// The outermost deleted folder at or above the directory.
+    var item: WebPath?
+    var cursor: [UInt8]?
   }
 
   private static let recentDirectoryCountMax: Int = 32
@@ -74,25 +82,42 @@ final class FreeSpace: Sendable {
   }
 
   /// Skips directories that cannot be read, which only lowers the free space.
+  ///
+  /// In a user's quota, a deleted folder makes room only if everything in it belongs to that user.
   private func search(_ starts: [WebPath], for limit: SpaceLimit, _ generation: UInt64) async -> UInt64 {
-    var queue: [(path: WebPath, isRemoved: Bool)] = starts.map { ($0, false) }
-    var (visited, counted): (Set<WebPath>, Set<FileID>) = ([], [])
-    var total: UInt64 = 0
+    var queue: [Visit] = starts.map { Visit(path: $0) }
+    var (visited, counted): (Set<Visit>, Set<FileID>) = ([], [])
+    var byteCounts: [WebPath: UInt64] = [:]
+    // The items that hold, or may hold, files of other users.
+    var mixed: Set<WebPath?> = []
+    var owner: String?
+    if case .owner(let path) = limit.scope { owner = path }
     while visited.count < Self.searchedDirectoryCountMax, !queue.isEmpty {
-      let (path, isRemoved): (WebPath, Bool) = queue.removeFirst()
-      guard visited.insert(path).inserted else { continue }
-      let items: [DirectoryEntry]? = try? await self.client.trash(of: path.text, includesInfo: true)
-      let page: DirectoryPage? = try? await self.client.listPage(path.text, includesInfo: isRemoved)
+      let visit: Visit = queue.removeFirst()
+      guard visited.insert(visit).inserted else { continue }
+      let items: [DirectoryEntry]? =
+        visit.cursor == nil ? try? await self.client.trash(of: visit.path.text, includesInfo: true) : []
+      let page: DirectoryPage? = try? await self.client.listPage(
+        visit.path.text, from: visit.cursor, includesInfo: visit.item != nil)
+      if items == nil || page == nil { mixed.insert(visit.item) }
+      if visit.item != nil, let cursor = page?.nextCursor {
+        queue.insert(Visit(path: visit.path, item: visit.item, cursor: cursor), at: 0)
+      }
       for entry in (items ?? []) + (page?.entries ?? []) where entry.id.generation == generation {
-        let isKept: Bool = isRemoved || entry.trash != nil
+        let path: WebPath = visit.path.appending(entry.trash?.name ?? entry.name)
+        let item: WebPath? = visit.item ?? (entry.trash == nil ? nil : path)
+        if let owner, entry.info?.owner.utf8.elementsEqual(owner.utf8) != true { mixed.insert(item) }
         if entry.type == .directory {
-          queue.insert((path.appending(entry.trash?.name ?? entry.name), isKept), at: isKept ? 0 : queue.count)
-        } else if isKept, let info = entry.info, info.linkCount == 1, counted.insert(info.id).inserted {
-          if case .owner(let owner) = limit.scope, !owner.utf8.elementsEqual(info.owner.utf8) { continue }
-          total += min(info.size - min(info.holeByteCount, info.size), limit.usedByteCount - total)
+          queue.insert(Visit(path: path, item: item), at: item == nil ? queue.count : 0)
+        } else if let item, let info = entry.info, info.linkCount == 1, counted.insert(info.id).inserted {
+          let known: UInt64 = byteCounts[item] ?? 0
+          byteCounts[item] = known + min(info.size - min(info.holeByteCount, info.size), limit.usedByteCount - known)
         }
       }
     }
-    return total
+    mixed.formUnion(queue.map(\.item))
+    return byteCounts.filter { owner == nil || !mixed.contains($0.key) }.values.reduce(0) { total, byteCount in
+      total + min(byteCount, limit.usedByteCount - total)
+    }
   }
 }

@@ -48,7 +48,8 @@ struct ListingPage: Sendable {
         "p", ["class": "hint", "id": "space"],
         .text(
           Terminal.escaped(
-            "\(Format.size(limit.usedByteCount))B of \(Format.size(limit.byteCountMax))B used \(scope)")))
+            "\(Format.size(limit.usedByteCount))B of \(Format.size(limit.byteCountMax))B used \(scope), including the trash"
+          )))
     }
   }
 

@@ -20,8 +20,8 @@ struct Df: ClientCommand {
       The first table shows the disk space of the cluster that stores each path. If quotas apply to the paths or to \
       you, a second table shows them; see 'btrpc help quota'.
 
-      Files in the trash count as used. They are deleted automatically when other files need the space, or when you \
-      run 'btrpc trash empty'.
+      Files in the trash count as used. A write that needs the space may delete some of them early, but can fail while \
+      others remain, especially a write from a mount or a pipe. 'btrpc trash empty' deletes those that you may remove.
 
       DETAILS:
       The size of the trash is counted in the background, so it can be some minutes behind.
@@ -99,8 +99,8 @@ struct Df: ClientCommand {
     // Without this, users would remove files and see no difference.
     if hasTrash {
       try CommandOutput.printLine(
-        "Used includes removed files. They are deleted when the space is needed, or with 'btrpc trash empty PATH' "
-          + "by a user who may remove them.")
+        "Used includes the trash, which a write cannot always free. A user who may remove its files can delete them "
+          + "with 'btrpc trash empty PATH'.")
     }
   }
 }
