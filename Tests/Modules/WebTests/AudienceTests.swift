@@ -31,6 +31,30 @@ struct AudienceTests {
     }
   }
 
+  @Test("a full quota points to the trash, and a user's quota also to closed folders")
+  func quotas() {
+    for (key, isForUser) in [("quota_directory", false), ("quota_owner", true)] {
+      let error = BlocktreeError(code: .resourceExhausted, reason: .limitReached, message: "", metadata: [key: "/a"])
+      let texts: [String] = [Web.Audience.localUser, .login].map { $0.sentence(for: error) }
+      #expect(texts[0].contains("btrpc trash") && texts[1].contains("trash on the web page"))
+      #expect(!texts[1].contains("btrpc"))
+      #expect(texts.map { $0.contains("can no longer open still count; ask") } == [isForUser, isForUser])
+    }
+  }
+
+  @Test("a refusal in a shared folder has a cause and a remedy")
+  func shareRefusals() {
+    func text(_ message: String, _ metadata: [String: String] = [:]) -> String {
+      Web.Audience.login.sentence(
+        for: BlocktreeError(code: .failedPrecondition, reason: .shareRefused, message: message, metadata: metadata))
+    }
+    #expect(text("It is shared; copy its files.") == "it is shared; copy its files")
+    for cause in ["NOT_A_PERSON", "MANAGER", "NOT_SHARED", "GRANT", "OF_A_NEWER_NODE"] {
+      let sentence: String = text("No; see 'btrpc x'.", ["cause": cause])
+      #expect(sentence.contains("; ") && !sentence.contains("btrpc"), "\(sentence)")
+    }
+  }
+
   @Test("facts and file names stay")
   func facts() {
     let (path, error) = ("/a; use 'btrpc ls'", BlocktreeError(code: .notFound, reason: .notFound, message: ""))

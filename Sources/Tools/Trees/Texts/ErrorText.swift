@@ -141,7 +141,8 @@ package enum ErrorText {
       "the disk of the process is full, with \(Self.sizeOrPlaceholder(error.metadata["trash_bytes"])) in the trash; 'btrpc trash "
         + "empty' makes room"
     case .noSpace: "the disk of the process is full; make room on it, and try again"
-    case .limitReached where error.exceededSpaceLimit != nil: Self.spaceLimitText(error)
+    case .limitReached where error.exceededSpaceLimit != nil:
+      Self.spaceLimitText(error, trash: "the trash (see 'btrpc trash list')")
     case .limitReached where error.isMoveBetweenSpaceLimits:
       "a directory with more than \(error.metadata["limit"] ?? "4096") files cannot move into or out of a limit on space; "
         + "copy it, and remove the original"
@@ -196,12 +197,17 @@ package enum ErrorText {
     byteCount.flatMap { UInt64($0) }.map { "\(Format.size($0))B" } ?? "something"
   }
 
-  private static func spaceLimitText(_ error: BlocktreeError) -> String {
+  /// Describes a full quota, and how to free space in it.
+  ///
+  /// - Parameter trash: names the trash, and tells the reader where to find it.
+  package static func spaceLimitText(_ error: BlocktreeError, trash: String) -> String {
     let limit = Self.sizeOrPlaceholder(error.metadata["limit"])
     return switch error.exceededSpaceLimit {
     case .owner(let path)?:
-      "the limit of \(limit) for files of \(path) is reached; remove some of them, also from the trash"
-    case .directory(let path)?: "the limit of \(limit) for \(path) is reached; remove files there, also from the trash"
+      "the limit of \(limit) for files of \(path) is reached; remove some of them, also from \(trash). Files in "
+        + "folders that \(path) can no longer open still count; ask a user with access to remove them, or the "
+        + "domain's owner to raise the limit"
+    case .directory(let path)?: "the limit of \(limit) for \(path) is reached; remove files there, also from \(trash)"
     case nil: "a limit on space is reached"
     }
   }

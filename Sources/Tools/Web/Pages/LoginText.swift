@@ -7,9 +7,14 @@ internal import Trust
 /// Words errors and notes for a person who cannot run commands, and does not operate the domain.
 enum LoginText {
   private static let unavailable: String = "the storage does not answer; try again in a moment"
+  private static let delegated: String = "it is stored on machines of its own; ask the server's owner to remove it"
 
   static func text(for error: any Error) -> String {
     self.replacement(for: error) ?? ErrorText.explanation(of: error).fact
+  }
+
+  private static func fact(of error: any Error, remedy: String) -> String {
+    "\(ErrorText.explanation(of: error).fact); \(remedy)"
   }
 
   /// Nil if the facts in the command line's text suit a login.
@@ -23,9 +28,14 @@ enum LoginText {
     case TrashError.nameTaken(let path):
       "\(path): nothing was restored, as the name is taken; rename the current file first"
     case TrashError.parentMissing(let path): "\(path): its parent directory does not exist; restore that first"
+    case TrashError.hidden: self.fact(of: error, remedy: "ask the folder's owner")
+    case TrashError.removedWithDirectory: self.fact(of: error, remedy: "restore that folder")
+    case TrashError.notInTrash, TrashError.unknownID, TrashError.onlyEarlierRemovals:
+      self.fact(of: error, remedy: "open the trash, and choose an item there")
+    case TrashError.cannotExchange: self.fact(of: error, remedy: "ask the server's owner to upgrade it")
     case TrashError.interrupted(let path, let cause):
       "\(path): only a part was restored: \(self.text(for: cause)); restore it again for the rest"
-    case is TreeRemoval.DelegatedDirectory: "it is stored on machines of its own; ask the server's owner to remove it"
+    case is TreeRemoval.DelegatedDirectory: self.delegated
     default: nil
     }
   }
@@ -40,23 +50,35 @@ enum LoginText {
     case .crossGeneration: "the two folders are stored on different machines; copy it instead"
     case .operationReused, .operationTooOld, .sessionUnknown: "the result is unknown; check, and try again if necessary"
     case .peerUnreachable, .parentUnreachable, .notLeader, .redirected, .staleIncarnation: self.unavailable
-    case .noKey, .peerNotTrusted, .profile, .localFile, .delegated: "the server cannot do this; tell its owner"
+    case .limitReached where error.exceededSpaceLimit != nil:
+      ErrorText.spaceLimitText(error, trash: "the trash on the web page")
+    case .limitReached where error.isNameTooLongForTrash:
+      self.fact(of: error, remedy: "shorten the name, or delete the file permanently")
+    case .moreReaders: self.fact(of: error, remedy: "choose another folder, or ask the server's owner")
+    case .noKey: "the storage has no key for this folder; tell the server's owner"
+    case .peerNotTrusted: "the server cannot verify the identity of its storage; tell the server's owner"
+    case .profile, .localFile: "the server cannot use its own files or settings; tell the server's owner"
+    case .delegated: self.delegated
     case .sharingRefused: "the storage is not ready for shared folders; ask the server's owner"
-    case .shareRefused: self.replacement(forShareRefusal: error.metadata)
+    case .shareRefused: self.replacement(forShareRefusal: error)
     case _ where error.metadata["format_level"] != nil: "the storage needs an upgrade for this; ask the server's owner"
     default: self.replacement(forCode: error.code)
     }
   }
 
-  /// Nil for the causes whose message names no command.
-  private static func replacement(forShareRefusal metadata: [String: String]) -> String? {
-    switch metadata["cause"] {
+  /// Nil if the message names no command. It has a cause and a remedy of its own.
+  private static func replacement(forShareRefusal error: BlocktreeError) -> String? {
+    switch error.metadata["cause"] {
     case "CONSENT", "SHARED_FOLDER", "OTHER_NAMES", "UNCHECKED", "SIZE", "ROOT": nil
-    case "NOT_A_PERSON": "the path \(metadata["person"] ?? "") belongs to no known user"
-    case "MANAGER": "a share needs a manager who can write"
-    case "NOT_SHARED": "this is not a shared folder"
+    case "NOT_A_PERSON":
+      "the path \(error.metadata["person"] ?? "") belongs to no known user; check the name, or ask the server's "
+        + "owner to add the user"
+    case "MANAGER": "a share needs a manager who can write; ask the server's owner to choose another manager"
+    case "NOT_SHARED": "this is not a shared folder; its share may have ended, so load the page again"
     case "GRANT": "a grant on a directory has no effect in a shared folder; share the folder instead"
-    default: "a shared folder does not allow this"
+    // This server's own refusals have no cause, and a newer node can have further ones.
+    case _ where !error.message.contains("btrpc"): nil
+    default: "this breaks a rule of shared folders; ask the folder's manager or the server's owner to do it"
     }
   }
 
