@@ -106,7 +106,9 @@ struct WebSite: Sendable {
   func errorPage(_ error: any Error, about path: String?, isNew: Bool = false, _ request: RequestHead) -> Response {
     let sentence = self.audience.sentence(for: error, about: path, isNew: isNew)
     let status = HTTPResponse.Status(PathFailure.cause(of: error))
-    return self.page(request, "This did not work", status: status, self.notice(sentence))
+    return self.page(
+      request, "This did not work", status: status, self.notice(sentence), TrashLink(after: [error])?.paragraph ?? .none
+    )
   }
 
   func notice(_ sentence: String) -> HTML {

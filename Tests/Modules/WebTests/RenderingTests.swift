@@ -100,26 +100,6 @@ struct RenderingTests {
     #expect(source(DomainView(picture).html()).matches(of: /<tr><td><bdi>\/a/).count == 2)
   }
 
-  @Test("Removed files are listed by their original names, latest first, and can be restored", arguments: names)
-  func removed(name: String) throws {
-    func entry(_ number: Int64, _ original: String) -> DirectoryEntry {
-      let time = Timestamp(seconds: number, fraction: 0)
-      let item = TrashItem(name: ".trash-\(number)", originalName: original, removed: time, keptUntil: time)
-      return DirectoryEntry(
-        name: item.name, id: FileID(generation: 1, inode: 7), type: .file, info: info(), trash: item)
-    }
-    let directory = try #require(WebPath(tree: "/d"))
-    let html = source(
-      RemovedFilesTable(directory: directory, entries: [entry(1, "old"), entry(2, name)]).html())
-    #expect(html.contains("<bdi>\(source(.text(Terminal.escaped(name))))</bdi>"))
-    let places = html.matches(of: /name="place" value="([^"]+)"/).map { String($0.1) }
-    #expect(places == ["/d/.trash-2", "/d/.trash-1"])
-    #expect(!html.contains("<script") && !html.contains("<img"))
-    #expect(
-      RetentionTime.text(30 * 86_400) == "30 days" && RetentionTime.text(3_600) == "1 hour"
-        && RetentionTime.text(90) == "90 seconds")
-  }
-
   @Test("The former versions of a file are listed, latest first, and can be restored", arguments: names)
   func versions(name: String) throws {
     func entry(_ number: Int64, _ original: String) -> DirectoryEntry {
@@ -137,24 +117,12 @@ struct RenderingTests {
     #expect(source(VersionsTable(file: file, entries: []).html()).contains("There are no previous versions."))
   }
 
-  @Test("The page says if it does not show all removed files")
-  func manyRemoved() {
-    let time = Timestamp(seconds: 1, fraction: 0)
-    let entries = (0...1_000).map { number in
-      let item = TrashItem(name: ".trash-\(number)", originalName: "\(number)", removed: time, keptUntil: time)
-      return DirectoryEntry(name: item.name, id: FileID(generation: 1, inode: 7), type: .file, trash: item)
-    }
-    func isTruncated(_ entries: [DirectoryEntry]) -> Bool {
-      source(RemovedFilesTable(directory: .root, entries: entries).html()).contains("btrpc trash list")
-    }
-    #expect(isTruncated(entries) && !isTruncated(entries.dropLast()))
-  }
-
   @Test("The page does not say that removed files are deleted if it does not know that")
   func retention() {
     #expect(RetentionTime.sentence(nil) == "It is unknown how long deleted files stay in this trash.")
     #expect(RetentionTime.sentence(0) == "The trash is off here: files are deleted permanently.")
     #expect(RetentionTime.sentence(86_400) == "Deleted files stay in the trash for 1 day.")
+    #expect([30 * 86_400, 3_600, 90].map(RetentionTime.text) == ["30 days", "1 hour", "90 seconds"])
   }
 
   @Test("Certificates that expire soon are marked")

@@ -458,7 +458,7 @@ struct WebCommandTests {
       test "$(btrpc ls \(top)/kept)" = ''
       get "$page/files\(top)/kept/?removed" > removed.html
       grep --quiet '<bdi>other</bdi>' removed.html
-      place=$(grep --only-matching 'value="\(top)/kept/[^"]*-tree"' removed.html | cut --delimiter='"' --fields=2)
+      place=$(grep --only-matching 'value="\(top)/kept/[^"]*-tree"' removed.html | uniq | cut -d '"' -f 2)
       test "$(status --data-urlencode "place=$place" --data name=back $page/do/bring-back)" = 303
       finish
       test "$(btrpc cat \(top)/kept/back/below/file)" = x

@@ -91,7 +91,8 @@ struct WebLoginTests {
     plain 200 -b jar $url/files/; grep -q /files/team/ body
     plain 207 -u carol:$carol -X PROPFIND -H 'Depth: 1' $url/dav/; grep -q /dav/team/ body
     plain 403 -b jar $url/files/own/
-    plain 403 -b jar "$url/files/?removed"; grep -q 'permission denied' body
+    plain 200 -b jar "$url/files/?removed"; grep -q 'nothing that you can restore' body
+    plain 403 -b jar "$url/files/own/?removed"; grep -q 'permission denied' body
     plain 403 -u carol:$carol $url/dav/own/a.svg
     plain 403 -b jar -H "Origin: $url" -T page $url/files/own/b
     plain 200 -b jar -H "Origin: $url" -d place=/carol-private/ $url/do/remove

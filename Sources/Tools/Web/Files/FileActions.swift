@@ -43,6 +43,8 @@ struct FileActions: Sendable {
       return form.contains("sure")
         ? await self.remove(places, isPermanent: form.contains("permanent"))
         : await self.removalConfirmationPage(places)
+    case TrashDeletionDialog.action:
+      return await TrashDeletionDialog(site: self.site, request: self.request).response(deleting: places, form)
     case "keep" where form["days"] == "": return .redirect(to: "/files" + first.encoded + "?removed")
     case "keep":
       guard let days = form["days"].flatMap(UInt32.init), days <= 3_650 else {
@@ -94,11 +96,12 @@ struct FileActions: Sendable {
   // MARK: Long operations
 
   private func move(_ path: WebPath, to newPath: WebPath) async -> Response {
-    await self.beginJob("Moving \(path.text) to \(newPath.text)", then: newPath.parent ?? .root) { _ in
+    await self.beginJob("Moving \(path.text) to \(newPath.text)", then: newPath.parent ?? .root) { progress in
       do {
         let moved: FileInfo = try await self.site.changes.move(path, to: newPath, .refuse).info
         return moved.privateFolderNote.map { .doneWithNotes(self.site.audience.notes([$0])) } ?? .done
       } catch {
+        progress.add(failure: error)
         return .failed(self.site.audience.sentence(for: error, about: newPath.text, isNew: true))
       }
     }
@@ -118,6 +121,7 @@ struct FileActions: Sendable {
         guard report.failures.isEmpty else { return .failed(notes.joined(separator: ". ")) }
         return notes.isEmpty ? .done : .doneWithNotes(notes)
       } catch {
+        progress.add(failure: error)
         return .failed(self.site.audience.sentence(for: error, about: path.text, isNew: false))
       }
     }
@@ -168,21 +172,27 @@ struct FileActions: Sendable {
   }
 
   /// Starts an operation that may take long. If it does, the next page shows its progress.
+  ///
+  /// - Parameter page: the query of the page of `next` to return to, if there is no progress or note to show.
   func beginJob(
-    _ title: String, then next: WebPath, _ body: @escaping @Sendable (Jobs.Progress) async -> Jobs.Job.State
+    _ title: String, then next: WebPath, page: String? = nil,
+    _ body: @escaping @Sendable (Jobs.Progress) async -> Jobs.Job.State
   ) async -> Response {
     guard let job = await self.site.jobs.begin(title, body) else {
       return self.noticePage(.serviceUnavailable, "Too many tasks are running; try again when one of them has ended.")
     }
     switch job.state {
     case .running: break
-    case .done: self.site.jobs.forget(job.id)
+    case .done:
+      self.site.jobs.forget(job.id)
+      if let page { return .redirect(to: "/files\(next.encoded)?\(page)") }
     // The next page shows the notes until the user dismisses them.
     case .doneWithNotes: break
     case .failed(let sentence):
       self.site.jobs.forget(job.id)
       let title: String = job.progress.count > 0 ? "Only a part was done" : "This did not work"
-      return self.site.page(self.request, title, status: .conflict, self.site.notice(sentence))
+      let trash: HTML = TrashLink(after: job.progress.failures.first)?.paragraph ?? .none
+      return self.site.page(self.request, title, status: .conflict, self.site.notice(sentence), trash)
     }
     return .redirect(to: "/files" + next.encoded)
   }

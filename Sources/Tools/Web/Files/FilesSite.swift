@@ -53,6 +53,9 @@ struct FilesSite: Sendable {
       }
       return await FilePage(site: self.site, path: path, info: info).response(request)
     } catch {
+      if request.query.contains(TrashLink.queryMark), LookupFailure(error) != .unknown {
+        return .redirect(to: TrashLink.everywhere)
+      }
       return await StartPage(site: self.site).response(inPlaceOf: path, after: error, request)
     }
   }

@@ -19,7 +19,10 @@ struct JobList: Sendable {
         case .running: .all(HTML("progress", [:]), .text(" \(job.progress.text)"))
         case .done: "done"
         case .doneWithNotes(let notes): .text(Terminal.escaped((["done"] + notes).joined(separator: ". ")))
-        case .failed(let sentence): HTML("span", ["class": "failed"], .text(Terminal.escaped(sentence)))
+        case .failed(let sentence):
+          .all(
+            HTML("span", ["class": "failed"], .text(Terminal.escaped(sentence))),
+            TrashLink(after: job.progress.failures.first)?.html ?? .none)
         }
       let forget = HTML.form(
         "forget", [self.returnPath], HTML("input", ["type": "hidden", "name": "job", "value": "\(job.id)"]),

@@ -26,6 +26,8 @@ struct VersionsPage: Sendable {
 
 /// The table of ``VersionsPage``.
 package struct VersionsTable: Sendable {
+  static let restoreHint: String = "When you restore a version, the current file becomes a previous version."
+
   private let file: WebPath
   private let versions: [(DirectoryEntry, TrashItem)]
   private let isReadOnly: Bool
@@ -54,7 +56,7 @@ package struct VersionsTable: Sendable {
       HTML(
         "table", ["class": "removed"], HTML("thead", [:], HTML("tr", [:], .all(heads), HTML("td", [:]))),
         HTML("tbody", [:], .all(rows))),
-      HTML("p", ["class": "hint"], "When you restore a version, the current file becomes a previous version."))
+      .hint(Self.restoreHint))
   }
 
   private func restoreForm(_ item: TrashItem) -> HTML {

@@ -39,7 +39,9 @@ struct UploadSite: Sendable {
       let sentence: String =
         (error as? UploadFailure)?.sentence
         ?? self.site.audience.sentence(for: error, about: self.path.text, isNew: true)
-      return .plain(UploadFailure.status(of: error), sentence)
+      var response: Response = .plain(UploadFailure.status(of: error), sentence)
+      TrashLink(after: [error])?.add(to: &response)
+      return response
     }
   }
 

@@ -13,10 +13,12 @@ class UploadError extends Error {
   /**
    * @param {number} status 0 if the server has not answered.
    * @param {string} message
+   * @param {string | null} [trash] For a full quota: the address of its trash.
    */
-  constructor(status, message) {
+  constructor(status, message, trash = null) {
     super(message);
     this.status = status;
+    this.trash = trash;
   }
 
   /**
@@ -103,7 +105,8 @@ class UploadClient {
     const type = request.getResponseHeader("Content-Type") ?? "";
     if (status === 200 && type.startsWith("application/json")) return JSON.parse(responseText);
     if (status < 400) throw new UploadError(0, "The server does not answer.");
-    if (type.startsWith("text/plain")) throw new UploadError(status, responseText.trim());
+    const trash = request.getResponseHeader("Blocktree-Trash");
+    if (type.startsWith("text/plain")) throw new UploadError(status, responseText.trim(), trash);
     if (status === 403) throw new UploadError(status, "You are not logged in. Log in on another tab, and try again.");
     throw new UploadError(status, `The server answered with status ${status}.`);
   }

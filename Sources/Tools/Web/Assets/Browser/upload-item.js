@@ -53,6 +53,11 @@ class UploadItem {
   /** @type {UploadTransfer | undefined} */
   transfer;
   failure = "";
+  /**
+   * The address of the trash, if the failure is a full quota.
+   * @type {string | null}
+   */
+  trash = null;
   /** Whether an earlier file of the batch has the same path. Phones give many photos one name. */
   #isRepeated;
   /** Whether another file has taken the name during the upload. "Replace" for all does not cover that file. */

@@ -40,6 +40,8 @@ class UploadPanel {
     this.#show("failed", [...queue.failed].slice(0, UploadPanel.#failedShownMax), (item) => [
       UploadPanel.#button("Dismiss", "dismiss", () => queue.cancel([item])),
       make("p", item.failure),
+      // Another tab keeps this queue, so that the user can try again.
+      ...(item.trash ? [make("a", "Open the trash", { class: "button", href: item.trash, target: "_blank" })] : []),
     ]);
     this.#show("running", [...queue.running], (item) => [
       make("progress", "", { max: item.size || 1, "aria-label": item.label }),

@@ -167,6 +167,7 @@ class UploadQueue extends EventTarget {
    */
   #fail(item, error) {
     item.failure = error instanceof Error ? error.message : String(error);
+    item.trash = error instanceof UploadError ? error.trash : null;
     this.failed.add(item);
   }
 }
