@@ -602,6 +602,16 @@ struct DiagnosisTests {
       [(.info, "btrpc has release 1.0.0, but the processes have an earlier one")])
   }
 
+  @Test("A handover that waits names the space that it needs")
+  func handover() {
+    var task = BackgroundTask(
+      id: "1", kind: .handover, path: "/a", file: FileID(generation: 1, inode: 2), started: Self.now, state: .finished,
+      problem: "/bob pays")
+    (task.bytesDone, task.bytesTotal) = (1 << 20, 3 << 20)
+    let lines: [String] = Self.diagnosis(Self.members()) { $0.tasks = [task] }.lines
+    #expect(lines.contains { $0.contains("/bob pays") } && lines.contains { $0.contains("has 2.0MB free") })
+  }
+
   @Test("Background tasks that are stuck or incomplete are listed")
   func tasks() {
     func task(_ state: BackgroundTask.State, _ problem: String?, kind: BackgroundTask.Kind = .rekey, age: Int64 = 0)

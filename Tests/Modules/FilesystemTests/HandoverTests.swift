@@ -3,6 +3,7 @@
 import Inodes
 import SectorStore
 import Sectors
+import Synchronization
 import TestClusters
 import TestDomains
 import TestSupport
@@ -22,10 +23,17 @@ extension Person {
     return self.filesystem.tasks.all.filter { $0.record.kind == .handover }.map(\.figures.problem)
   }
 
+  /// Whether the schedule begins another task, which would walk a folder.
+  fileprivate func beginsHandover() async -> Bool {
+    await self.filesystem.parts.tasks.loadHandovers()
+    await self.filesystem.parts.tasks.handovers.addDueSiteTasks(to: self.filesystem.tasks, in: self.filesystem)
+    return self.filesystem.tasks.hasUnfinishedTasks
+  }
+
   /// Sets this person's quota, and returns the sectors in use.
   @discardableResult
-  fileprivate func limit(to sectorCount: UInt64) async throws -> UInt64? {
-    let (member, owner) = try (#require(self.filesystem.member), #require(self.request.caller.path))
+  fileprivate func limit(to sectorCount: UInt64, in site: SectorCluster? = nil) async throws -> UInt64? {
+    let (member, owner) = try (#require(site ?? self.filesystem.member), #require(self.request.caller.path))
     try await member.quotas.setQuota(ofOwner: owner, limit: sectorCount * 4_096)
     while member.store.hasUncountedQuotas { try await member.quotas.countNextInodesForQuotas() }
     return try await member.quotas.all().first { $0.path == owner.bytes }.map { $0.used / 4_096 }
@@ -70,12 +78,7 @@ struct HandoverTests: TeamSuite {
   @Test("The leader above a storage-only site hands its folders over, also after a restart", arguments: [false, true])
   func storageOnlySite(restarts: Bool) async throws {
     try await DelegatedSite.with(services: [.sector]) { site in
-      for cluster in [site.root, site.site] { try await cluster.formatLevels.raiseAsOnlyMember(to: .shares) }
-      for name in ["/ann", "/bob"] { try await site.rootFilesystem.add(site.domain.principal(.user, name)) }
-      let (ann, bob) = (Person("/ann", site.rootFilesystem), Person("/bob", site.rootFilesystem))
-      try await Person("/owner", site.rootFilesystem).mkdir("/site/p")
-      try await ann.mkdir("/site/p/team")
-      try await ann.share("/site/p/team", "/bob")
+      let (ann, bob) = try await Self.team(at: site)
       try await bob.save("/site/p/team/f", 1)
       try await ann.change("/site/p/team", .end)
       let leader = restarts ? try await site.anotherRootFilesystem() : site.rootFilesystem
@@ -108,23 +111,59 @@ struct HandoverTests: TeamSuite {
     }
   }
 
-  @Test("The task stops at the mover's quota, and continues when there is space")
+  @Test("The task takes nothing, and walks no more, until all files fit the mover's quota")
   func quota() async throws {
     try await self.with { ann, bob, _, _ in
-      for number in 0..<5 { try await bob.save("/p/team/\(number)", 1) }
-      // Her trash stays, and takes one of the three sectors.
+      try await bob.mkdir("/p/team/d")
+      // With the directory and the version, Bob has six sectors.
+      for number in 0..<3 { try await bob.save("/p/team/d/\(number)", 1) }
+      try await bob.save("/p/team/d/f", 1, 2)
+      // Her trash stays, and takes one sector.
       try await ann.save("/p/old", 1)
       try await ann.remove("/p/old")
-      try await ann.limit(to: 3)
-      try await ann.change("/p/team", .end)
-      #expect(await ann.handOver().map { $0.contains("the quota of /ann is full") } == [true])
-      await ann.filesystem.parts.tasks.loadHandovers()
-      #expect(!ann.filesystem.tasks.hasUnfinishedTasks)
-      #expect(try await bob.limit(to: 100) == 4)
-      #expect(try await ann.kept(in: "/p").keys.contains(1))
-      #expect(try await ann.limit(to: 100) == 3)
+      try await ann.move("/p/team/d", "/p/d")
+      #expect(try await ann.limit(to: 4) == 2)
+      #expect(await ann.handOver() == [Self.problem])
+      #expect(ann.filesystem.tasks.all.last?.figures.bytesTotal == 6 * 4_096)
+      for limit: UInt64 in 4...7 {
+        #expect(try await ann.limit(to: limit) == 2)
+        #expect(await !ann.beginsHandover())
+      }
+      #expect(try await bob.limit(to: 100) == 6)
+      try await ann.limit(to: 8)
       #expect(await ann.handOver() == [""])
       #expect(try await bob.limit(to: 100) == 0)
+      #expect(try await ann.kept(in: "/p").keys.contains(1))
+    }
+  }
+
+  @Test("A folder at a storage-only site waits for the mover's quota there")
+  func quotaAtSite() async throws {
+    try await DelegatedSite.with(services: [.sector]) { site in
+      let (ann, bob) = try await Self.team(at: site)
+      for name in ["f", "g"] { try await bob.save("/site/p/team/\(name)", 1) }
+      try await ann.limit(to: 2, in: site.site)
+      try await ann.change("/site/p/team", .end)
+      #expect(await ann.beginsHandover())
+      #expect(await ann.handOver() == [Self.problem])
+      #expect(await !ann.beginsHandover())
+      #expect(try await ann.limit(to: 3, in: site.site) == 1)
+      #expect(await ann.beginsHandover())
+      #expect(await ann.handOver() == [""])
+      #expect(try await bob.limit(to: 100, in: site.site) == 0)
+    }
+  }
+
+  @Test("The task pauses if space runs out after it has begun, and counts the rest")
+  func pause() async throws {
+    try await self.with { ann, bob, _, domain in
+      for number in 0..<40 { try await bob.save("/p/team/\(number)", 1) }
+      try await ann.limit(to: 41)
+      let (folder, gate) = (try await ann.change("/p/team", .end).info.fileID, Gate())
+      gate.beforeAnswer.withLock { $0 = { _ = try? await ann.limit(to: 38) } }
+      let cost = try await Self.run(folder, in: self.gateway(to: ann.filesystem, gate, domain))
+      #expect(try await bob.limit(to: 100) == 8)
+      #expect([7, 8].map { cost?.isCovered(by: $0 * 4_096) } == [false, true])
     }
   }
 
@@ -178,7 +217,7 @@ struct HandoverTests: TeamSuite {
         }
         let service = try await self.gateway(to: ann.filesystem, gate, domain)
         gate.interrupt(after: random.number(0...35), interrupt)
-        try? await Self.run(ann.attributes(top).fileID, in: service)
+        _ = try? await Self.run(ann.attributes(top).fileID, in: service)
         if gate.endInterruption() { interruptedCount += 1 } else { await interrupt() }
         #expect(await ann.handOver().allSatisfy { $0.isEmpty }, "\(Seeds.again(seed))")
         for await former in owners {
@@ -194,8 +233,22 @@ struct HandoverTests: TeamSuite {
     }
   }
 
-  private static func run(_ folder: FileID, in service: Filesystem) async throws {
-    _ = try await Handover.run(
-      folder, TaskProgress(.init(kind: .handover, path: .root, file: folder, started: 0)), in: service)
+  private static let problem: String = "the files do not fit the quota of /ann, so they still count for /bob"
+
+  /// Ann shares `/site/p/team` with Bob.
+  private static func team(at site: DelegatedSite) async throws -> (ann: Person, bob: Person) {
+    for cluster in [site.root, site.site] { try await cluster.formatLevels.raiseAsOnlyMember(to: .shares) }
+    for name in ["/ann", "/bob"] { try await site.rootFilesystem.add(site.domain.principal(.user, name)) }
+    let ann: Person = Person("/ann", site.rootFilesystem)
+    try await Person("/owner", site.rootFilesystem).mkdir("/site/p")
+    try await ann.mkdir("/site/p/team")
+    try await ann.share("/site/p/team", "/bob")
+    return (ann, Person("/bob", site.rootFilesystem))
+  }
+
+  @discardableResult
+  private static func run(_ folder: FileID, in service: Filesystem) async throws -> HandoverCost? {
+    try await Handover.run(
+      folder, TaskProgress(.init(kind: .handover, path: .root, file: folder, started: 0)), in: service)?.cost
   }
 }

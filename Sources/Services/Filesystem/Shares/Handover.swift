@@ -9,6 +9,9 @@ internal import Trust
 ///
 /// The commit that takes the files out of their share sets `Share.isHandingOver`, and the task clears it, so no crash
 /// loses the task. Each commit requires that its files are still in that share, where owners give no access.
+///
+/// Under a quota, a first pass only counts the files. A part of them would fill the manager's quota, and stay there
+/// if the move is undone.
 struct Handover {
   /// Keeps a commit below its size limit, even if all records have the largest size.
   private static let filesPerCommitMax: Int = 32
@@ -21,20 +24,33 @@ struct Handover {
   /// Whether another pass must follow. A file can be moved to a directory that this pass has visited.
   private var mayHaveMissedFiles: Bool = false
   private let start: Int64
+  /// Set in a pass that changes nothing, and only counts.
+  private var cost: HandoverCost?
 
-  /// - Returns: why the task has stopped early, for the user; empty if it has not. The folder stays marked then.
+  /// - Returns: nil if the task is complete. Otherwise the folder stays marked, and the task waits for this space.
   static func run(_ folder: FileID, _ progress: TaskProgress, in core: Filesystem) async throws(FilesystemError)
-    -> String
+    -> (cost: HandoverCost, manager: TreePath)?
   {
     var passCount: Int = 0
-    while let marked = try await core.newestRecord(folder)?.attributes.part, let share = marked.share,
-      share.isHandingOver
+    // Files that enter from another share change the version of the folder's attributes.
+    var fittingVersion: Version?
+    var isRefused: Bool = false
+    while let record = try await core.newestRecord(folder), case let marked = record.attributes.part,
+      let share = marked.share, share.isHandingOver
     {
       passCount += 1
       guard passCount <= 2 * Self.passesMax, let top = try await core.locateInode(folder)?.state else {
         throw .contended
       }
       var pass: Handover = Handover(core: core, progress: progress, folder: folder, share: share)
+      if isRefused || fittingVersion != marked.version {
+        let cost: HandoverCost = try await pass.cost(from: top, record)
+        if isRefused || cost.byteCount > cost.freeByteCount {
+          progress.addTotal(inodes: cost.fileCount, bytes: cost.byteCount)
+          return (cost, share.manager)
+        }
+        fittingVersion = marked.version
+      }
       do throws(FilesystemError) {
         try await pass.walk(from: top)
         // A folder that is in constant use must not keep the task running.
@@ -42,14 +58,28 @@ struct Handover {
         if try await pass.finish(unlessChangedSince: marked.version) { break }
       } catch {
         guard case .sector(.quotaExceeded) = error else { throw error }
-        return "the quota of \(share.manager) is full, so some files still count for their previous owners"
+        isRefused = true
       }
     }
-    return ""
+    return nil
   }
 
   private init(core: Filesystem, progress: TaskProgress, folder: FileID, share: Share) {
     (self.core, self.progress, self.folder, self.share, self.start) = (core, progress, folder, share, core.now())
+  }
+
+  /// Without a quota, the result is empty, and costs no walk.
+  private func cost(from top: InodeState, _ record: InodeRecord) async throws(FilesystemError) -> HandoverCost {
+    let free: UInt64 = try await HandoverCost.freeByteCount(of: self.share.manager, at: self.folder, in: self.core)
+    var cost: HandoverCost = HandoverCost(freeByteCount: free)
+    if free == .max { return cost }
+    if Self.isPlain(record.attributes.part), record.attributes.part.rules.owner != self.share.manager {
+      cost.add(record)
+    }
+    var pass: Handover = self
+    pass.cost = cost
+    try await pass.walk(from: top)
+    return pass.cost ?? cost
   }
 
   private mutating func walk(from top: InodeState) async throws(FilesystemError) {
@@ -64,7 +94,7 @@ struct Handover {
           // Heartbeats share this thread.
           await Task.yield()
           let names: [PathComponent] = entries[first...].prefix(Self.filesPerCommitMax).map(\.name)
-          for entry in try await self.takeAsManyAsFit(names, in: directory) {
+          for entry in try await self.take(names, in: directory) {
             waiting.append(try await self.core.state(of: entry))
           }
         }
@@ -73,7 +103,7 @@ struct Handover {
   }
 
   /// - Returns: the directories to enter next.
-  private mutating func takeAsManyAsFit(
+  private mutating func take(
     _ names: [PathComponent], in directory: InodeState
   ) async throws(FilesystemError) -> [DirectoryEntry] {
     do throws(FilesystemError) {
@@ -81,11 +111,8 @@ struct Handover {
         try await self.attemptToTake(names, in: directory)
       }
     } catch {
-      if case .notFound = error { return [] }
-      guard case .sector(.quotaExceeded) = error, names.count > 1 else { throw error }
-      var directories: [DirectoryEntry] = []
-      for name in names { directories += try await self.takeAsManyAsFit([name], in: directory) }
-      return directories
+      guard case .notFound = error else { throw error }
+      return []
     }
   }
 
@@ -98,6 +125,7 @@ struct Handover {
     guard try await self.requireInShare(directory.fileID, &edit) else { return [] }
     var directories: [DirectoryEntry] = []
     var (count, byteCount): (Int, UInt64) = (0, 0)
+    var cost: HandoverCost? = self.cost
     for name in names {
       guard var entry = try await edit.entry(name, in: directory) else {
         self.mayHaveMissedFiles = true
@@ -110,6 +138,10 @@ struct Handover {
       guard let record = try await self.recordIfIncluded(entry, in: directory, &edit) else { continue }
       if entry.type == .directory { directories.append(entry) }
       guard record.attributes.part.rules.owner != self.share.manager else { continue }
+      if cost != nil {
+        cost?.add(record)
+        continue
+      }
       // The commit signs these attributes anew.
       try await self.core.verify(record)
       let wasCompromised: Bool = entry.isMarkedCompromised
@@ -119,6 +151,7 @@ struct Handover {
     }
     if count > 0, try await self.core.commit(&edit) == nil { return nil }
     self.progress.addCompleted(inodes: count, bytes: byteCount)
+    self.cost = cost
     return directories
   }
 

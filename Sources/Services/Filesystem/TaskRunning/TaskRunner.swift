@@ -101,8 +101,15 @@ package struct TaskRunner: Sendable {
     return switch record.kind {
     case .rekey: try await self.keys.rekey(record, progress)
     case .drain: try await self.performDrainTask(record, progress)
-    case .handover: try await Handover.run(record.file, progress, in: self.core)
+    case .handover: try await self.performHandover(progress)
     }
+  }
+
+  /// - Returns: why the handover waits; empty if it is complete.
+  private func performHandover(_ progress: TaskProgress) async throws(FilesystemError) -> String {
+    guard let (cost, manager) = try await Handover.run(progress.record.file, progress, in: self.core) else { return "" }
+    self.tasks.handovers.postpone(progress, until: cost)
+    return cost.problem(manager: manager)
   }
 
   /// - Returns: a message for people about files that could not be moved completely; empty if there are none.

@@ -1,25 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-internal import SectorStore
 internal import Sectors
 private import Synchronization
 internal import Trust
 
 /// Begins a task for each folder that is marked for a handover, on the leader.
 ///
-/// A task that meets the manager's quota ends, but leaves the mark. Another one begins when it may get further.
+/// A task whose files do not fit the manager's quota ends, but leaves the mark. Another one begins when they may fit.
 final class HandoverSchedule: Sendable {
   private struct Attempt: Sendable {
     let task: TaskProgress
     /// The version of the folder's attributes.
     let version: Version
-    /// The least free space in the manager's quota since the task began.
-    var freeByteCount: UInt64
+    /// The space that the task has ended without.
+    var cost: HandoverCost?
     let start: ContinuousClock.Instant = .now
   }
 
-  /// Files that the manager moves to the trash make room without freeing any space, so time counts, too.
+  /// The folder can also shrink, which only another walk shows.
   private static let pauseMax: Duration = .seconds(600)
 
   let sites: SiteHandovers = SiteHandovers()
@@ -46,32 +45,34 @@ final class HandoverSchedule: Sendable {
     }
   }
 
+  /// Notes the space that a running task lacks, so that the next one begins only when that much is free.
+  func postpone(_ task: TaskProgress, until cost: HandoverCost) {
+    let folder: FileID = task.record.file
+    self.attempts.withLock { if $0[folder]?.task === task { $0[folder]?.cost = cost } }
+  }
+
   private func addTaskIfDue(for folder: FileID, to table: TaskTable, in core: Filesystem) async throws {
     let volume: any Volume = try await core.volumes.volume(of: folder)
     guard let record = try await volume.possiblyStaleRecord(folder), let share = record.attributes.part.share,
       share.isHandingOver, let parent = record.links.part.parents.first
     else { return self.sites.remove(folder) }
     let version: Version = record.attributes.part.version
-    let space: UsableSpace? = try await volume.space(below: folder, owners: [share.manager], for: core.identity)
-    let free: UInt64 =
-      space?.limits.first(where: \.quota.isForOwner).map { $0.quota.limit - min($0.usedByteCount, $0.quota.limit) }
-      ?? .max
-    func isDue(_ attempts: inout [FileID: Attempt]) -> Bool {
+    let free: UInt64 = try await HandoverCost.freeByteCount(of: share.manager, at: folder, in: core)
+    func isDue(_ attempts: [FileID: Attempt]) -> Bool {
       guard let last = attempts[folder] else { return true }
-      attempts[folder]?.freeByteCount = min(free, last.freeByteCount)
       if table.unfinishedTasks.contains(where: { $0 === last.task }) { return false }
       // A node that stops leading drops its tasks unfinished.
-      return last.task.figures.state != .finished || last.version != version || free > last.freeByteCount
+      return last.task.figures.state != .finished || last.version != version || last.cost?.isCovered(by: free) == true
         || .now - last.start > Self.pauseMax
     }
-    guard self.attempts.withLock({ isDue(&$0) }), let path = try await core.currentPathBelowHome(of: folder, in: parent)
+    guard self.attempts.withLock({ isDue($0) }), let path = try await core.currentPathBelowHome(of: folder, in: parent)
     else { return }
     let task: TaskRecord = TaskRecord(
       kind: .handover, path: path, file: folder, started: core.now(), taskOwner: TaskQuotaOwner(share.manager))
     self.attempts.withLock { attempts in
-      guard isDue(&attempts), table.reserve(task, .share) else { return }
+      guard isDue(attempts), table.reserve(task, .share) else { return }
       if let last = attempts[folder] { table.forget(last.task) }
-      attempts[folder] = Attempt(task: table.note(task), version: version, freeByteCount: free)
+      attempts[folder] = Attempt(task: table.note(task), version: version)
     }
   }
 }

@@ -264,8 +264,11 @@ extension Diagnosis {
           "it continues when the problem is fixed",
           "btrpc tasks \(path)")
       case (.finished, let problem?) where task.kind == .handover:
+        // Earlier releases do not count the remaining files.
+        let space: String =
+          task.bytesTotal > task.bytesDone ? "\(Format.size(task.bytesTotal - task.bytesDone))B free" : "space"
         return Finding(
-          .info, [task.path], "\(what) is incomplete: \(problem)", "it continues when that quota has space",
+          .info, [task.path], "\(what) is incomplete: \(problem)", "it continues when that quota has \(space)",
           "btrpc quota list")
       case (.finished, let problem?):
         let again =
