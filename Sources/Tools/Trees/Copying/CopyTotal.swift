@@ -21,7 +21,7 @@ package struct CopyTotal: Equatable, Sendable {
 
   // MARK: Local trees
 
-  private typealias LocalItem = (path: String, depth: Int, description: LocalFile.Description)
+  typealias LocalItem = (path: String, depth: Int, description: LocalFile.Description)
 
   /// Counts the files that an ``UploadCopy`` of these paths visits. Leaves out files that cannot be examined.
   ///
@@ -54,7 +54,8 @@ package struct CopyTotal: Equatable, Sendable {
     return total
   }
 
-  private static func describe(_ paths: [String], depth: Int, _ exclusions: Exclusions) async throws -> [LocalItem] {
+  /// Leaves out the files that are excluded, or cannot be examined.
+  static func describe(_ paths: [String], depth: Int, _ exclusions: Exclusions) async throws -> [LocalItem] {
     try await LocalFile.onThread {
       paths.compactMap { path -> LocalItem? in
         func isExcluded(asDirectory: Bool) -> Bool {

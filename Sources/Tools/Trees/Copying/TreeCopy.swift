@@ -6,7 +6,7 @@ internal import Trust
 /// Copies files and trees within the domain. One task walks the trees, and several others copy files.
 ///
 /// The copies belong to the caller, and are never more open than the originals; see `EntryCopier`, `CopiedShares`
-/// and `ShareBoundary`. If a file fails, the copy reports it and continues.
+/// and `ShareBoundary`. If a file fails, the copy reports it and continues. ``CopyQuotas`` can refuse it as a whole.
 package struct TreeCopy: Sendable {
   package enum Event: Sendable {
     case transferred(byteCount: UInt64)
@@ -87,6 +87,7 @@ package struct TreeCopy: Sendable {
               "\(item.source): this was not copied, as it would overwrite \(item.destination), which was just written"))
         }
       }
+      do { try await self.requireSpace(for: tops) } catch { return try self.fail(error) }
       try await self.walk(tops, &directories, &jobs, &group)
       try await jobs.waitForAll(in: &group)
     }
@@ -102,6 +103,15 @@ package struct TreeCopy: Sendable {
         copy.report(.copied(directory.item.destination, info))
       }
     }
+  }
+
+  /// The node itself refuses a single file that cannot fit.
+  private func requireSpace(for tops: [Item]) async throws {
+    guard let first = tops.first(where: \.isDirectory)?.destination else { return }
+    let conflicts: CopyQuotas.Conflicts =
+      !self.mergesDirectories ? .avoid : self.replacesFiles ? .replace : .replaceOrSkip
+    try await CopyQuotas(at: [tops.count == 1 ? first : nil, first.parent], self.client)?.requireSpace(
+      for: tops.map { ($0.source, $0.destination) }, conflicts: conflicts)
   }
 
   private func walk(

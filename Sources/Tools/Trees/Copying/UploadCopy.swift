@@ -119,6 +119,19 @@ package struct UploadCopy: Sendable {
       isMounted: self.isMounted, replacesByName: { self.replacesByName($0) })
   }
 
+  /// Throws the error of a quota that the total of a recursive copy cannot fit.
+  package func requireSpace(for pairs: [Pair], in quotas: CopyQuotas) async throws {
+    var sources: [(source: CopySource, destination: RemotePath)] = []
+    for pair in pairs {
+      let source: CopySource? = try await CopySource.local(
+        pair.local, exclusions: self.selection.exclusions, isMounted: self.isMounted)
+      if let source { sources.append((source, pair.remote)) }
+    }
+    // The node itself refuses a single file that cannot fit.
+    guard sources.count > 1 || sources.first?.source.entries != nil else { return }
+    try await quotas.requireSpace(for: sources, conflicts: self.selection.skipsUnchanged ? .replaceOrSkip : .replace)
+  }
+
   /// Copies the local path of each pair to its path in the domain.
   package func run(_ pairs: [Pair]) async throws {
     var copy: UploadCopy = self

@@ -119,6 +119,7 @@ struct Put: ClientCommand {
       results.add(local: "-", remote: destination.text, info)
     } else if try await !self.copyIfSmall(sources, to: destination, client, results) {
       async let _ = self.prepareWrite(of: sources[0], to: destination, client)
+      async let quotas: CopyQuotas? = self.quotas(for: sources, at: destination, client)
       let intoDirectory = try await self.isDirectory(destination, sources, client)
       let progress = try await self.progress(sources)
       defer { progress.finish() }
@@ -140,6 +141,7 @@ struct Put: ClientCommand {
       }
       let copiesTree: Bool = self.recursive && !selection.isDryRun
       if copiesTree {
+        if let quotas = await quotas { try await copy.requireSpace(for: pairs, in: quotas) }
         try await progress.copyingTree(maySkipFiles: selection.skipsUnchanged) { [isMounted = copy.isMounted] in
           try await CopyTotal.ofLocalTrees(sources, exclusions: selection.exclusions, isMounted: isMounted)
         } copy: {
@@ -163,6 +165,13 @@ struct Put: ClientCommand {
       let upload = await SmallUpload(reading: sources[0])
     else { return false }
     return try await upload.run(to: destination, client, results)
+  }
+
+  /// Finds the quotas for a recursive copy, while the destination is examined.
+  private func quotas(for sources: [String], at destination: RemotePath, _ client: Client) async -> CopyQuotas? {
+    guard self.recursive, !self.selecting.dryRun else { return nil }
+    let name: String? = sources.count == 1 ? LocalPath.name(of: sources[0]) : nil
+    return await CopyQuotas(at: [name.map(destination.appending), destination, destination.parent], client)
   }
 
   /// Opens the session for the first write, while the destination is examined. An update may need none.

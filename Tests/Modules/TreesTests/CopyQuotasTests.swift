@@ -1,0 +1,96 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import DaemonClusters
+import EmbeddedClusters
+import TestSupport
+import Testing
+
+@Suite("Tree copies into a quota", .timeLimit(.minutes(5)))
+struct CopyQuotasTests {
+  /// `/q` keeps its trash, and `/t` has 600 KiB like the local `t`. `refused` expects that a copy does not begin.
+  private static let preparation: String = """
+    btrpc cluster raise-format
+    btrpc mkdir /q; btrpc trash keep /q 1d
+    mkdir -p t/sub; head -c 102400 /dev/urandom > part; cat part part part part part > large
+    for name in 1 2 3 sub/4 sub/5 sub/6; do cp part t/$name; done
+    btrpc put -r t /
+    refused() { fails_with 'nothing was copied.*the limit of' btrpc "$@"; }
+    """
+
+  private func run(_ script: String, site services: [String] = []) async throws {
+    try await EmbeddedCluster.with { cluster in
+      let scratch: Scratch = try Scratch()
+      defer { withExtendedLifetime(scratch) {} }
+      let shell: Shell = Shell(directory: scratch.path, profile: cluster.profileDirectory)
+      if !services.isEmpty {
+        try await shell.succeed("btrpc cluster raise-format; btrpc mkdir /site")
+        try await cluster.add(to: "/site", services: services)
+      }
+      try await shell.succeed(Self.preparation + "\n" + script)
+    }
+  }
+
+  @Test("A copy that cannot fit beside the present files spares the trash, and one that can displaces it")
+  func total() async throws {
+    try await self.run(
+      """
+      btrpc mkdir /q/other /q/in; btrpc put large /q/other/live; btrpc put large /q/old; btrpc rm /q/old
+      btrpc quota set /q 1M; btrpc mv /q /r
+      refused cp -r /t /r/in; refused put -r t /r/in; refused cp -r /t/. /r; refused put -r t/* /r/in
+      btrpc ls /r/in | diff /dev/null -; btrpc trash list /r | grep /r/old
+      btrpc rm /r/other/live
+      btrpc cp -r /t /r/in; btrpc cat /r/in/t/sub/6 | cmp - part
+      """)
+  }
+
+  @Test("Replaced, skipped and excluded files, holes and hard links do not count against a copy")
+  func favours() async throws {
+    try await self.run(
+      """
+      btrpc quota set /q 1M
+      btrpc put -r t /q; btrpc put -r t /q; btrpc cp -r /t /q; btrpc put -r --update t /q
+      cat large large large > t/1; touch -d 2001-01-01 t/1
+      refused put -r t /q
+      btrpc put -r --keep-newer t /q; btrpc put -r --exclude 1 t /q
+      mkdir u; truncate -s 1G u/sparse; cp part u/0; for name in {1..9}; do ln u/0 u/$name; done
+      btrpc put -r u /q
+      refused cp -r /q/u /q/separate
+      btrpc rm --permanent /q/u/{1..9}; btrpc cp -r /q/u /q/separate
+      """)
+  }
+
+  @Test("A user's quota counts that user's files in other folders, and not those of other users")
+  func owner() async throws {
+    try await self.run(
+      """
+      btrpc user add /ann --create-profile ann; btrpc mkdir /team; btrpc share add /q /ann; btrpc share add /team /ann
+      btrpc quota set --owner /ann 1M; btrpc put large /q/foreign
+      btrpc --profile ann put large /team/own
+      refused --profile ann put -r t /q
+      btrpc --profile ann put large /q/old; btrpc rm /q/old; btrpc rm --permanent /team/own
+      btrpc --profile ann put -r t /q
+      """)
+  }
+
+  @Test("A move between clusters that cannot fit spares the trash, and a site's files do not count above it")
+  func move() async throws {
+    try await self.run(
+      """
+      btrpc put large /q/old; btrpc rm /q/old; btrpc quota set /q 550K; btrpc cp -r /t /site
+      refused mv /site/t /q; btrpc trash list /q | grep /q/old
+      btrpc quota set /q 700K; btrpc mv /site/t /q
+      btrpc quota set / 2M; mkdir -p all/site; cat large large large large large > all/site/big
+      btrpc put -r all/. /
+      """, site: ["sector", "filesystem"])
+  }
+
+  @Test("A quota above a storage-only site does not refuse a copy into the site")
+  func storageOnlySite() async throws {
+    try await self.run(
+      """
+      btrpc quota set --owner /owner 500K; btrpc mkdir /site/in
+      refused cp -r /t /q
+      btrpc cp -r /t /site/in
+      """, site: ["sector"])
+  }
+}
