@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Administration
 internal import BlocktreeClient
+internal import Trees
 
 /// The effect of ending a share, which the user must confirm.
 struct ShareEnding: Sendable {
@@ -41,17 +43,46 @@ struct ShareEnding: Sendable {
       warnings.append("If the folder around it is shared, only its members have access afterwards. You may lose yours.")
     }
     // The links that show the parent will show this folder too, if their creators may read it.
-    let links: [WebLink]? = await UsableLinks.find(around: parent.text, client).covering(parent.text)
+    let found: UsableLinks = await UsableLinks.find(around: parent.text, client)
+    let links: [WebLink]? = found.covering(parent.text)
     if links == nil || outer != nil && above?.callerMayWrite == false {
-      warnings.append("Not all links could be checked. A link to a folder above may show this folder.")
+      warnings.append("Not all links could be checked. A link may show this folder, or files in it.")
     }
-    let opening: [WebLink] = (links ?? []).filter { link in WebPath(tree: link.maker).flatMap { after[$0] } != nil }
+    func hasRole(_ link: WebLink, in roles: ShareRoles) -> Bool {
+      WebPath(tree: link.maker).flatMap { roles[$0] } != nil
+    }
+    // Links from before the share work again if their creators regain access.
+    let dormant: [WebLink] = await Self.links(found.dormant.filter { !hasRole($0, in: before) }, into: share, client)
+    let opening: [WebLink] = ((links ?? []) + dormant).filter { hasRole($0, in: after) }
+    if outer == nil, !dormant.isEmpty {
+      warnings.append("Earlier links to \(Diagnosis.list(Set(dormant.map(\.path)).sorted())) may work again.")
+    }
     let visitors: [Change] = Set(opening.map(\.path)).sorted().map { ("holders of a link to \($0)", "read") }
     self.path = path
     self.warnings = warnings
     self.losses = before.rights(beyond: after)
     self.gains = after.rights(beyond: before) + visitors
     self.leavers = before.users.filter { after[$0] == nil }.map(\.text)
+  }
+
+  /// The links to files that a share decides about, including those that cannot be checked.
+  private static func links(_ links: [WebLink], into share: AccessReport.SharedFolder, _ client: Client) async
+    -> [WebLink]
+  {
+    let folder: RemotePath = RemotePath(text: share.path)
+    var paths: Set<String> = Set(links.map(\.path).filter { folder.isSameOrAncestor(of: RemotePath(text: $0)) })
+    for path in paths {
+      do {
+        guard let inner = try await client.access(to: path).sharedFolder else { continue }
+        // A nested share keeps its own members.
+        if (inner.manager, inner.writers, inner.readers) != (share.manager, share.writers, share.readers) {
+          paths.remove(path)
+        }
+      } catch {
+        if (error as? BlocktreeError)?.reason == .notFound { paths.remove(path) }
+      }
+    }
+    return links.filter { paths.contains($0.path) }
   }
 
   /// The form repeats this digest, so that a confirmation covers only the effect that the user has seen.

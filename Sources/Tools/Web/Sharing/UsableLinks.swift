@@ -7,6 +7,8 @@ internal import Support
 package struct UsableLinks: Sendable {
   /// Nil if the links could not be listed.
   private let links: [WebPath: [WebLink]]?
+  /// The links that do not work now, but can work again if their creators regain access.
+  private(set) var dormant: [WebLink] = []
 
   package static let empty: UsableLinks = UsableLinks(links: [:])
   /// The root cluster stores the links. The pages of other clusters must open without it.
@@ -16,7 +18,8 @@ package struct UsableLinks: Sendable {
     guard client.profile.person != nil else { return .empty }
     let links: [WebLink]? = try? await withTimeout(Self.timeout) { try await client.webLinks(around: path) }
     return UsableLinks(
-      links: links.map { Dictionary(grouping: $0.filter(\.isUsable)) { WebPath(tree: $0.path) ?? .root } })
+      links: links.map { Dictionary(grouping: $0.filter(\.isUsable)) { WebPath(tree: $0.path) ?? .root } },
+      dormant: links?.filter { !$0.isUsable } ?? [])
   }
 
   /// The links to a path or to a folder above it; nil if they are unknown.
