@@ -66,6 +66,31 @@ struct QuotaCommandTests {
       """)
   }
 
+  @Test("a folder that leaves its share names the users who still read in it, and who still pay for it")
+  func handover() async throws {
+    try await self.limit("/limited-handover")
+    try await self.bash.succeed(
+      """
+      for name in mover payer reader; do btrpc user add /$name --create-profile $name; done
+      btrpc mkdir -m 0777 /moves; btrpc quota set --owner /mover 1M
+      mover() { btrpc --profile mover "$@" 2> notes; }
+      payer() { btrpc --profile payer "$@"; }
+      mover mkdir /moves/team; mover share add /moves/team /payer
+      for name in a b c; do
+        payer mkdir /moves/team/$name; payer put large /moves/team/$name/f; payer grant /moves/team/$name/f /reader
+      done
+      mover mv /moves/team/a /moves
+      grep '/reader can still read /moves/a/f' notes; grep 'still count for /payer,' notes
+      mover mv /moves/team/b /moves/a; grep 'still count for /payer,' notes
+      mover share end /moves/team
+      grep '/reader can still read /moves/team/c/f' notes; grep 'still count for /payer,' notes
+      btrpc tasks --wait /moves || true
+      btrpc doctor > findings || true; grep 'handover of /moves/team .* still count for /payer' findings
+      btrpc quota set --owner /mover off; btrpc tasks --wait /moves
+      mover mv /moves/a /moves/d; (! grep 'still count' notes)
+      """)
+  }
+
   @Test("a tree that is too large for one commit is moved out of a limit by a copy", .soak)
   func largeMove() async throws {
     try await self.bash.succeed(

@@ -10,6 +10,7 @@ internal import Trust
 package struct AccessAdvice: Sendable {
   private static let linesMax: Int = 10
   private static let timeout: Duration = .seconds(5)
+  private static let ownerSearchTime: Duration = .seconds(2)
 
   private var client: Client
 
@@ -110,17 +111,44 @@ package struct AccessAdvice: Sendable {
   package func afterSharing(_ path: String, _ result: ShareResult) async -> [Explanation] {
     await self.checking(path, otherwise: result.keyHolders.map { "\($0) has a key that opens this folder" }) { report in
       let excluded: [Explanation] = result.former == nil ? await self.excludedMembers(report) : []
-      let keys: [Explanation] = report.holders.filter { $0.has(.key) && !$0.has(.share) && !$0.isSystem }
-        .map { "\($0.who) can also read everything here, by the \($0.why)" }
-      let search: AccessSearch.Result = await AccessSearch(self.client).exceptions(in: report)
-      return await excluded + keys + Self.lines(search, "also") + self.links(at: report)
+      return await excluded + self.accessBeyondShare(report, "also") + self.links(at: report)
     }
   }
 
-  package func afterUnsharing(_ path: String, people: [String]) async -> [Explanation] {
-    await self.checking(path) {
-      await self.remainingAccess(of: people.map { RemotePath(text: $0).pathInDomain }, isGroup: false, $0)
+  /// - Parameter hasEnded: whether the whole share has ended.
+  package func afterUnsharing(_ path: String, people: [String], hasEnded: Bool = false) async -> [Explanation] {
+    await self.checking(path) { report in
+      let names: [String] = people.map { RemotePath(text: $0).pathInDomain }
+      let remaining: [Explanation] = await self.remainingAccess(of: names, isGroup: false, report)
+      return hasEnded ? await self.automaticShareWarnings(report, besides: names, after: remaining) : remaining
     }
+  }
+
+  /// The users who keep access in a moved automatic share, and the users who still pay for it.
+  package func afterMovingAutomaticShare(to path: String) async -> [Explanation] {
+    await self.checking(path) { await self.automaticShareWarnings($0, besides: [], after: self.links(at: $0)) }
+  }
+
+  /// Names the users who still pay for files in a directory, if it is in an automatic share whose manager has a quota.
+  package func pendingHandover(at path: String) async -> Explanation? {
+    guard let report = try? await self.client.access(to: path) else { return nil }
+    return await self.pendingHandover(in: report)
+  }
+
+  /// Examines the files, because logins may not list tasks.
+  package func pendingHandover(in report: AccessReport) async -> Explanation? {
+    guard let share = report.sharedFolder, share.isAutomatic,
+      (try? await self.hasQuota(share.manager, at: report.path)) != false
+    else { return nil }
+    let search: AccessSearch.Result = await AccessSearch(self.client, timeLimit: Self.ownerSearchTime)
+      .otherOwners(in: report, of: share)
+    let owners: [String] = Set(search.findings.map(\.holder.path)).sorted()
+    if owners.isEmpty, search.isComplete { return nil }
+    let payers: String =
+      owners.isEmpty ? "their owners" : Diagnosis.list(owners + (search.isComplete ? [] : ["possibly others"]))
+    return Explanation(
+      "other users' files still count for \(payers), and pass to \(share.manager) only when all of them fit that "
+        + "user's quota", remedy: "see 'btrpc tasks \(ShellWord.quoted(share.path))'")
   }
 
   /// Names the shared folders that a removed user managed.
@@ -156,8 +184,45 @@ package struct AccessAdvice: Sendable {
       let rule: Explanation =
         report.isShared
         ? "the share above decides from now on; its readers are \(report.readersText)" : "owners and modes decide again"
-      return await [note ?? rule] + self.remainingAccess(of: people, isGroup: false, report)
+      let remaining: [Explanation] = await self.remainingAccess(of: people, isGroup: false, report)
+      return await [note ?? rule] + self.automaticShareWarnings(report, besides: people, after: remaining)
     }
+  }
+
+  /// Adds to other warnings who keeps access and who still pays, if a folder is in an automatic share.
+  ///
+  /// - Parameter named: the users whose access the other warnings cover.
+  private func automaticShareWarnings(_ report: AccessReport, besides named: [String], after others: [Explanation])
+    async -> [Explanation]
+  {
+    guard let share = report.sharedFolder, share.isAutomatic else { return others }
+    let payers: Explanation? = await self.pendingHandover(in: report)
+    let known: [String] = named + [share.manager, report.rootOwner].compactMap(\.self)
+    let readers: [Explanation] = await self.accessBeyondShare(report, "still", besides: known)
+    return (payers.map { [$0] } ?? []) + others + readers.filter { !others.contains($0) }
+  }
+
+  private func hasQuota(_ user: String, at path: String) async throws -> Bool {
+    let limits: [SpaceLimit] =
+      user == self.client.profile.person
+      ? try await self.client.statFilesystem(path).limits : try await self.client.cluster(serving: path).spaceLimits()
+    return limits.contains { $0.scope == .owner(user) }
+  }
+
+  /// The access in a shared folder that its share does not give, except that of some users and their devices.
+  private func accessBeyondShare(_ report: AccessReport, _ adverb: String, besides users: [String] = []) async
+    -> [Explanation]
+  {
+    func isLeftOut(_ holder: AccessHolder) -> Bool {
+      users.contains { holder.path == $0 || holder.path.hasPrefix($0 + "@") }
+    }
+    let keys: [Explanation] = report.holders.filter {
+      $0.has(.key) && !$0.has(.share) && !$0.isSystem && !isLeftOut($0)
+    }
+    .map { "\($0.who) can \(adverb) read everything here, by the \($0.why)" }
+    var search: AccessSearch.Result = await AccessSearch(self.client).exceptions(in: report)
+    search.findings.removeAll { isLeftOut($0.holder) }
+    return keys + Self.lines(search, adverb)
   }
 
   /// The people of the share around a shared folder who do not belong to it, with the commands that add them.

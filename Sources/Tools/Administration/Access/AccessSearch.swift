@@ -41,6 +41,17 @@ package struct AccessSearch: Sendable {
     }
   }
 
+  /// The owners of the files that a handover gives to the manager of an automatic share.
+  func otherOwners(in folder: AccessReport, of share: AccessReport.SharedFolder) async -> Result {
+    await self.run(below: folder) { file in
+      guard let inner = file.sharedFolder, inner.isAutomatic, inner.manager == share.manager,
+        file.info.type == .directory || file.info.linkCount == 1,
+        !file.info.owner.utf8.elementsEqual(share.manager.utf8)
+      else { return [] }
+      return file.holder(at: file.info.owner).map { [$0] } ?? []
+    }
+  }
+
   /// The access that some holders have below a directory, for other reasons than those for the directory itself.
   func remainingAccess(of holders: [AccessHolder], below directory: AccessReport) async -> Result {
     await self.run(below: directory) { file in

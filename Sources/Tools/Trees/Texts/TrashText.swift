@@ -52,7 +52,10 @@ package enum TrashText {
           "\(path): fewer users have access than before (mode \(report.info.mode))",
           remedy: "its owner can open it with 'btrpc chmod' or 'btrpc grant'"))
     }
-    if let note = report.info.automaticShareNote { notes.append(note.about(path)) }
+    if let note = report.info.automaticShareNote {
+      notes.append(note.about(path))
+      notes.append("\(path): grants on single files stay, and files count for their owners until all fit your quota")
+    }
     if report.hasOtherOwner { notes.append("\(path): it now belongs to \(report.info.owner)") }
     if report.isCopy, report.file?.isVersion != true {
       notes.append("\(path): this is a copy; any former versions stay in the trash at the old place")

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Administration
 internal import BlocktreeClient
 internal import Trees
 
@@ -47,12 +48,20 @@ struct Transfer: Sendable {
   }
 
   func run(_ paths: [WebPath], into folder: WebPath) async -> Jobs.Job.State {
+    do { try await self.requireSpace(for: paths, in: RemotePath(text: folder.text)) } catch {
+      return .failed(self.site.audience.sentence(for: error))
+    }
     let ends: [RemotePath] = [folder, paths.first?.parent ?? .root].map { RemotePath(text: $0.text) }
     let hasEnded: Bool? = try? await self.outages.run {
       try await self.transfer(paths, into: folder)
     } isReachable: {
       for end in ends where await !OutageWatch.canReach(anyOf: [end], self.site.client) { return false }
       return true
+    }
+    if self.kind == .move, hasEnded == true,
+      let note = await AccessAdvice(self.site.client).pendingHandover(at: folder.text)
+    {
+      self.progress.add(note: note.about(folder.text))
     }
     let notes: [String] = self.site.audience.notes(self.progress.notes)
     let (first, count): ([any Error], Int) = self.progress.failures
@@ -62,6 +71,18 @@ struct Transfer: Sendable {
     sentences += first.map { self.site.audience.sentence(for: $0) }
     if count > first.count { sentences.append("\(count - first.count) more have failed") }
     return .failed((sentences + notes).joined(separator: ". "))
+  }
+
+  /// Checks the total of a copy that takes several steps. A single step checks its own.
+  private func requireSpace(for paths: [WebPath], in folder: RemotePath) async throws {
+    guard self.kind == .copy, paths.count > 1 || self.choice == .replace,
+      let quotas = await CopyQuotas(at: [folder], self.site.client)
+    else { return }
+    let pairs: [(source: RemotePath, destination: RemotePath)] = paths.compactMap { path in
+      guard let name = path.name, self.choice != .skip || self.takenNames?.contains(name) == false else { return nil }
+      return (RemotePath(text: path.text), folder.appending(name))
+    }
+    try await quotas.requireSpace(for: pairs, conflicts: self.choice == .replace ? .replace : .avoid)
   }
 
   private func transfer(_ paths: [WebPath], into folder: WebPath) async throws {
@@ -172,7 +193,10 @@ struct Transfer: Sendable {
       }
       let moved: ChangedFile = try await self.site.changes.move(source, to: target, conflict)
       self.progress.add()
-      if let note = moved.info.privateFolderNote { self.progress.add(note: note.about(moved.path.text)) }
+      guard let note = moved.info.privateFolderNote else { return }
+      for note in await [note] + AccessAdvice(self.site.client).afterMovingAutomaticShare(to: moved.path.text) {
+        self.progress.add(note: note.about(moved.path.text))
+      }
     }
   }
 }

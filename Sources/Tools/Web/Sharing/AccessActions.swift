@@ -90,7 +90,7 @@ struct AccessActions: Sendable {
       guard let ending = try await ShareEnding(of: self.path, client) else { return [] }
       guard self.form["asked"] == ending.digest else { throw Unconfirmed(question: ending.question) }
       try await client.endShare(path)
-      return await advice.afterUnsharing(path, people: ending.leavers)
+      return await advice.afterUnsharing(path, people: ending.leavers, hasEnded: true)
     case .unshare:
       let people: [String] = try self.people()
       _ = try await client.unshare(path, from: people)

@@ -6,6 +6,7 @@ extension FileInfo {
   /// A clause for the user if this folder is an automatic share, which the page calls a private folder.
   var privateFolderNote: Explanation? {
     guard let share = self.share, share.isAutomatic else { return nil }
-    return Explanation("this folder is private to \(share.manager), including the files that other users have added")
+    return Explanation(
+      "this folder is private to \(share.manager), except for grants on single files and shared folders inside")
   }
 }

@@ -28,6 +28,9 @@ struct HolderList: Sendable {
     } else if !self.report.callerMayManage {
       notes.append("Other readers may have created links that you cannot see.")
     }
+    if self.report.info.share != nil, let note = await AccessAdvice(self.site.client).pendingHandover(in: self.report) {
+      notes.append("In this folder, \(note.fact).")
+    }
     let system: [String] = holders.filter(\.isSystem).map { "\($0.who) (\($0.rights))" }
     if !system.isEmpty {
       notes.append(

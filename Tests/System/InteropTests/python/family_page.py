@@ -101,6 +101,45 @@ def private_folder(home: Household) -> None:
     assert home.dav("ann", "GET", folder)[0] == 404
 
 
+def revived_link(home: Household) -> None:
+    """The confirmation names a link that works again when its creator returns, but not one into a nested share."""
+    album = FAMILY + "/album"
+    for folder in [album, album + "/inner"]:
+        make_folder(home, "ann", folder)
+        post(home, "bob", "/links" + folder, "days=1")
+    for folder, user in [(album + "/inner", "/gran"), (album, "/guest")]:
+        post(home, "ann", "/do/share", f"place={folder}&person={user}")
+    home.open(f"/files{album}/?share")
+    home.follow("[action='/do/end-share'] button")
+    assert [text for text in texts(home, "#gains li") if album in text] == [f"holders of a link to {album}: read"]
+
+
+def moved_out(home: Household) -> None:
+    """A folder that leaves the share names the users who still read in it, and who still pay for it."""
+    make_folder(home, "bob", FAMILY + "/tax")
+    home.dav("bob", "PUT", FAMILY + "/tax/sums", "--data", "x" * 100_000)
+    post(home, "bob", "/do/grant", f"place={FAMILY}/tax/sums&principal=/guest&permission=4")
+    btrpc("quota", "set", "--owner", "/ann", "100K")
+    page = post(home, "ann", "/do/move-to", f"place={FAMILY}/tax&to=/ann-private")
+    assert "/guest can still read /ann-private/tax/sums" in page and "still count for /bob," in page
+    home.open("/files/ann-private/tax/?share")
+    assert "still count for /bob," in home.browser.text()
+    btrpc("quota", "set", "--owner", "/ann", "off")
+
+
+def hopeless_selection(home: Household) -> None:
+    """Selected files that fit a quota only one by one are not copied."""
+    target = "/small"
+    btrpc("mkdir", target)
+    btrpc("share", "add", target, "/ann")
+    btrpc("quota", "set", target, "150K")
+    for name in "ab":
+        home.dav("ann", "PUT", f"{FAMILY}/{name}", "--data", "x" * 100_000)
+    page = post(home, "ann", "/do/copy-to", f"place={FAMILY}/a&place={FAMILY}/b&to={target}")
+    assert "nothing was copied to /small" in page.lower()
+    assert [home.dav("ann", "GET", f"{target}/{name}")[0] for name in "ab"] == [404, 404]
+
+
 def moved_links(home: Household) -> None:
     """A rename or move warns of the links below a folder, and not of those above it."""
     pages = [f"/files{TRIP}/?about", f"/do/move-to?place={TRIP}"]
@@ -180,7 +219,8 @@ def main() -> None:
         home.open("/")
         home.log_in("ann")
         try:
-            for step in [guest, private_folder, moved_links, grant, thumbnails, partial_removal, vanished_files]:
+            sharing = [guest, private_folder, revived_link, moved_out, moved_links, grant]
+            for step in [*sharing, hopeless_selection, thumbnails, partial_removal, vanished_files]:
                 step(home)
         except (AssertionError, RuntimeError):
             print(browser.text()[:3000], file=sys.stderr)

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Administration
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
@@ -23,7 +24,8 @@ struct Mv: ClientCommand {
       links become separate files. Public links end, and the trash and previous versions stay behind.
 
       If you move another user's file out of a shared folder, it becomes your private file. A directory with such \
-      files becomes an automatic share, with you as the only member, until you move it into a shared folder again.
+      files becomes an automatic share, with you as the only member, until you move it into a shared folder again. \
+      Grants on single files stay. The directory's files count for their owners until all of them fit your quota.
 
       A user with the key of a directory can read everything in it, regardless of modes. If a move would give a file \
       new readers in this way, the command refuses it. The file's owner can allow it with --accept-readers.
@@ -63,6 +65,8 @@ struct Mv: ClientCommand {
     var array = JSONArrayWriter()
     // Compare bytes: names that look equal may differ.
     var written: Set<[UInt8]> = []
+    // A directory that may have received other users' files.
+    var receiver: RemotePath?
     try await self.forEach(Array(sources)) { source in
       guard let name = source.name else { throw CommandFailure("the root cannot be moved") }
       let path = intoDirectory ? destination.appending(name) : destination
@@ -74,8 +78,18 @@ struct Mv: ClientCommand {
           .run(source, to: path, acceptsReaders: self.acceptsMoreReaders)
       }
       if isCopy, self.printsCopiedFiles { CommandOutput.printNote("copied \(source) to \(path), and removed it") }
+      if info.share?.isAutomatic == true {
+        for warning in await AccessAdvice(client).afterMovingAutomaticShare(to: path.text) {
+          CommandOutput.printNote(warning.description, about: path.text)
+        }
+      } else if source.parent != path.parent, info.type == .directory || info.owner != client.profile.person {
+        receiver = path.parent
+      }
       written.insert(Array(path.pathInDomain.utf8))
       if self.options.json { try array.append(FileJSON(path: path.text, info: info)) }
+    }
+    if let receiver, let warning = await AccessAdvice(client).pendingHandover(at: receiver.text) {
+      CommandOutput.printNote(warning.description, about: receiver.text)
     }
     if self.options.json { try array.finish() }
   }

@@ -128,13 +128,13 @@ struct ShareEndCommand: ClientCommand {
         btrpc share end /team
 
       The folder becomes private to its manager. If it is inside another shared folder, the members of the outer \
-      folder get access instead.
+      folder get access instead, and their public links to it work again. Grants on single files stay.
 
       DETAILS:
       If the folder has files of other users, ending the share would let those users reach their files. So such a \
       folder becomes an automatic share instead, with its manager as the only member. A background task then makes \
-      the manager the owner of these files, as far as the manager's quota allows. Afterwards, run the command again \
-      if you want an ordinary directory.
+      the manager the owner of these files, once all of them fit the manager's quota. Afterwards, run the command \
+      again if you want an ordinary directory.
       """)
 
   @OptionGroup var options: GlobalOptions
