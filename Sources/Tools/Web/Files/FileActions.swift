@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Administration
 internal import Trees
 internal import BlocktreeClient
 internal import HTTPTypes
@@ -99,7 +100,9 @@ struct FileActions: Sendable {
     await self.beginJob("Moving \(path.text) to \(newPath.text)", then: newPath.parent ?? .root) { progress in
       do {
         let moved: FileInfo = try await self.site.changes.move(path, to: newPath, .refuse).info
-        return moved.privateFolderNote.map { .doneWithNotes(self.site.audience.notes([$0])) } ?? .done
+        guard let note = moved.privateFolderNote else { return .done }
+        let details: [Explanation] = await AccessAdvice(self.site.client).afterMovingAutomaticShare(to: newPath.text)
+        return .doneWithNotes(self.site.audience.notes([note] + details))
       } catch {
         progress.add(failure: error)
         return .failed(self.site.audience.sentence(for: error, about: newPath.text, isNew: true))
