@@ -37,9 +37,20 @@ struct CopyQuotasTests {
       btrpc mkdir /q/other /q/in; btrpc put large /q/other/live; btrpc put large /q/old; btrpc rm /q/old
       btrpc quota set /q 1M; btrpc mv /q /r
       refused cp -r /t /r/in; refused put -r t /r/in; refused cp -r /t/. /r; refused put -r t/* /r/in
+      refused put t/? t/sub/? /r/in; refused cp /t/{1,2,3} /t/sub/{4,5,6} /r/in
       btrpc ls /r/in | diff /dev/null -; btrpc trash list /r | grep /r/old
       btrpc rm /r/other/live
       btrpc cp -r /t /r/in; btrpc cat /r/in/t/sub/6 | cmp - part
+      """)
+  }
+
+  @Test("A copy that needs more than the whole trash is refused, also if the present files are in many folders")
+  func manyFolders() async throws {
+    try await self.run(
+      """
+      for name in {1..200}; do mkdir -p live/$name; head -c 20480 part > live/$name/file; done
+      btrpc put -r live /q; btrpc put part /q/old; btrpc rm /q/old; btrpc quota set /q 4400K
+      refused put -r t /q; btrpc trash list /q | grep /q/old
       """)
   }
 

@@ -23,6 +23,8 @@ package struct CopyQuotas: Sendable {
   let directory: RemotePath
   let generation: UInt64
   let sectorSize: UInt64
+  /// In the whole cluster, at the last count.
+  let trashByteCount: UInt64
   private var limits: [SpaceLimit]
 
   /// Takes one round trip. Nil if no quota applies, or that is unknown.
@@ -38,6 +40,7 @@ package struct CopyQuotas: Sendable {
     else { return nil }
     (self.client, self.directory) = (client, paths[index])
     (self.generation, self.sectorSize) = (status.generation, UInt64(status.sectorSize))
+    self.trashByteCount = status.trashByteCount
     self.limits = status.limits.filter { !$0.isCounting }
     if self.limits.isEmpty { return nil }
   }

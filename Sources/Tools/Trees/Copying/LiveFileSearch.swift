@@ -7,7 +7,8 @@ struct LiveFileSearch: Sendable {
   let quotas: CopyQuotas
   let limit: SpaceLimit
 
-  /// The search must cost less than the copy. So it reads these entries, and one more for each 64 KiB of the copy.
+  /// If the cluster has enough trash, the copy probably fits, and the search must cost less than the copy. So it reads
+  /// these entries, and one more for each 64 KiB of the copy.
   private static let entryCountMin: Int = 2_000
   private static let bytesPerEntry: UInt64 = 64 << 10
   private static let entryCountMax: Int = 1_000_000
@@ -18,7 +19,10 @@ struct LiveFileSearch: Sendable {
   func leavesNoSpace(for demand: CopyDemand) async throws -> Bool {
     guard demand.byteCount <= self.limit.byteCountMax else { return true }
     var spare: UInt64 = self.limit.byteCountMax - demand.byteCount
-    let countMax: Int = min(Self.entryCountMin + Int(demand.byteCount / Self.bytesPerEntry), Self.entryCountMax)
+    let missing: UInt64 = demand.growth - min(self.limit.availableByteCount, demand.growth)
+    let countMax: Int =
+      missing > self.quotas.trashByteCount
+      ? Self.entryCountMax : min(Self.entryCountMin + Int(demand.byteCount / Self.bytesPerEntry), Self.entryCountMax)
     var (seen, cost, isFull): (Set<FileID>, Int, Bool) = (demand.replaced, 0, false)
     let starts: [RemotePath] = try await self.starts()
     let known: Set<RemotePath> = Set(starts)

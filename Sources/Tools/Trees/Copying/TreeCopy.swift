@@ -107,7 +107,7 @@ package struct TreeCopy: Sendable {
 
   /// The node itself refuses a single file that cannot fit.
   private func requireSpace(for tops: [Item]) async throws {
-    guard let first = tops.first(where: \.isDirectory)?.destination else { return }
+    guard let first = tops.first?.destination, tops.count > 1 || tops.contains(where: \.isDirectory) else { return }
     let conflicts: CopyQuotas.Conflicts =
       !self.mergesDirectories ? .avoid : self.replacesFiles ? .replace : .replaceOrSkip
     try await CopyQuotas(at: [tops.count == 1 ? first : nil, first.parent], self.client)?.requireSpace(

@@ -119,13 +119,13 @@ package struct UploadCopy: Sendable {
       isMounted: self.isMounted, replacesByName: { self.replacesByName($0) })
   }
 
-  /// Throws the error of a quota that the total of a recursive copy cannot fit.
+  /// Throws the error of a quota that the total of the copy cannot fit.
   package func requireSpace(for pairs: [Pair], in quotas: CopyQuotas) async throws {
     var sources: [(source: CopySource, destination: RemotePath)] = []
     for pair in pairs {
       let source: CopySource? = try await CopySource.local(
         pair.local, exclusions: self.selection.exclusions, isMounted: self.isMounted)
-      if let source { sources.append((source, pair.remote)) }
+      if let source, self.isRecursive || source.entries == nil { sources.append((source, pair.remote)) }
     }
     // The node itself refuses a single file that cannot fit.
     guard sources.count > 1 || sources.first?.source.entries != nil else { return }

@@ -140,8 +140,8 @@ struct Put: ClientCommand {
         return UploadCopy.Pair(local: source, remote: destination, isDestinationExplicit: true)
       }
       let copiesTree: Bool = self.recursive && !selection.isDryRun
+      if let quotas = await quotas { try await copy.requireSpace(for: pairs, in: quotas) }
       if copiesTree {
-        if let quotas = await quotas { try await copy.requireSpace(for: pairs, in: quotas) }
         try await progress.copyingTree(maySkipFiles: selection.skipsUnchanged) { [isMounted = copy.isMounted] in
           try await CopyTotal.ofLocalTrees(sources, exclusions: selection.exclusions, isMounted: isMounted)
         } copy: {
@@ -167,9 +167,9 @@ struct Put: ClientCommand {
     return try await upload.run(to: destination, client, results)
   }
 
-  /// Finds the quotas for a recursive copy, while the destination is examined.
+  /// Finds the quotas for a copy of several files, while the destination is examined.
   private func quotas(for sources: [String], at destination: RemotePath, _ client: Client) async -> CopyQuotas? {
-    guard self.recursive, !self.selecting.dryRun else { return nil }
+    guard self.recursive || sources.count > 1, !self.selecting.dryRun else { return nil }
     let name: String? = sources.count == 1 ? LocalPath.name(of: sources[0]) : nil
     return await CopyQuotas(at: [name.map(destination.appending), destination, destination.parent], client)
   }
