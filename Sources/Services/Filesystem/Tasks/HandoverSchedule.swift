@@ -16,10 +16,10 @@ final class HandoverSchedule: Sendable {
     /// The space that the task has ended without.
     var cost: HandoverCost?
     let start: ContinuousClock.Instant = .now
-  }
 
-  /// The folder can also shrink, which only another walk shows.
-  private static let pauseMax: Duration = .seconds(600)
+    /// The folder can also shrink, which only another walk shows. The more files that has, the rarer it must be.
+    var pause: Duration { min(.seconds(30) + .milliseconds(20) * (self.cost?.fileCount ?? 0), .seconds(600)) }
+  }
 
   let sites: SiteHandovers = SiteHandovers()
   private let attempts: Mutex<[FileID: Attempt]> = Mutex([:])
@@ -63,7 +63,7 @@ final class HandoverSchedule: Sendable {
       if table.unfinishedTasks.contains(where: { $0 === last.task }) { return false }
       // A node that stops leading drops its tasks unfinished.
       return last.task.figures.state != .finished || last.version != version || last.cost?.isCovered(by: free) == true
-        || .now - last.start > Self.pauseMax
+        || .now - last.start > last.pause
     }
     guard self.attempts.withLock({ isDue($0) }), let path = try await core.currentPathBelowHome(of: folder, in: parent)
     else { return }
