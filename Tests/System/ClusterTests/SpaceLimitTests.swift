@@ -10,7 +10,7 @@ import Testing
 struct SpaceLimitTests {
   private static func bytes(_ count: Int) -> [UInt8] { [UInt8](repeating: 7, count: count) }
 
-  @Test("100 new files cause at most two searches in a quota that is full of trash", .needs("mounts"))
+  @Test("100 new files cause at most two searches in a quota that is full of trash", .needs("mounts"), .soak)
   func fullOfTrash() async throws {
     try await DaemonCluster.with(1, metrics: true) { cluster in
       let trash = try await FullTrash(in: cluster)
