@@ -20,33 +20,44 @@ package enum CommandSuggestion {
   package static func line(
     for arguments: [String], of program: any ParsableCommand.Type, valueOptions: Set<String> = []
   ) -> String? {
-    var path: [String] = [program._commandName]
+    guard let (path, word, names) = self.unknownCommand(in: arguments, of: program, valueOptions) else { return nil }
+    let quoted: [String] = self.nearest(to: word.lowercased(), among: names).prefix(self.countMax).map {
+      "'\(([program._commandName] + path + [$0]).joined(separator: " "))'"
+    }
+    return quoted.isEmpty ? nil : "Did you mean \(quoted.joined(separator: " or "))?"
+  }
+
+  /// The arguments without the request for help, if that is for a command which does not exist. Otherwise, the parser
+  /// would print the help of the command above, and report success.
+  package static func withoutFutileHelp(
+    _ arguments: [String], of program: any ParsableCommand.Type, valueOptions: Set<String> = []
+  ) -> [String] {
+    // The parser also finds -h among other short flags.
+    let asksForHelp: Bool = arguments.prefix { $0 != "--" }.contains {
+      ["help", "--help"].contains($0) || $0.hasPrefix("-") && !$0.hasPrefix("--") && $0.contains("h")
+    }
+    guard let (path, word, _) = self.unknownCommand(in: arguments, of: program, valueOptions),
+      asksForHelp || word == arguments.first
+    else { return arguments }
+    return path + [word]
+  }
+
+  /// The first word that should name a command but does not, after the commands before it, and the possible names.
+  private static func unknownCommand(
+    in arguments: [String], of program: any ParsableCommand.Type, _ valueOptions: Set<String>
+  ) -> (path: [String], word: String, names: [String])? {
+    var path: [String] = []
     var commands: [any ParsableCommand.Type] = program.configuration.subcommands
     var rest: ArraySlice<String> = arguments.prefix { $0 != "--" }
     while !commands.isEmpty, let word = rest.popFirst() {
       if valueOptions.contains(word) { rest = rest.dropFirst() }
       if word.hasPrefix("-") || word == "help" { continue }
       guard let command = commands.first(where: { $0._commandName == word || $0.configuration.aliases.contains(word) })
-      else {
-        let names: [String] = self.nearest(to: word.lowercased(), among: commands.map { $0._commandName })
-        let quoted: [String] = names.prefix(self.countMax).map { "'\((path + [$0]).joined(separator: " "))'" }
-        return quoted.isEmpty ? nil : "Did you mean \(quoted.joined(separator: " or "))?"
-      }
+      else { return (path, word, commands.map { $0._commandName }) }
       path.append(command._commandName)
       commands = command.configuration.subcommands
     }
     return nil
-  }
-
-  /// The arguments without the request for help, if that is for a command which does not exist. Otherwise, the parser
-  /// would print the general help, and report success.
-  package static func withoutFutileHelp(_ arguments: [String], of program: any ParsableCommand.Type) -> [String] {
-    let rest: [String] = arguments.filter { !["help", "-h", "--help"].contains($0) }
-    guard let word = arguments.first(where: { $0 != "help" }), !word.hasPrefix("-") else { return arguments }
-    let exists: Bool = program.configuration.subcommands.contains {
-      $0._commandName == word || $0.configuration.aliases.contains(word)
-    }
-    return exists ? arguments : Array(rest.prefix(1))
   }
 
   private static func nearest(to word: String, among names: [String]) -> [String] {

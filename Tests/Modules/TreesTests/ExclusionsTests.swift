@@ -20,6 +20,19 @@ struct ExclusionsTests {
     #expect(try Exclusions([pattern], from: "/people/ann").contains(path, depth: depth, isDirectory: false) == matches)
   }
 
+  @Test(
+    "An unanchored pattern sees only the names that the user has typed",
+    arguments: [
+      ("ann/*", "./a", 1, false), ("ann/*/a", "src/a", 1, false), ("*/a", "src/./a", 1, false),
+      ("src/a", "src/a", 1, true), ("*/a", "src/./b/a", 2, true), ("people/*", "../a", 1, false),
+      ("ann/*", "/people/ann/a", 1, true), ("/people/ann/a", "./a", 1, true), ("./src/a", "src/./a", 1, true),
+    ])
+  func typedPath(pattern: String, path: String, depth: Int, matches: Bool) throws {
+    let exclusions = try Exclusions([pattern, "other"], from: "/people/ann")
+    #expect(exclusions.contains(path, depth: depth, isDirectory: false) == matches)
+    #expect(exclusions.unusedPatterns == (matches ? ["other"] : [pattern, "other"]))
+  }
+
   @Test("A pattern that would not do what it seems to is refused", arguments: ["", "/", ".", "../a", "**/secret"])
   func refused(pattern: String) {
     #expect(throws: CommandFailure.self) { try Exclusions([pattern]) }

@@ -2,17 +2,26 @@
 
 private import BlocktreeClient
 private import Glibc
+private import Synchronization
 
 /// The patterns of `--exclude`. Each has shell wildcards, and is compared with the last names of a source's path.
 package struct Exclusions: Sendable {
   private struct Pattern: Sendable {
+    let text: String
     let names: [String]
     /// Whether the pattern must match the whole path, or all of it below the named source.
     let isAnchored: Bool
     let needsDirectory: Bool
   }
 
+  private final class Matches: Sendable {
+    let texts: Mutex<Set<String>> = Mutex([])
+  }
+
   private var patterns: [Pattern] = []
+  private let matches: Matches = Matches()
+  /// The sources in the domain that the user has typed as `DIR/.`. Unlike local paths, their paths have no dot.
+  package var contentSources: [RemotePath] = []
   /// The names in the path at which relative paths begin.
   private var base: [String] = []
 
@@ -36,20 +45,32 @@ package struct Exclusions: Sendable {
       for form in isRelative ? [names, self.base + names] : [names] {
         self.patterns.append(
           Pattern(
-            names: form, isAnchored: text.utf8.first == slash || isRelative, needsDirectory: text.utf8.last == slash))
+            text: text, names: form, isAnchored: text.utf8.first == slash || isRelative,
+            needsDirectory: text.utf8.last == slash))
       }
     }
   }
 
   package var isEmpty: Bool { self.patterns.isEmpty }
 
+  /// The patterns that have matched no path so far.
+  package var unusedPatterns: [String] {
+    var seen: Set<String> = self.matches.texts.withLock { $0 }
+    return self.patterns.map(\.text).filter { seen.insert($0).inserted }
+  }
+
   /// - Parameter depth: the number of names in the path below the source that the user named.
   package func contains(_ path: String, depth: Int, isDirectory: Bool) -> Bool {
     if self.isEmpty { return false }
     var names: [String] = path.utf8.first == UInt8(ascii: "/") ? [] : self.base
-    for name in RemotePath.names(in: path) where name != "." {
+    let typed: [String] = RemotePath.names(in: path)
+    for name in typed where name != "." {
       if name == ".." { _ = names.popLast() } else { names.append(name) }
     }
+    let source: ArraySlice<String> = typed.dropLast(depth)
+    let isContents: Bool = source.last == "." || self.contentSources.contains { $0.names[...] == source }
+    // An unanchored pattern must not see the names of directories that the user has not typed.
+    let visibleCount: Int = isContents ? depth : typed.reversed().prefix { $0 != ".." }.count { $0 != "." }
     // In the C locale, `?` and `[é]` would match bytes instead of characters.
     let locale: locale_t? = newlocale(1 << LC_CTYPE, "C.UTF-8", nil)
     let previous: locale_t? = uselocale(locale)
@@ -57,13 +78,15 @@ package struct Exclusions: Sendable {
       uselocale(previous)
       if let locale { freelocale(locale) }
     }
-    return self.patterns.contains { pattern in
+    let matching: [Pattern] = self.patterns.filter { pattern in
       let count: Int = pattern.names.count
       guard isDirectory || !pattern.needsDirectory, count <= names.count,
-        !pattern.isAnchored || count == depth || count == names.count
+        pattern.isAnchored ? count == depth || count == names.count : count <= visibleCount
       else { return false }
       // A name such as `photos [2026]` also matches itself.
       return zip(pattern.names, names.suffix(count)).allSatisfy { $0 == $1 || fnmatch($0, $1, 0) == 0 }
     }
+    self.matches.texts.withLock { $0.formUnion(matching.map(\.text)) }
+    return !matching.isEmpty
   }
 }

@@ -276,6 +276,13 @@ package struct TreeCopy: Sendable {
         message: "This is not a file.")
       throw PathFailure(path: destination.text, error: error)
     }
+    // Replacing a link would put it into the trash, although nothing is lost.
+    if info.type == .symbolicLink, present.type == .symbolicLink, present.modified == info.modified,
+      let target = try? await self.client.readSymbolicLink(source.text),
+      (try? await self.client.readSymbolicLink(destination.text))?.utf8.elementsEqual(target.utf8) == true
+    {
+      return self.report(.copied(destination, present))
+    }
     // The permissions of the existing file cannot reveal content that every caller may read.
     let overwrites: Bool =
       !self.isRecursive && info.type == .file && info.holeByteCount == 0 && info.initialCopyMode.rawValue & 0o004 != 0

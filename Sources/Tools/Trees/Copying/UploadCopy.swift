@@ -394,6 +394,7 @@ package struct UploadCopy: Sendable {
 
   private func makeSymbolicLink(_ item: Item, to localTarget: String) async throws -> FileInfo {
     let target: String = try await self.linkTargets.stored(localTarget)
+    if let warning = await self.linkTargets.warning(for: item.local, storedAs: target) { self.results.note(warning) }
     let (path, changes) = (item.remote.text, CopiedAttributes(item.description).symbolicLinkChanges)
     do {
       try await self.client.makeSymbolicLink(path, to: target)

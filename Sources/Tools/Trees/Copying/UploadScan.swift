@@ -101,7 +101,28 @@ struct UploadScan: Sendable {
         self.progress.skip(item)
       }
     }
+    await self.warnOfUndoneRestores(among: permitted)
     return permitted
+  }
+
+  /// A restored version keeps its old time, so the content that it has replaced counts as newer.
+  private func warnOfUndoneRestores(among items: [Item]) async {
+    let suspects: [Item] = items.filter { item in
+      guard let present = item.present, present.type == .file else { return false }
+      return present.modified < item.description.modified && present.changed > item.description.modified
+    }
+    for (directory, items) in Dictionary(grouping: suspects, by: \.remote.parent) {
+      guard let directory, let trash = try? await self.client.trash(of: directory.text, includesInfo: true) else {
+        continue
+      }
+      let versions: [String?: [DirectoryEntry]] = Dictionary(grouping: trash, by: \.trash?.versionOf)
+      for item in items
+      where versions[item.remote.name]?.contains(where: { $0.info?.modified == item.description.modified }) == true {
+        self.results.note(
+          "\(item.remote): the source equals a previous version of this file, so copying it undoes a restore; "
+            + "see 'btrpc versions'")
+      }
+    }
   }
 
   /// Records the files that a copy of the item would write.

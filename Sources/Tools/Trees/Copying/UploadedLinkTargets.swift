@@ -7,11 +7,12 @@ private import Trust
 /// Decides whether an uploaded absolute symbolic link means a path of the domain or of this machine.
 ///
 /// It means the machine only if its first name certainly does not exist in the domain, and this copy does not create
-/// it. Other targets are stored unchanged.
+/// it. Other targets are stored unchanged. If such a target exists only on this machine, the first one gets a warning.
 final class UploadedLinkTargets: Sendable {
   private let client: Client
   private let tops: [(local: String, remote: RemotePath)]
   private let isAbsentByName: Mutex<[[UInt8]: Bool]> = Mutex([:])
+  private let hasWarned: LatchingFlag = LatchingFlag()
 
   init(_ client: Client, copying tops: [(local: String, remote: RemotePath)]) {
     (self.client, self.tops) = (client, tops)
@@ -27,6 +28,18 @@ final class UploadedLinkTargets: Sendable {
     let isAbsent: Bool = try await self.isAbsent(name)
     self.isAbsentByName.withLock { $0[key] = isAbsent }
     return isAbsent ? marked : target
+  }
+
+  /// A warning for a link that is stored unchanged, but seems to mean this machine; nil for other links.
+  func warning(for link: String, storedAs target: String) async -> String? {
+    guard !self.hasWarned.isSet, let path = RemotePath(argument: target), target.utf8.first == UInt8(ascii: "/"),
+      !self.tops.contains(where: { $0.remote.isSameOrAncestor(of: path) }),
+      (try? await LocalFile.onThread { try LocalFile.describe(target) }) != nil,
+      (try? await self.client.exists(path.text)) == false, !self.hasWarned.isSet
+    else { return nil }
+    self.hasWarned.set()
+    return "\(link): this link will not work in a mount, because \(target) does not exist in the domain. Links below "
+      + "/\(path.names.first ?? "") lead into the domain, because it has that directory, too. 'btrpc get' restores them"
   }
 
   private func isAbsent(_ name: String) async throws -> Bool {

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import ArgumentParser
-private import FoundationEssentials
 private import Synchronization
 internal import Trees
 
@@ -17,15 +16,7 @@ struct CopySelectionOptions: ParsableArguments {
   @Flag(help: "Like --update, but also skip files that are newer at the destination.")
   var keepNewer: Bool = false
 
-  @Option(
-    name: .customLong("exclude"),
-    help: ArgumentHelp(
-      "Skip matching files and directories. Can be repeated.",
-      discussion: """
-        A name such as '*.tmp' or a path such as .git/objects matches at any depth. With a leading /, the pattern is \
-        the whole path, or the whole path below the source. With a final /, it matches only directories.
-        """, valueName: "pattern"))
-  var patterns: [String] = []
+  @OptionGroup var excluding: ExcludeOption
 
   @Flag(help: "Print the files that would be copied, and change nothing.")
   var dryRun: Bool = false
@@ -35,22 +26,20 @@ struct CopySelectionOptions: ParsableArguments {
   /// The name of an option that was given; nil if all files are simply copied.
   var givenOption: String? {
     [
-      (self.update, "--update"), (self.keepNewer, "--keep-newer"), (!self.patterns.isEmpty, "--exclude"),
+      (self.update, "--update"), (self.keepNewer, "--keep-newer"), (!self.excluding.patterns.isEmpty, "--exclude"),
       (self.dryRun, "--dry-run"),
     ].first(where: \.0)?.1
   }
 
-  func validate() throws {
-    do { _ = try Exclusions(self.patterns) } catch { throw ValidationError("--exclude: \(error.message).") }
-  }
-
-  func selection(_ options: GlobalOptions, _ progress: ProgressLine) throws -> CopySelection {
+  /// - Parameter sources: those in the domain.
+  func selection(_ options: GlobalOptions, _ progress: ProgressLine, from sources: [RemotePath] = []) throws
+    -> CopySelection
+  {
     var selection: CopySelection = CopySelection()
     (selection.skipsUnchanged, selection.keepsNewer) = (self.skipsUnchanged, self.keepNewer)
     selection.isDryRun = self.dryRun
-    if !self.patterns.isEmpty {
-      selection.exclusions = try Exclusions(self.patterns, from: FileManager.default.currentDirectoryPath)
-    }
+    selection.exclusions = try self.excluding.exclusions()
+    selection.exclusions.contentSources = sources.compactMap(\.directoryOfContents)
     if self.update, !options.json, TerminalPrompt.isAvailable {
       let question: NewerFileQuestion = NewerFileQuestion(progress)
       selection.confirmReplacement = { try await question.mayReplace($0) }

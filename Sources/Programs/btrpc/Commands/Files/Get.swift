@@ -143,7 +143,7 @@ struct Get: ClientCommand {
     let total = isOneFile && !isQuiet && Terminal.isErrorTerminal ? try await Self.size(of: sources[0], client) : nil
     let progress = ProgressLine(sources.count == 1 ? sources[0].name ?? "/" : "get", total: total, isQuiet: isQuiet)
     defer { progress.finish() }
-    let selection: CopySelection = try self.selecting.selection(self.options, progress)
+    let selection: CopySelection = try self.selecting.selection(self.options, progress, from: sources)
     var copy = DownloadCopy(
       source: client, results: results, progress: progress, isRecursive: self.recursive,
       followsNamedLinks: !self.recursive,
@@ -152,12 +152,16 @@ struct Get: ClientCommand {
     if isOneFile, self.selecting.givenOption == nil, sources[0].directoryOfContents == nil {
       return try await copy.run(file: pairs[0].remote, to: pairs[0].local)
     }
-    guard self.recursive, !selection.isDryRun else { return try await copy.run(pairs) }
+    guard self.recursive, !selection.isDryRun else {
+      try await copy.run(pairs)
+      return ExcludeOption.warnOfUnusedPatterns(in: selection.exclusions)
+    }
     try await progress.copyingTree(maySkipFiles: selection.skipsUnchanged) {
       try await CopyTotal.ofRemoteTrees(sources, exclusions: selection.exclusions, keepsHardLinks: true, client)
     } copy: {
       try await copy.run(pairs)
     }
+    ExcludeOption.warnOfUnusedPatterns(in: selection.exclusions)
     if !self.options.json { progress.printSummary(hasFailures: results.hasFailed) }
   }
 
@@ -211,5 +215,6 @@ struct Get: ClientCommand {
         try results.reportError(error)
       }
     }
+    ExcludeOption.warnOfUnusedPatterns(in: selection.exclusions)
   }
 }

@@ -71,6 +71,10 @@ struct TrashList: ClientCommand {
         }
       }
       found += findings.files.map { ($0, path) }
+      if findings.files.isEmpty, (try? await client.exists(path.text)) == false {
+        CommandOutput.printNote(
+          "this does not exist in the domain; for a mounted folder, give the path that it mounts", about: path.text)
+      }
       for (place, error) in findings.unsearched.sorted(by: { $0.key < $1.key }) {
         ListingGaps.check(error, at: path.inSameForm(place).text)
       }

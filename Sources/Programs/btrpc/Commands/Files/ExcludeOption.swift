@@ -1,0 +1,32 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import ArgumentParser
+private import FoundationEssentials
+internal import Trees
+
+/// `--exclude`, for `put`, `get` and `diff`.
+struct ExcludeOption: ParsableArguments {
+  @Option(
+    name: .customLong("exclude"),
+    help: ArgumentHelp(
+      "Skip matching files and directories. Can be repeated.",
+      discussion: """
+        A name such as '*.tmp' or a path such as .git/objects matches at any depth, from the source as you typed it. \
+        With a leading /, the pattern is the whole path, or the whole path below the source. With a final /, it \
+        matches only directories.
+        """, valueName: "pattern"))
+  var patterns: [String] = []
+
+  func validate() throws {
+    do { _ = try Exclusions(self.patterns) } catch { throw ValidationError("--exclude: \(error.message).") }
+  }
+
+  func exclusions() throws -> Exclusions {
+    self.patterns.isEmpty ? Exclusions() : try Exclusions(self.patterns, from: FileManager.default.currentDirectoryPath)
+  }
+
+  /// A pattern in another program's syntax matches nothing, and would let secrets be copied without a word.
+  static func warnOfUnusedPatterns(in exclusions: Exclusions) {
+    for pattern in exclusions.unusedPatterns { CommandOutput.printNote("--exclude '\(pattern)' has matched nothing") }
+  }
+}
