@@ -40,7 +40,7 @@ struct Btrpc: AsyncParsableCommand {
         subcommands: [
           Ls.self, Stat.self, Cat.self, Get.self, Put.self, Mkdir.self, Rm.self, TrashCommand.self, Versions.self,
           Cp.self, Mv.self, Ln.self, Chmod.self, Chown.self, Df.self, QuotaCommand.self, TreeCommand.self,
-          FindBrokenNames.self,
+          SearchCommand.self, Du.self, Diff.self, FindBrokenNames.self,
           LockCommand.self, WatchCommand.self, MountCommand.self, UmountCommand.self,
           WebCommand.self,
         ]),
@@ -104,7 +104,8 @@ struct Btrpc: AsyncParsableCommand {
     _ = ChildDescriptors.inherited
     if FstabMount.isInvokedByMount { Glibc.exit(await FstabMount.run(self.arguments)) }
     do {
-      var command = try await self.asyncParseAsRoot(CommandSuggestion.withoutFutileHelp(self.arguments, of: self))
+      var command = try await self.asyncParseAsRoot(
+        CommandSuggestion.withoutFutileHelp(self.arguments, of: self, valueOptions: GlobalOptions.valueOptions))
       if var command = command as? any AsyncParsableCommand {
         try await command.run()
       } else {

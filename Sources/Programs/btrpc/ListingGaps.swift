@@ -29,6 +29,17 @@ enum ListingGaps {
     if LookupFailure(error) == .unknown { self.report(ErrorText.sentence(for: error), at: path) }
   }
 
+  /// Reports a path that the result of a walk lacks, also a private one.
+  static func report(_ error: BlocktreeError, at path: RemotePath) {
+    FailureOutput.print(PathFailure(path: path.text, error: error))
+    ContinueOnError.hasFailedPath.set()
+  }
+
+  /// Ignores a path that was removed during the walk.
+  @Sendable static func reportUnlessAbsent(_ path: RemotePath, _ error: BlocktreeError) {
+    if LookupFailure(error) != .absent { self.report(error, at: path) }
+  }
+
   /// The target of a symbolic link; nil if it cannot be read.
   static func target(ofLink path: String, _ client: Client) async throws -> String? {
     do { return try await client.readSymbolicLink(path) } catch let error as BlocktreeError {

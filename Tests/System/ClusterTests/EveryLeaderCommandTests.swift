@@ -41,6 +41,9 @@ struct EveryLeaderCommandTests {
     Case(["chown"], #"btrpc chown /owner $d/file"#),
     Case(["df"], #"btrpc df $d"#),
     Case(["tree"], #"btrpc tree $d"#),
+    Case(["search"], #"btrpc search fil $d | grep $d/file"#),
+    Case(["du"], #"btrpc du $d"#),
+    Case(["diff"], #"btrpc diff large $d/moved"#),
     Case(["check"], #"btrpc check $d"#),
     Case(["lock"], #"btrpc lock $d/file -- true"#),
     Case(

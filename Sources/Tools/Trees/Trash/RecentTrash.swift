@@ -53,7 +53,7 @@ package struct RecentTrash: Sendable {
     gaps += searches.flatMap(\.failures).filter { LookupFailure($0.value) == .unknown }.map(\.key)
 
     let result: Mutex<RecentTrash> = Mutex(RecentTrash(unsearched: gaps.min()))
-    let listing: TimedListing = TimedListing(client, within: limits.duration)
+    let listing: PagedListing = PagedListing(client, within: limits.duration)
     // The top comes first, so that a user can reach any trash by opening its folder.
     let directories: [TreePath] = Set(searches.flatMap(\.trashDirectories)).sorted()
     try await Parallel.forEach(directories, limit: Self.parallelCount) { directory in

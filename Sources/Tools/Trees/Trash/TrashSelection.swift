@@ -48,7 +48,7 @@ package struct TrashSelection: Sendable {
   package static func find(
     _ paths: Set<TreePath>, within limit: Duration = .seconds(20), directoryCountMax: Int = 10_000, _ client: Client
   ) async throws -> TrashSelection {
-    let listing: TimedListing = TimedListing(client, within: limit)
+    let listing: PagedListing = PagedListing(client, within: limit)
     let result: Mutex<TrashSelection> = Mutex(TrashSelection())
     let groups: [[TreePath]] = Array(Dictionary(grouping: paths, by: \.parent).values)
     try await Parallel.forEach(groups, limit: Self.parallelCount) { group in
@@ -68,7 +68,7 @@ package struct TrashSelection: Sendable {
     return selection
   }
 
-  private static func find(siblings paths: Set<TreePath>, _ listing: TimedListing) async throws -> TrashSelection {
+  private static func find(siblings paths: Set<TreePath>, _ listing: PagedListing) async throws -> TrashSelection {
     var selection: TrashSelection = TrashSelection()
     guard let directory = paths.first?.parent else { return selection }
     let caller: String = listing.client.profile.person ?? ""
@@ -89,7 +89,7 @@ package struct TrashSelection: Sendable {
     return selection
   }
 
-  private static func contents(of tops: [RemotePath], _ directoryCountMax: Int, _ listing: TimedListing) async throws
+  private static func contents(of tops: [RemotePath], _ directoryCountMax: Int, _ listing: PagedListing) async throws
     -> Contents
   {
     let caller: String = listing.client.profile.person ?? ""

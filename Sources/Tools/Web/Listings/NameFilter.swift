@@ -6,7 +6,15 @@ internal import Foundation
 package struct NameFilter: Sendable {
   private let wanted: [UInt8]
 
-  package init(_ text: String) { self.wanted = Array(Self.folded(text).utf8) }
+  /// Letters whose strokes Unicode does not decompose, and the apostrophes that phones type.
+  private static let plainForms: [Unicode.Scalar: Unicode.Scalar] = ["ł": "l", "ø": "o", "đ": "d", "’": "'", "‘": "'"]
+
+  /// Ignores spaces at the end, which phones add after a word.
+  package init(_ text: String) {
+    var wanted: [UInt8] = Array(Self.folded(text).utf8)
+    while wanted.count > 1, wanted.last == UInt8(ascii: " ") { wanted.removeLast() }
+    self.wanted = wanted
+  }
 
   package func matches(_ name: String) -> Bool {
     self.wanted.isEmpty || Array(Self.folded(name).utf8).firstRange(of: self.wanted) != nil
@@ -18,6 +26,6 @@ package struct NameFilter: Sendable {
     // Upper case first, so that ß equals ss, and a final sigma equals the others.
     var folded: String = text.decomposedStringWithCompatibilityMapping.uppercased().lowercased()
     folded.unicodeScalars.removeAll { (0x300...0x36F).contains($0.value) }
-    return folded
+    return String(String.UnicodeScalarView(folded.unicodeScalars.map { Self.plainForms[$0] ?? $0 }))
   }
 }

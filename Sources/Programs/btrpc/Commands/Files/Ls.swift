@@ -54,6 +54,9 @@ struct Ls: ClientCommand {
   @Flag(name: .customShort("r"), help: "Reverse the order.")
   var reversed = false
 
+  @Flag(name: [.customShort("R"), .long], help: "Also list all subdirectories. Follows no symbolic links.")
+  var recursive: Bool = false
+
   @Argument(help: "Directories and files.", completion: RemotePath.completion, transform: RemotePath.parse)
   var paths: [RemotePath] = []
 
@@ -69,26 +72,38 @@ struct Ls: ClientCommand {
     var array = JSONArrayWriter()
     let paths = self.paths.isEmpty ? RemotePath(argument: "/").map { [$0] } ?? [] : self.paths
     var isFirst = true
-    try await self.forEach(paths) { path in
+    /// Returns the subdirectories to list next, the first one last.
+    func list(_ path: RemotePath) async throws -> [RemotePath] {
       let isStale = LatchingFlag()
-      let rows = try await withErrorPath(path.text) { try await self.rows(client, path, isStale) }
+      let rows = try await self.rows(client, path, isStale)
       defer { if isStale.isSet { CommandOutput.noteStale(path.text) } }
       defer { if self.needsInfo { for row in rows { ListingGaps.check(row.entry, at: row.path) } } }
+      let below: [RemotePath] = rows.filter { self.recursive && $0.entry.type == .directory && $0.path != path.text }
+        .reversed().map { RemotePath(text: $0.path) }
       if self.options.json {
         for row in rows {
           var file: FileJSON = FileJSON(path: row.path, entry: row.entry, target: row.target)
           if isStale.isSet { file.isStale = true }
           try array.append(file)
         }
-        return
+        return below
       }
-      if paths.count > 1 {
+      if paths.count > 1 || self.recursive {
         if !isFirst { try CommandOutput.printLine("") }
         try CommandOutput.printLine("\(path):")
       }
       isFirst = false
-      if Terminal.isOutputTerminal { return try await self.printStyled(rows, client) }
-      for line in self.long ? Self.table(rows) : rows.map(\.entry.name) { try CommandOutput.printLine(line) }
+      if Terminal.isOutputTerminal {
+        try await self.printStyled(rows, client)
+      } else {
+        for line in self.long ? Self.table(rows) : rows.map(\.entry.name) { try CommandOutput.printLine(line) }
+      }
+      return below
+    }
+    try await self.forEach(paths) { top in
+      let walk: DirectoryWalk = DirectoryWalk(from: top, client, reportGap: ListingGaps.reportUnlessAbsent)
+      var pending: [RemotePath] = try await withErrorPath(top.text) { try await list(top) }
+      while let path = pending.popLast() { try await walk.reportingGap(at: path) { pending += try await list(path) } }
     }
     if self.options.json { try array.finish() }
   }

@@ -1,0 +1,98 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import ArgumentParser
+internal import BlocktreeClient
+private import Mount
+private import Synchronization
+internal import Trees
+
+/// `btrpc diff`
+struct Diff: ClientCommand {
+  static let configuration: CommandConfiguration = CommandConfiguration(
+    commandName: "diff",
+    abstract: "Check that a copy in the domain equals files on this machine.",
+    discussion: """
+      EXAMPLES:
+        btrpc diff photos /home/ann/photos
+        btrpc diff --exclude .cache ~/work /home/ann/work
+
+      The command reads every file on both sides, and changes nothing. It names each entry that is missing in the \
+      domain, extra there, or different. For a missing or extra directory, it names only the directory.
+
+      The exit status is 0 only if everything was compared, and nothing differs. Entries that --exclude leaves out are \
+      counted, but do not change the status.
+
+      DETAILS:
+      Only names, types, contents and the targets of symbolic links count. Modes, times, owners and hard links do not. \
+      A target equals the form in which 'btrpc put' stores it. Sockets, pipes and devices are always missing, because \
+      the domain cannot store them. Files in a mount of this domain are not compared, because they are no second copy.
+      """)
+
+  @OptionGroup var options: GlobalOptions
+
+  @OptionGroup var excluding: ExcludeOption
+
+  @Flag(name: .shortAndLong, help: "Show no progress and no summary.")
+  var quiet: Bool = false
+
+  @Argument(help: "A directory or file of this machine.", completion: .file())
+  var local: String
+
+  @Argument(help: "Its copy.", completion: RemotePath.completion, transform: RemotePath.parse)
+  var path: RemotePath
+
+  private struct Line: Encodable {
+    let difference: String
+    let local: String
+    let path: String
+  }
+
+  func run(_ client: Client) async throws {
+    let (local, isJSON): (String, Bool) = (self.local, self.options.json)
+    let (exclusions, mounts): (Exclusions, MountedDevices) = (
+      try self.excluding.exclusions(), MountedDevices(of: client.domain)
+    )
+    let progress: ProgressLine = ProgressLine(LocalPath.name(of: local) ?? local, total: nil, isQuiet: self.quiet)
+    let output: Mutex<(array: JSONArrayWriter, count: Int)> = Mutex((JSONArrayWriter(), 0))
+    let walk: DirectoryWalk = DirectoryWalk(from: self.path, client) { path, error in
+      progress.finish()
+      ListingGaps.report(error, at: path)
+    }
+    let comparison: TreeComparison = TreeComparison(
+      walk, exclusions: exclusions, progress: progress, isMounted: mounts.contains
+    ) { difference, local, path in
+      try output.withLock { output in
+        output.count += 1
+        if isJSON {
+          return try output.array.append(Line(difference: difference.rawValue, local: local, path: path.text))
+        }
+        progress.finish()
+        try CommandOutput.printLine("\(difference.rawValue): \(path)")
+        try CommandOutput.flush()
+      }
+    }
+    try await progress.copyingTree {
+      try await CopyTotal.ofLocalTrees([local], exclusions: exclusions, isMounted: mounts.contains)
+    } copy: {
+      try await comparison.run(local: local)
+    }
+    if isJSON { try output.withLock { try $0.array.finish() } }
+    ExcludeOption.warnOfUnusedPatterns(in: exclusions)
+    let count: Int = output.withLock { $0.count }
+    if comparison.excludedCount > 0 {
+      CommandOutput.printNote("--exclude has left out \(Self.text(comparison.excludedCount, "entry", "entries"))")
+    }
+    let equal: String = Self.text(comparison.equalCount, "file is equal", "files are equal")
+    let found: String = count == 0 ? "no differences" : Self.text(count, "difference", "differences")
+    if ContinueOnError.hasFailedPath.isSet {
+      CommandOutput.printNote("not everything could be compared; in the rest, \(equal), with \(found)")
+    } else if !self.quiet {
+      CommandOutput.printNote("\(found); \(equal)")
+    }
+    if count > 0 { throw ExitCode.failure }
+  }
+
+  private static func text(_ count: Int, _ singular: String, _ plural: String) -> String {
+    "\(Format.grouped(UInt64(count))) \(count == 1 ? singular : plural)"
+  }
+}

@@ -1,0 +1,71 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import ArgumentParser
+internal import BlocktreeClient
+private import Synchronization
+internal import Trees
+private import Web
+
+/// `btrpc search`
+struct SearchCommand: ClientCommand {
+  static let configuration: CommandConfiguration = CommandConfiguration(
+    commandName: "search",
+    abstract: "Find files and directories by name.",
+    discussion: """
+      EXAMPLES:
+        btrpc search tax
+        btrpc search .pdf /projects
+
+      The command prints the path of each entry below a directory whose name contains the text. It ignores case, \
+      accents and Unicode form, as the web page does. The text has no wildcards.
+
+      If a directory is private or cannot be reached, the command names it, searches the rest, and exits with status 1.
+
+      DETAILS:
+      The paths come in no particular order. The search skips the trash, and follows no symbolic links below the \
+      directory. To find nodes, use 'btrpc find'.
+      """)
+
+  @OptionGroup var options: GlobalOptions
+
+  @Argument(help: "A part of the name.")
+  var text: String
+
+  @Argument(help: "Where to search (default: /).", completion: RemotePath.completion, transform: RemotePath.parse)
+  var path: RemotePath?
+
+  private struct Match: Encodable {
+    let path: String
+    let name: String
+    let type: String
+  }
+
+  func validate() throws {
+    guard !self.text.utf8.contains(UInt8(ascii: "/")) else {
+      throw ValidationError("A name contains no /. Give the text first, and then the directory.")
+    }
+  }
+
+  func run(_ client: Client) async throws {
+    let top: RemotePath = self.path ?? RemotePath(text: "/")
+    _ = try await client.isDirectory(top, required: true)
+    let (filter, isJSON): (NameFilter, Bool) = (
+      NameFilter(LocalNameEncoding.decodeArgument(self.text)), self.options.json
+    )
+    let hasFound: LatchingFlag = LatchingFlag()
+    let array: Mutex<JSONArrayWriter> = Mutex(JSONArrayWriter())
+    try await DirectoryWalk(from: top, client, reportGap: ListingGaps.reportUnlessAbsent)
+      .forEachPage(includesInfo: false) { directory, entries in
+        for entry in entries where filter.matches(entry.name) {
+          hasFound.set()
+          let match: Match = Match(path: directory.appending(entry.name).text, name: entry.name, type: "\(entry.type)")
+          try array.withLock { isJSON ? try $0.append(match) : try CommandOutput.printLine(match.path) }
+        }
+        if Terminal.isOutputTerminal { try array.withLock { _ in try CommandOutput.flush() } }
+      }
+    if !hasFound.isSet, self.text.contains(where: "*?".contains) {
+      CommandOutput.printNote("no name contains '\(self.text)'; the text has no wildcards")
+    }
+    if isJSON { try array.withLock { try $0.finish() } }
+  }
+}

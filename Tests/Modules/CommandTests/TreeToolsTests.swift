@@ -1,0 +1,145 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import DaemonClusters
+import EmbeddedClusters
+import TestSupport
+import Testing
+
+@Suite("Searching, measuring and comparing trees", .timeLimit(.minutes(15)), .timed)
+struct TreeToolsTests {
+  /// The local tree `t` and its copy `/t`. `ends STATUS COMMAND` writes the output to `out` and `said`.
+  private func succeed(_ script: String) async throws {
+    try await EmbeddedCluster.with { cluster in
+      let scratch = try Scratch()
+      try await Shell(directory: scratch.path, profile: cluster.profileDirectory).succeed(
+        """
+        ends() { status=0; "${@:2}" > out 2> said || status=$?; cat out said; test $status = $1; }
+        is() { printf '%s\\n' "$@" | diff - out; }
+        mkdir -p t/Docs/deep t/empty
+        head -c 100 /dev/urandom > 't/Docs/Tax 2026.txt'; head -c 3000000 /dev/urandom > t/Docs/deep/film
+        printf 12345 > t/$'cafe\\xcc\\x81'; ln 't/Docs/Tax 2026.txt' t/hard; ln -s Docs t/link; ln -s /etc/hosts t/far
+        btrpc trash keep / 1d; btrpc put -r t /
+        \(script)
+        """)
+      withExtendedLifetime(scratch) {}
+    }
+  }
+
+  @Test("search ignores case and Unicode form, and ls -R lists each directory once")
+  func search() async throws {
+    try await self.succeed(
+      """
+      ends 0 btrpc search tAX /t; is '/t/Docs/Tax 2026.txt'
+      ends 0 btrpc search $'CAF\\xc3\\x89'; is /t/$'cafe\\xcc\\x81'
+      ends 0 btrpc search '' /t; find t -mindepth 1 | sed 's,^,/,' | sort | diff - <(sort out)
+      ends 0 btrpc --json search deep /t/; grep -F '"type":"directory"' out
+      ends 1 btrpc search a /missing
+      ends 64 btrpc search /t
+      ends 0 btrpc ls -R /t/Docs; is /t/Docs: 'Tax 2026.txt' deep '' /t/Docs/deep: film
+      ends 0 btrpc --json ls -R /t; test $(grep -c '"path"' out) = $(find t -mindepth 1 | wc -l)
+      """)
+  }
+
+  @Test("du counts hard links once, and the trash separately")
+  func usage() async throws {
+    try await self.succeed(
+      """
+      row() { grep -F "\\"path\\":\\"$1\\"" out | grep -F "\\"bytes\\":$2," | grep -F "\\"trashBytes\\":$3,"; }
+      ends 0 btrpc --json du /t
+      row /t 3000105 0; row /t/Docs 3000000 0; row /t/empty 0 0
+      grep -o '"path":"[^"]*' out | cut -c9- | diff - <(printf '%s\\n' /t/Docs/deep /t/Docs /t/empty /t)
+      printf 1234567 | btrpc put - /t/Docs/deep/film; ends 0 btrpc --json du /t/Docs/deep/film
+      row /t/Docs/deep/film 7 3000000; btrpc rm -r /t/Docs/deep /t/hard
+      ends 0 btrpc --json du -d1 /t
+      row /t 105 3000007; row /t/Docs 100 3000007; test $(grep -c path out) = 3
+      ends 0 btrpc du -sh /t; is 'Files  Trash  Path' '  105   2.9M  /t'
+      ends 1 btrpc du /missing
+      """)
+  }
+
+  @Test("search and du make about one call for each directory without a trash")
+  func callCount() async throws {
+    try await DaemonCluster.with(1, metrics: true) { cluster in
+      let scratch = try Scratch()
+      try await Shell(directory: scratch.path, profile: cluster.profileDirectory).succeed(
+        "mkdir -p t/{1..50}; touch t/{1..50}/{a,b,c}; btrpc put -r t /")
+      for command in [["search", "a"], ["du", "-s"]] {
+        let before = try await cluster.metric("blocktree_calls_total", of: 0)
+        try await cluster.btrpc(command[0], command[1], "/t")
+        #expect((51...60).contains(try await cluster.metric("blocktree_calls_total", of: 0) - before))
+      }
+      withExtendedLifetime(scratch) {}
+    }
+  }
+
+  @Test("a private directory is named, and makes the result incomplete")
+  func privateDirectory() async throws {
+    try await self.succeed(
+      """
+      btrpc user add /bob --create-profile bob; btrpc chmod 0700 /t/Docs/deep
+      for command in 'search film' 'du -s' 'ls -R' 'diff t'; do
+        ends 1 btrpc --profile bob $command /t
+        grep /t/Docs/deep said; (! grep film out)
+      done
+      ends 1 btrpc --profile bob du -s /t; grep -F ' 105+ ' out
+      """)
+  }
+
+  @Test("diff finds each kind of difference, also in a file of the same size and time")
+  func comparison() async throws {
+    try await self.succeed(
+      """
+      ends 0 btrpc diff t /t; test ! -s out; grep 'no differences; 6 files are equal' said
+      ln -s t alias; ends 0 btrpc diff alias /t; ends 0 btrpc diff t/hard /t/hard
+      flip() { cp -p "$1" old; printf 'flipped!' | dd of="$1" bs=1 seek=$2 conv=notrunc; touch -r old "$1"; }
+      flip t/Docs/deep/film 2999992; flip t/hard 50
+      ln -sfn empty t/link; rmdir t/empty; mkdir -p t/new/sub; mkfifo t/pipe; mv t/cafe* t/$'caf\\xc3\\xa9'
+      ends 1 btrpc diff t /t; LC_ALL=C sort -o out out
+      is 'different: /t/Docs/Tax 2026.txt' 'different: /t/Docs/deep/film' 'different: /t/hard' 'different: /t/link' \\
+        $'extra: /t/cafe\\xcc\\x81' 'extra: /t/empty' $'missing: /t/caf\\xc3\\xa9' 'missing: /t/new' 'missing: /t/pipe'
+      ends 0 btrpc diff t /t --exclude '*[!r]' --exclude nothing
+      grep 'has left out 8 entries' said; grep "'nothing' has matched nothing" said
+      ends 1 btrpc diff t /missing; ends 1 btrpc diff missing /t; ends 1 btrpc diff t/hard /t
+      """)
+  }
+
+  @Test("--exclude sees only the path as typed, and names a pattern that matched nothing")
+  func exclusions() async throws {
+    try await self.succeed(
+      """
+      (cd t; btrpc put -r --exclude 't/*' --exclude far . /one 2> ../said)
+      test "$(cat said)" = "btrpc: --exclude 't/*' has matched nothing"
+      ends 0 btrpc diff --exclude far t /one
+      ends 0 btrpc get -r --exclude '*/Docs' /t/. two; test -d two/Docs; grep 'matched nothing' said
+      ends 0 btrpc get -r --exclude '*/Docs' /t three; test ! -e three/Docs; test ! -s said
+      """)
+  }
+
+  @Test("copies warn of surprises, and keep unchanged links out of the trash")
+  func copies() async throws {
+    try await self.succeed(
+      """
+      for _ in 1 2; do btrpc cp -r /t/. /copy; done
+      ends 0 btrpc trash list /copy; is 'there are no removed files to restore'; test ! -s said
+      ends 0 btrpc trash list /mnt/folder; grep 'does not exist' said
+      echo good > plan; touch -d '2 hours ago' plan; btrpc put --keep-newer plan /t
+      echo spoilt > plan; touch -d '1 hour ago' plan; ends 0 btrpc put --keep-newer plan /t; test ! -s said
+      btrpc versions /t/plan --restore last
+      ends 0 btrpc put --keep-newer plan /t; grep 'previous version' said
+      mkdir links; ln -s "$PWD/plan" links/plan; btrpc mkdir "/$(cut -d/ -f2 <<< "$PWD")"
+      ends 0 btrpc put -r links /; grep 'does not exist in the domain' said
+      """)
+  }
+
+  @Test("an unknown command fails, also with a request for help")
+  func unknownCommand() async throws {
+    try await self.succeed(
+      """
+      for line in 'size -sh' '--json size -h' 'trash size -h' 'help trash size' 'backup size --help'; do
+        ends 64 btrpc $line
+      done
+      ends 64 btnode size -h
+      for line in -h 'trash -h' 'help trash list' '--timeout 5 trash list -h'; do ends 0 btrpc $line; grep USAGE out; done
+      """)
+  }
+}
