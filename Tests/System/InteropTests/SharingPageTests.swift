@@ -33,6 +33,19 @@ struct SharingPageTests {
     _ = try await process.stop()
   }
 
+  @Test("a user finds a file in a subfolder from a phone, opens it, and sees the size of its folder")
+  func search() async throws {
+    let node = try await NodeUnderTest.initialized()
+    let process = try await node.start()
+    let output: String = try await Shell(directory: node.scratch.path, profile: "\(node.directory)/profile").succeed(
+      """
+      btrpc cluster raise-format >&2
+      '\(Installed.python)' -B '\(Installed.clients)/python/search_page.py'
+      """)
+    #expect(output == "ok\n")
+    _ = try await process.stop()
+  }
+
   @Test("a user finds a deleted file in the top folder's trash, and frees a full quota by deleting items permanently")
   func trash() async throws {
     let node = try await NodeUnderTest.initialized()

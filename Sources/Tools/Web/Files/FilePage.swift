@@ -79,6 +79,7 @@ struct FilePage: Sendable {
       ("Mode", .text(self.info.mode.description)),
     ]
     if self.info.type == .file { rows.insert(("Size", .text(Format.size(self.info.size) + "B")), at: 1) }
+    if self.info.type == .directory { rows.insert(("Size", FolderSize.placeholder), at: 1) }
     let list = rows.map { HTML.all(HTML("dt", [:], .text($0.0)), HTML("dd", [:], $0.1)) }
     return HTML("section", [:], HTML("h2", [:], "Details"), HTML("dl", ["class": "facts"], .all(list)))
   }

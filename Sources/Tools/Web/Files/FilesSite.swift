@@ -42,6 +42,12 @@ struct FilesSite: Sendable {
       if info.type == .directory, request.query.contains("removed") {
         return try await RemovedFilesPage(site: self.site, path: path).response(request)
       }
+      if info.type == .directory, let text = request.query["below"] {
+        return SubfolderSearch(site: self.site, path: path).response(for: text, request)
+      }
+      if info.type == .directory, request.query.contains("size") {
+        return FolderSize(site: self.site, path: path).response(request)
+      }
       if info.type == .directory, request.query.contains("share") {
         return try await SharePage(site: self.site, path: path).response(request)
       }

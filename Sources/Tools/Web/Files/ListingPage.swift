@@ -30,6 +30,7 @@ struct ListingPage: Sendable {
       access.map(SharePage.summary) ?? .none, await self.toolbar(access, page.query, isReadOnly: isReadOnly),
       await self.spaceLimit, HTML("ul", ["id": "uploads", "aria-live": "polite"]),
       HTML("div", ["id": "listing", "data-changes": "/changes" + self.path.encoded], table.html(page)),
+      SubfolderSearch.placeholder(for: page.query.searchText),
       isReadOnly ? .none : HTML("p", ["class": "hint drop-hint"], "Drop files and folders here to upload them."))
   }
 

@@ -52,7 +52,9 @@ package struct FileTable: Sendable {
 
   package func html(_ page: FolderPage) -> HTML {
     if page.entries.isEmpty {
-      return HTML("p", ["class": "empty"], page.query.searchText.isEmpty ? "This folder is empty." : "No name matches.")
+      return HTML(
+        "p", ["class": "empty"],
+        page.query.searchText.isEmpty ? "This folder is empty." : "No name in this folder matches.")
     }
     let table: HTML = HTML(
       "table", ["class": page.layout == .album ? "files album" : "files"], HTML("thead", [:], self.headings(page)),

@@ -64,7 +64,7 @@ async function renew() {
     // Answers can arrive out of order.
     if (renewal < renewalShown) return;
     renewalShown = renewal;
-    for (const id of ["listing", "jobs"]) replacePart(page, id);
+    for (const id of ["listing", "below", "jobs"]) replacePart(page, id);
   } catch {
     if (renewal >= renewalShown) document.getElementById("listing")?.classList.add("old");
   }
@@ -131,6 +131,6 @@ async function watchDirectory(listing) {
   }
 }
 
-findAll("#listing, #jobs", HTMLElement).forEach(rememberHTML);
+findAll("#listing, #below, #jobs", HTMLElement).forEach(rememberHTML);
 findAll("[data-live]", HTMLElement).forEach(pollPart);
 findAll("[data-changes]", HTMLElement).forEach(watchDirectory);
