@@ -140,6 +140,7 @@ struct Setup: AsyncParsableCommand {
       """
       Add a machine:       btrpc process invite /node2
       Add a person:        btrpc user invite /ann
+      Use a browser:       btrpc web    (for phones, see 'btrpc help login')
       Restore a file:      btrpc versions PATH    (kept for \(NodeSetup.trashDays) days; see 'btrpc help trash')
       Share a folder:      btrpc share add FOLDER /ann    (for outsiders, see 'btrpc help share link')
       By hand, this was:   \(Self.command(words + names))
