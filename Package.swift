@@ -344,7 +344,7 @@ package.targets += folder(
       ]),
     tests(
       "SectorStoreTests",
-      ["SectorStore", "SnapshotItems", "StoreCrashWorker", "StoreSimulation", "TestSupport", .crypto]),
+      ["SectorStore", "SnapshotItems", "StoreCrashWorker", "StoreSimulation", "TestSupport", .crypto, .grdb]),
     tests("SignalsTests", ["Signals"]),
     tests("SupportTests", ["Support", "TestSupport"]),
     tests("TelemetryTests", ["Telemetry"]),

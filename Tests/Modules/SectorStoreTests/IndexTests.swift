@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import Foundation
+import GRDB
 import SectorStore
 import StoreSimulation
 import TestSupport
@@ -50,6 +52,29 @@ struct IndexTests {
       #expect(try index.synchronousLevel == 2)
       index.close()
     }
+  }
+
+  /// SQLite's readers take the write lock, too, but too briefly for a test to meet them.
+  @Test("A write to SQLite's index waits while another connection has the write lock", arguments: [false, true])
+  func waitsForWriteLock(afterTrimming: Bool) throws {
+    let directory = try Scratch()
+    let index = try SQLiteIndex(path: directory.path + "/index.sqlite")
+    defer { index.close() }
+    if afterTrimming { _ = index.trimFilesReturningReusableBytes() }
+    let other = try DatabaseQueue(path: directory.path + "/index.sqlite")
+    let locked = DispatchSemaphore(value: 0)
+    other.asyncWrite { _ in
+      locked.signal()
+      Thread.sleep(forTimeInterval: 0.5)
+    } completion: { _, _ in
+      locked.signal()
+    }
+    locked.wait()
+    var layer = ChangeLayer()
+    layer.facts = ["a": [1]]
+    try index.write(layer)
+    #expect(try index.facts() == ["a": [1]])
+    try other.close()
   }
 
   @Test("An index applies layers as a whole and keeps them", arguments: Kind.allCases)

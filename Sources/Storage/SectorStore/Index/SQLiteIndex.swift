@@ -20,6 +20,10 @@ package final class SQLiteIndex: StoreIndex {
   /// Open snapshots, so that closing the index closes them. Released ones are ignored.
   private let snapshots = Mutex<[WeakSnapshot]>([])
 
+  /// How long a write waits for SQLite's write lock. There is only one writer, but a reader that sees the log's header
+  /// change takes that lock for a moment, to read the header again.
+  private static let busyMilliseconds: Int32 = 60_000
+
   private struct WeakSnapshot: Sendable {
     weak let snapshot: SQLiteIndexSnapshot?
   }
@@ -36,6 +40,7 @@ package final class SQLiteIndex: StoreIndex {
     self.path = path
     var configuration = Configuration()
     configuration.maximumReaderCount = 4
+    configuration.busyMode = .timeout(TimeInterval(Self.busyMilliseconds) / 1_000)
     self.database = try translatingErrors {
       let pool = try DatabasePool(path: path, configuration: configuration)
       // Set `synchronous` here, not while the connection is prepared: the pool selects NORMAL when it turns on
@@ -47,11 +52,18 @@ package final class SQLiteIndex: StoreIndex {
         try database.execute(sql: "PRAGMA journal_size_limit = \(64 << 20)")
         // If a sync failed before the last process ended, parts of SQLite's log may exist only in the kernel's memory.
         // Copying the log to the main file and syncing that makes them durable.
-        try database.checkpoint(.truncate)
+        try Self.emptyLog(database)
       }
       try pool.write { try Self.createMissingTables($0) }
       return pool
     }
+  }
+
+  /// Moves SQLite's log into the main file. Fails at once if a snapshot is open, because writes would wait meanwhile.
+  private static func emptyLog(_ database: Database) throws {
+    sqlite3_busy_timeout(database.sqliteConnection, 0)
+    defer { sqlite3_busy_timeout(database.sqliteConnection, self.busyMilliseconds) }
+    try database.checkpoint(.truncate)
   }
 
   private static func createMissingTables(_ database: Database) throws {
@@ -346,13 +358,13 @@ package final class SQLiteIndex: StoreIndex {
     // An open snapshot would keep the next opening from emptying SQLite's log.
     for item in self.snapshots.withLock({ $0 }) { item.snapshot?.close() }
     // Copy everything into the main file. If this fails, the next opening finds the data in SQLite's log.
-    _ = try? self.database.writeWithoutTransaction { try $0.checkpoint(.truncate) }
+    _ = try? self.database.writeWithoutTransaction(Self.emptyLog)
     try? self.database.close()
   }
 
   package func trimFilesReturningReusableBytes() -> Int {
     // Empty SQLite's log. This fails while the log is being read; the next call tries again.
-    _ = try? self.database.writeWithoutTransaction { try $0.checkpoint(.truncate) }
+    _ = try? self.database.writeWithoutTransaction(Self.emptyLog)
     let free = try? self.database.unsafeRead { database in
       (try Int.fetchOne(database, sql: "PRAGMA freelist_count") ?? 0)
         * (try Int.fetchOne(database, sql: "PRAGMA page_size") ?? 0)
