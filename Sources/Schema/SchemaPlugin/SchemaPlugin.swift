@@ -18,7 +18,7 @@ struct SchemaPlugin: BuildToolPlugin {
     let schemaFiles = try Self.files(below: schema, suffix: ".proto")
     var sources = ["DescriptorSet.swift"]
     for file in schemaFiles {
-      // The file name that the generators choose with the option FileReferenceConvertible=PathToUnderscores.
+      // The file name that the generators choose with the option FileNaming=PathToUnderscores.
       let name = file.dropLast(".proto".count).replacing("/", with: "_")
       sources.append("\(name).pb.swift")
       if try Self.definesService(schema.appending(path: file)) { sources.append("\(name).grpc.swift") }

@@ -68,7 +68,7 @@ package struct FileWrites: Sendable {
       if try await self.handles.hardLinks.rotateCompromisedKeys(of: known.record.links.part) { return nil }
       return try await self.changeContent(state, change, place.access, request) { record throws(FilesystemError) in
         try self.core.requirePermission(.write, of: record, at: place, for: request.caller)
-      }?.seen(by: request.caller, place.access)
+      }.info?.seen(by: request.caller, place.access)
     }
   }
 
@@ -80,39 +80,47 @@ package struct FileWrites: Sendable {
   ) async throws(FilesystemError) -> FileInfo {
     _ = try request.writingPrincipal()
     try change.checkDataSize()
-    let info = try await self.core.retryingPathLookup { () throws(FilesystemError) -> FileInfo?? in
+    let outcome: Outcome = try await self.core.retryingPathLookup { () throws(FilesystemError) -> Outcome? in
       let state = try await self.handles.state(toWrite: file)
-      return .some(try await self.changeContent(state, change, under: lock, file.access, request) { _ in })
+      return try await self.changeContent(state, change, under: lock, file.access, request) { _ in }
     }
-    guard let info else { throw .notFound }
+    guard let info = outcome.info else { throw .notFound }
     return info
   }
 
+  private enum Outcome {
+    case done(FileInfo)
+    case fileRemoved
+
+    var info: FileInfo? { if case .done(let info) = self { info } else { nil } }
+  }
+
   /// - Parameter judge: checks permissions with the record that is about to change.
-  /// - Returns: nil when the file was removed.
   private func changeContent(
     _ state: InodeState, _ change: ContentChange, under lock: RequiredLock? = nil, _ access: PathAccess,
     _ request: OperationContext, _ judge: (InodeRecord) throws(FilesystemError) -> Void
-  ) async throws(FilesystemError) -> FileInfo? {
+  ) async throws(FilesystemError) -> Outcome {
     guard let key = state.key else { throw .noKey(state.fileID) }
     try await SaveInPlace(change, access, by: request.caller, in: self.core)?
       .revokeFormerKeys(of: state.fileID, self.handles.keys)
     return try await state.changes.runExclusively { () async throws(FilesystemError) in
-      try await Retry.whileNil { () throws(FilesystemError) -> FileInfo?? in
+      try await Retry.whileNil { () throws(FilesystemError) -> Outcome? in
         try await self.attemptContentChange(change, of: state, key: key, under: lock, access, request, judge)
       }
     }
   }
 
-  /// Nil if another change interfered, and nothing was done. Contains nil if the file was removed.
+  /// Nil if another change interfered, and nothing was done.
   private func attemptContentChange(
     _ wanted: ContentChange, of state: InodeState, key: FileKey, under lock: RequiredLock?, _ access: PathAccess,
     _ request: OperationContext, _ judge: (InodeRecord) throws(FilesystemError) -> Void
-  ) async throws(FilesystemError) -> FileInfo?? {
-    if let info = try await RepeatedOperation(request, in: self.core).answer(at: state) { return info }
-    guard let known = try await self.core.newestVersion(state) else { return .some(nil) }
+  ) async throws(FilesystemError) -> Outcome? {
+    if let info = try await RepeatedOperation(request, in: self.core).answer(at: state) { return .done(info) }
+    guard let known = try await self.core.newestVersion(state) else { return .fileRemoved }
     try judge(known.record)
-    if wanted.isNeedlessEnlargement(in: known.record.content.part) { return self.core.info(of: known.record, key: key) }
+    if wanted.isNeedlessEnlargement(in: known.record.content.part) {
+      return .done(self.core.info(of: known.record, key: key))
+    }
     let attributes = try await wanted.permittedAttributes(of: known.record, access, self.core, request)
     var change = FileContentIO.ChangedContent(content: known.record.content.part, tree: known.tree)
     do throws(FilesystemError) {
@@ -137,7 +145,7 @@ package struct FileWrites: Sendable {
     }
     edit.put(draft)
     let record = try await self.core.commit(&edit, of: state, tree: &change.tree, entries: nil)
-    return record.map { self.core.info(of: $0, key: key) }
+    return record.map { .done(self.core.info(of: $0, key: key)) }
   }
 }
 
