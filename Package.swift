@@ -139,9 +139,8 @@ package.targets += folder(
     module(
       "BlocktreeClient",
       [
-        "BlocktreeSchema", "CLinux", "Inodes", "JSONSyntax", "Links", "Resolver", "Routes", "SnapshotItems", "Support",
-        "Traces", "Transport", "Trust", .crypto, .cryptoExtras, .grpcCore, .grpcProtobuf, .nioCore, .nioPosix,
-        .protobuf,
+        "BlocktreeSchema", "Inodes", "JSONSyntax", "Links", "Resolver", "Routes", "SnapshotItems", "Support", "Traces",
+        "Transport", "Trust", .crypto, .cryptoExtras, .grpcCore, .grpcProtobuf, .nioCore, .nioPosix, .protobuf,
       ]),
   ])
 
@@ -184,7 +183,7 @@ package.targets += folder(
     program(
       "btrpc",
       [
-        "Administration", "BlocktreeClient", "BlocktreeSchema", "CLinux", "CommandParsing", "FUSE", "Inodes",
+        "Administration", "Backups", "BlocktreeClient", "BlocktreeSchema", "CLinux", "CommandParsing", "FUSE", "Inodes",
         "JSONSyntax", "Mount", "ProtobufJSON", "SectorStore", "Signals", "Support", "Telemetry", "Trees", "Trust",
         "Web", .argumentParser, .grpcCore, .grpcProtobuf, .nioPosix, .protobuf,
       ]),
@@ -220,10 +219,10 @@ package.targets += folder(
     module(
       "Node",
       [
-        "Actors", "BlocktreeClient", "BlocktreeSchema", "CLinux", "Discovery", "Filesystem", "Inodes", "JSONSyntax",
-        "Links", "Pacing", "Raft", "Relay", "Replication", "Resolver", "Routes", "SectorStore", "Sectors", "Signals",
-        "SnapshotItems", "Support", "Telemetry", "Traces", "Transport", "Trust", .grpcCore, .grpcProtobuf, .lifecycle,
-        .logging, .nioCore, .nioHTTP1, .nioPosix, .nioSSL, .protobuf,
+        "Actors", "Backups", "BlocktreeClient", "BlocktreeSchema", "CLinux", "Discovery", "Filesystem", "Inodes",
+        "JSONSyntax", "Links", "Pacing", "Raft", "Relay", "Replication", "Resolver", "Routes", "SectorStore", "Sectors",
+        "Signals", "SnapshotItems", "Support", "Telemetry", "Traces", "Transport", "Trust", .grpcCore, .grpcProtobuf,
+        .lifecycle, .logging, .nioCore, .nioHTTP1, .nioPosix, .nioSSL, .protobuf,
       ]),
     module(
       "Relay",
@@ -251,9 +250,16 @@ package.targets += folder(
   "Sources/Tools",
   [
     // Examines a domain: the doctor, people, and plans of backups.
-    module("Administration", ["BlocktreeClient", "BlocktreeSchema", "JSONSyntax", "Trees", "Trust"]),
+    module("Administration", ["Backups", "BlocktreeClient", "BlocktreeSchema", "JSONSyntax", "Trees", "Trust"]),
     // Embeds the scripts, styles and icons of Web in each build.
     .plugin(name: "AssetsPlugin", capability: .buildTool()),
+    // Keeps backups in folders, and reads single files from them.
+    module(
+      "Backups",
+      [
+        "BlocktreeClient", "BlocktreeSchema", "CLinux", "Inodes", "SnapshotItems", "Support", "Transport", "Trust",
+        .protobuf,
+      ]),
     // The parts of the command line that both programs use.
     module("CommandParsing", ["BlocktreeClient", .argumentParser]),
     // The kernel's protocol for filesystems in user space.
@@ -280,17 +286,25 @@ package.targets += folder(
   [
     tests("ActorsTests", ["Actors", "TestSupport"]),
     tests(
+      "BackupsTests",
+      [
+        "Administration", "Backups", "BlocktreeClient", "BlocktreeSchema", "ClientFixtures", "Inodes", "SnapshotItems",
+        "TestDomains", "TestSupport", "Transport", "Trees", "Trust", "btrpc", .crypto, .protobuf,
+      ]),
+    tests(
       "ClientTests",
       [
-        "Administration", "BlocktreeClient", "BlocktreeSchema", "DNSFixture", "Inodes", "JSONSyntax", "Relay", "Routes",
-        "SnapshotItems", "TestDomains", "TestSupport", "Traces", "Transport", "Trees", "Trust", "btrpc",
-        .argumentParser, .crypto, .grpcCore, .grpcProtobuf, .logging, .nioCore, .nioPosix, .protobuf, .tracing,
+        "Backups", "BlocktreeClient", "BlocktreeSchema", "ClientFixtures", "DNSFixture", "Inodes", "JSONSyntax",
+        "Relay",
+        "Routes", "TestDomains", "TestSupport", "Traces", "Transport", "Trust", .crypto, .grpcCore, .grpcProtobuf,
+        .logging, .nioCore, .nioPosix, .protobuf, .tracing,
       ]),
     tests(
       "CommandTests",
       [
-        "BlocktreeClient", "CommandParsing", "DaemonClusters", "EmbeddedClusters", "TestSupport", "Trees", "btnode",
-        "btrpc", .argumentParser,
+        "Administration", "Backups", "BlocktreeClient", "BlocktreeSchema", "ClientFixtures", "CommandParsing",
+        "DaemonClusters", "EmbeddedClusters", "TestSupport", "Transport", "Trees", "Trust", "btnode", "btrpc",
+        .argumentParser, .grpcCore, .nioCore, .protobuf,
       ]),
     tests(
       "DiscoveryTests",
@@ -317,10 +331,10 @@ package.targets += folder(
     tests(
       "NodeTests",
       [
-        "BlocktreeClient", "BlocktreeSchema", "DaemonClusters", "Discovery", "EmbeddedClusters", "Filesystem", "Inodes",
-        "Node", "Relay", "Routes", "SectorStore", "Sectors", "SnapshotItems", "Support", "Telemetry", "TestClusters",
-        "TestDomains", "TestSupport", "Transport", "Trust", "btnode", "btrpc", .grpcCore, .grpcProtobuf, .logging,
-        .nioCore, .nioPosix, .protobuf,
+        "Backups", "BlocktreeClient", "BlocktreeSchema", "DaemonClusters", "Discovery", "EmbeddedClusters",
+        "Filesystem", "Inodes", "Node", "Relay", "Routes", "SectorStore", "Sectors", "SnapshotItems", "Support",
+        "Telemetry", "TestClusters", "TestDomains", "TestSupport", "Transport", "Trust", "btnode", "btrpc", .grpcCore,
+        .grpcProtobuf, .logging, .nioCore, .nioPosix, .protobuf,
       ]),
     tests("PacingTests", ["Pacing"]),
     tests("ProtobufJSONTests", ["JSONSyntax", "ProtobufJSON", "TestSupport", .protobuf], exclude: ["python"]),
@@ -397,6 +411,13 @@ package.targets += folder(
 package.targets += folder(
   "Tests/Support",
   [
+    // Mock clusters and stores, for tests of the client and of the modules above it.
+    module(
+      "ClientFixtures",
+      [
+        "BlocktreeClient", "BlocktreeSchema", "Inodes", "Routes", "TestDomains", "TestSupport", "Transport", "Trust",
+        .crypto, .grpcCore, .grpcProtobuf, .logging, .nioCore, .nioPosix, .protobuf,
+      ]),
     // Limits of the test process, which must be set before it starts any test.
     .target(name: "CTestDefaults"),
     // Clusters of real `btnode` processes. Tests that use them need the programs.

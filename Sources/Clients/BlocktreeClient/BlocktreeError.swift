@@ -181,7 +181,7 @@ extension BlocktreeError {
       metadata: ["field": field])
   }
 
-  static func invalidPath(_ rule: String, path: String) -> BlocktreeError {
+  package static func invalidPath(_ rule: String, path: String) -> BlocktreeError {
     BlocktreeError(
       code: .invalidArgument, reason: .invalidPath, message: "The path breaks a rule.",
       metadata: ["rule": rule, "path": path])

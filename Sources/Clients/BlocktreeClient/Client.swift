@@ -85,6 +85,8 @@ private func withClient<Result>(_ client: Client, _ body: (Client) async throws 
 public struct Client: FileOperations {
   let core: ClientRouter
 
+  package var configuration: ClientConfiguration { self.core.configuration }
+
   /// Time limit for each operation of this copy; nil for no limit. See ``ClientConfiguration/timeout``.
   public var timeout: Duration?
 

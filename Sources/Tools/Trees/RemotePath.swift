@@ -81,7 +81,7 @@ package struct RemotePath: Hashable, Sendable, CustomStringConvertible {
   }
 
   /// The path for reading a backup of a domain.
-  func treePath(inBackupOf domain: String) throws -> TreePath {
+  package func treePath(inBackupOf domain: String) throws -> TreePath {
     do throws(PathError) {
       if self.text.utf8.first == UInt8(ascii: "/") { return try TreePath(parsing: self.text) }
       let place = try DomainPath(parsing: self.text)

@@ -26,7 +26,7 @@ extension FileInfo {
 }
 
 extension FileID {
-  init(_ file: Inodes.FileID) {
+  package init(_ file: Inodes.FileID) {
     self.init(generation: file.generation.rawValue, inode: file.inode.rawValue)
   }
 }

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Trust
+package import Trust
 
 extension TreePath {
   /// Runs a `PathWalker` from `first`, the file at `start`, and throws its failures as ``BlocktreeError``.
-  func walk<File>(
+  package func walk<File>(
     from first: File, at start: TreePath, isDirectory: (File) -> Bool,
     lookUp: (PathComponent, inout File, PathWalker) async throws -> PathWalker.Entry<File>
   ) async throws -> [File] {

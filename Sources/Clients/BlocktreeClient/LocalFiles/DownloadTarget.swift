@@ -1,23 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import FoundationEssentials
-internal import NIOCore
+package import FoundationEssentials
+package import NIOCore
 
 /// The local end of a download, from a process, from encrypted sectors or from a backup.
-enum DownloadTarget: Sendable {
+package enum DownloadTarget: Sendable {
   /// A regular file, which is replaced when all data has arrived.
   case file(String, LocalWriteOptions)
   /// A device, pipe or open descriptor, with its path for errors. Data is written at its own position.
   case stream(LocalDescriptor, path: String?)
 
   /// An open descriptor, which the caller still owns.
-  static func descriptor(_ number: Int32) -> DownloadTarget {
+  package static func descriptor(_ number: Int32) -> DownloadTarget {
     .stream(LocalDescriptor(number, isOwned: false), path: nil)
   }
 
   /// - Parameter checkSource: runs only before a stream is opened. Opening a pipe waits for its reader, which would be
   ///   in vain without data.
-  static func at(
+  package static func at(
     _ path: String, _ options: LocalWriteOptions, checkSource: () async throws -> Void = {}
   ) async throws -> DownloadTarget {
     let place = try await LocalFile.onThread {
@@ -41,7 +41,7 @@ enum DownloadTarget: Sendable {
   /// Writes the pieces that `next` returns, and returns `info`. If `next` throws, an existing file stays as it was.
   ///
   /// - Parameter eventLoop: the loop of the source's connection; nil to write each piece before the next is read.
-  func receive(
+  package func receive(
     _ info: FileInfo, on eventLoop: (any EventLoop)?, progress: (@Sendable (UInt64) -> Void)?,
     next: () async throws -> Data?
   ) async throws -> FileInfo {

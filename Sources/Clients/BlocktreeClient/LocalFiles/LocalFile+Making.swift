@@ -141,7 +141,7 @@ extension LocalFile {
     try written.requireFirstWrite(path, createOrReplaceLink)
   }
 
-  static func renameSettingErrno(_ path: String, _ newPath: String) -> Int32 {
+  package static func renameSettingErrno(_ path: String, _ newPath: String) -> Int32 {
     self.withPath(path) { path in self.withPath(newPath) { Glibc.rename(path, $0) } }
   }
 

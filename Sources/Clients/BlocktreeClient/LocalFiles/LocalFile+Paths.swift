@@ -24,7 +24,7 @@ extension LocalFile {
   }
 
   /// Splits a path into its directory and its last name.
-  static func split(_ path: String) -> (directory: String, name: String) {
+  package static func split(_ path: String) -> (directory: String, name: String) {
     let slash = UInt8(ascii: "/")
     let bytes = path.utf8
     guard let last = bytes.lastIndex(of: slash) else { return (".", path) }

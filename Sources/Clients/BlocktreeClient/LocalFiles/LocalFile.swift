@@ -81,7 +81,7 @@ struct LocalFileSource {
 
 /// An open descriptor that is closed when its last user releases it. A read or write that is still running on another
 /// thread keeps it open, so that its number cannot be reused for another file.
-final class LocalDescriptor: Sendable {
+package final class LocalDescriptor: Sendable {
   let value: Int32
   private let isOwned: Atomic<Bool>
 
@@ -120,7 +120,7 @@ extension BlocktreeError {
   }
 
   /// Replaces the path in an error of a local file by the one that the caller knows.
-  func replacingPath(_ path: String) -> BlocktreeError {
+  package func replacingPath(_ path: String) -> BlocktreeError {
     guard self.reason == .localFile, let code = self.metadata["errno"].flatMap({ Int32($0) }) else { return self }
     return .localFile(path, code)
   }

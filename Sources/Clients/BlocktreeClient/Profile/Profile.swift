@@ -207,6 +207,14 @@ public struct Profile: Sendable {
     PrivateFiles.exists("\(directory)/\(FileName.credential)")
   }
 
+  /// Reads what decrypts a backup. The profile's credential may be expired or missing.
+  package static func readDecryptionKeys(_ directory: String) throws(ProfileError)
+    -> (root: RootCertificate, agreement: AgreementPrivateKey)
+  {
+    try PrivateFiles.requirePrivate(directory: directory)
+    return (try self.readRoot(directory), try self.readKeys("\(directory)/\(FileName.key)").agreement)
+  }
+
   static func readRoot(_ directory: String) throws(ProfileError) -> RootCertificate {
     let path = "\(directory)/\(FileName.root)"
     let text = try PrivateFiles.readText(path)

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Trust
+package import Trust
 
 /// An error from reading or writing a profile.
 public struct ProfileError: Error, Hashable, Sendable, CustomStringConvertible {
@@ -29,7 +29,7 @@ public struct ProfileError: Error, Hashable, Sendable, CustomStringConvertible {
     self.problem = problem
   }
 
-  init(_ path: String, rootKeyFile error: KeyFileError) {
+  package init(_ path: String, rootKeyFile error: KeyFileError) {
     self = error == .notFound ? Self(path, .untrusted("the file does not exist")) : Self(path, keyFile: error)
   }
 

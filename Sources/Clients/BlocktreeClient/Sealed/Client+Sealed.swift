@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import FoundationEssentials
-internal import Trust
+package import Trust
 
 /// A file that is read with the caller's own key. Its encrypted sectors come from the processes that store them, and
 /// are verified and decrypted on this machine. All data is from one version.
@@ -40,7 +40,7 @@ public struct SealedFileReader: AsyncSequence, AsyncIteratorProtocol {
   let path: TreePath
   private var parts: RangePipeline<[UInt8]>
 
-  init(content: SealedContent, path: TreePath, rest: Range<UInt64>, depths: ClosedRange<Int> = 1...1) {
+  package init(content: SealedContent, path: TreePath, rest: Range<UInt64>, depths: ClosedRange<Int> = 1...1) {
     (self.content, self.path, self.parts) = (content, path, RangePipeline(rest, depths: depths))
   }
 
@@ -160,7 +160,7 @@ extension Client {
 }
 
 extension BlocktreeError {
-  static func notRegularFile(_ type: FileType, path: TreePath) -> BlocktreeError {
+  package static func notRegularFile(_ type: FileType, path: TreePath) -> BlocktreeError {
     BlocktreeError(
       code: .failedPrecondition, reason: type == .directory ? .isDirectory : .wrongType, message: "This is not a file.",
       metadata: ["path": "\(path)"])

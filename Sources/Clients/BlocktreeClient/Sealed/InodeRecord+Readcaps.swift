@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Crypto
-internal import Inodes
-internal import Trust
+package import Inodes
+package import Trust
 
 extension InodeRecord {
   /// The key of the inode from a readcap for this agreement key, of any epoch; nil if no readcap can be decrypted.
-  func keyFromReadcap(for agreement: AgreementPrivateKey, in domain: DomainID) -> FileKey? {
+  package func keyFromReadcap(for agreement: AgreementPrivateKey, in domain: DomainID) -> FileKey? {
     let readcaps = self.attributes.part.readcaps
     if readcaps.isEmpty { return nil }
     let keyID = Digest32(sha256: agreement.publicKey.x963Representation)

@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeSchema
-internal import FoundationEssentials
+package import FoundationEssentials
 internal import GRPCCore
-internal import Inodes
+package import Inodes
 internal import SwiftProtobuf
-internal import Trust
+package import Trust
 
 /// The content of one version of an inode whose record was verified. Fetches the encrypted data, verifies it against
 /// the signed integrity tree, and decrypts it. The storage needs no key.
-struct SealedContent: Sendable {
+package struct SealedContent: Sendable {
   let record: InodeRecord
   let key: FileKey
   private let storage: any SealedStorage
@@ -24,7 +24,7 @@ struct SealedContent: Sendable {
   private static let cachedTreeNodeCountMax = 512
 
   /// - Parameter key: the key of the record's epoch.
-  init(_ record: InodeRecord, key: FileKey, _ storage: any SealedStorage) throws(BlocktreeError) {
+  package init(_ record: InodeRecord, key: FileKey, _ storage: any SealedStorage) throws(BlocktreeError) {
     self.record = record
     self.key = key
     self.storage = storage
@@ -39,12 +39,12 @@ struct SealedContent: Sendable {
 
   var file: FileID { FileID(self.record.fileID) }
   var type: Inodes.FileType { self.record.attributes.part.type }
-  var size: UInt64 { self.record.content.part.size }
+  package var size: UInt64 { self.record.content.part.size }
 
   /// Reads a range of at most ``rangeByteCountMax`` bytes. Bytes beyond the end are left out.
   ///
   /// - Throws: with the reason ``BlocktreeError/Reason/versionGone`` or `notFound` if the inode was changed or removed.
-  mutating func read(_ range: Range<UInt64>) async throws -> [UInt8] {
+  package mutating func read(_ range: Range<UInt64>) async throws -> [UInt8] {
     let content = self.record.content.part
     let range = range.clamped(to: 0..<content.size)
     guard !range.isEmpty else { return [] }
@@ -157,7 +157,7 @@ struct SealedContent: Sendable {
 
   /// The entry with this name; nil if it does not exist. Reads a few sectors of a large directory. Reads a small one
   /// until the name is found.
-  mutating func entry(_ name: PathComponent) async throws -> Inodes.DirectoryEntry? {
+  package mutating func entry(_ name: PathComponent) async throws -> Inodes.DirectoryEntry? {
     if var names = try await self.directoryTree() {
       while true {
         let missing: Range<Int>
@@ -185,7 +185,7 @@ struct SealedContent: Sendable {
   }
 
   /// All entries.
-  mutating func entries() async throws -> [Inodes.DirectoryEntry] {
+  package mutating func entries() async throws -> [Inodes.DirectoryEntry] {
     var all: [Inodes.DirectoryEntry] = []
     try await self.scanEntries { entries in
       all += entries
@@ -265,7 +265,7 @@ extension SectorClient {
   /// the call is retried at another one.
   ///
   /// - Parameter byteCount: the size of each block.
-  func blocks(
+  package func blocks(
     of file: FileID, version: UInt64, level: Int, indexes: [UInt64], byteCount: Int
   ) async throws -> [UInt64: Data] {
     var found: [UInt64: Data] = [:]

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Inodes
-internal import Trust
+package import Inodes
+package import Trust
 
 extension SealedStorage {
   /// Verifies the signatures of a record, and that a member of the cluster accepted the record.
   ///
   /// - Throws: with the reason ``BlocktreeError/Reason/dataLoss`` if a check fails.
-  func verify(_ record: InodeRecord, signers: SignerCache) async throws {
+  package func verify(_ record: InodeRecord, signers: SignerCache) async throws {
     guard let fault = try await self.examine(record, signers: signers).faults.first else { return }
     throw BlocktreeError.damaged(
       FileID(record.fileID), "The \(fault.part) of the record does not verify: \(fault.problem)")
@@ -26,5 +26,5 @@ extension SealedStorage {
 
 extension SignerCache {
   /// A small cache for a client: files in the same directory usually have the same few signers.
-  convenience init(root: RootCertificate) { self.init(verifier: ChainVerifier(root: root), countMax: 256) }
+  package convenience init(root: RootCertificate) { self.init(verifier: ChainVerifier(root: root), countMax: 256) }
 }

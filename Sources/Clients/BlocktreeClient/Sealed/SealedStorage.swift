@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeSchema
-internal import FoundationEssentials
+package import FoundationEssentials
 internal import Inodes
-internal import Trust
+package import Trust
 
 /// Stores encrypted files without their keys: the processes of a cluster, or a backup of it. Readers must verify the
 /// signatures and digests of everything that it returns.
-protocol SealedStorage: Sendable {
+package protocol SealedStorage: Sendable {
   /// The directory that the cluster serves. The credentials of its processes are in it.
   var home: TreePath { get }
 
@@ -25,9 +25,9 @@ protocol SealedStorage: Sendable {
 }
 
 extension SectorClient: SealedStorage {
-  var home: TreePath { self.cluster.home }
+  package var home: TreePath { self.cluster.home }
 
-  func certificateChains(_ digests: [Digest32]) async throws -> [Digest32: CertificateChain] {
+  package func certificateChains(_ digests: [Digest32]) async throws -> [Digest32: CertificateChain] {
     var chains: [Digest32: CertificateChain] = [:]
     for (digest, message) in zip(digests, try await self.readCertificates(digests.map(\.bytes))) {
       guard let chain = try? CertificateChain(message.certificates.map { Array($0) }), chain.digest == digest else {

@@ -218,7 +218,7 @@ package struct StoredFileVerifier: Sendable {
 
 extension BlocktreeError {
   /// The data from the process differs from the signed data.
-  static func damaged(_ file: FileID, _ message: String, part: String = "record") -> BlocktreeError {
+  package static func damaged(_ file: FileID, _ message: String, part: String = "record") -> BlocktreeError {
     BlocktreeError(
       code: .dataLoss, reason: .dataLoss, message: message, metadata: ["file": "\(file)", "part": part])
   }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Backups
 package import BlocktreeClient
 internal import BlocktreeSchema
 internal import Filesystem

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Backups
 internal import BlocktreeClient
 internal import BlocktreeSchema
 internal import SectorStore
@@ -28,7 +29,7 @@ package enum RestoreSource: Hashable, Sendable {
       throw .restoreFailed("\(path) is a node's directory; name the store in it, such as \(path)/generation-1")
     }
     let isStore: Bool = ["index.sqlite", "log"].contains { OwnerOnlyFiles.exists("\(path)/\($0)") }
-    let isTarget: Bool = OwnerOnlyFiles.exists("\(path)/\(BackupStore.markerFileName)")
+    let isTarget: Bool = OwnerOnlyFiles.exists("\(path)/\(StoredBackup.markerFileName)")
     self = isStore && !isTarget ? .store(path) : .target(path)
   }
 

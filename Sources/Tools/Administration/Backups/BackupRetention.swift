@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+package import Backups
 package import BlocktreeClient
 
 /// A calendar period in UTC.

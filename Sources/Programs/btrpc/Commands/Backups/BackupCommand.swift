@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Administration
+internal import Backups
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient

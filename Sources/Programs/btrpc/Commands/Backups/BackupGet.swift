@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Backups
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
