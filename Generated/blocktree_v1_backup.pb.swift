@@ -111,21 +111,20 @@ public nonisolated struct Blocktree_V1_BackupHeader: Sendable {
   /// Time of the beginning by the member's clock, in nanoseconds since 1970 UTC.
   public var timeNs: Int64 = 0
 
-  /// The path of the process that made the backup.
+  /// The path of the node that made the backup.
   public var process: String = String()
 
-  /// Whether the process could not catch up with a leader, so that the backup may lack acknowledged commits. Earlier
+  /// Whether the node could not catch up with a leader, so that the backup may lack acknowledged commits. Earlier
   /// releases never set it.
   public var mayBeStale: Bool = false
 
   /// The format level of the cluster. Set only if the member compares ranges in this call.
   public var formatLevel: UInt32 = 0
 
-  /// The address at which the process listens, as "host:port", for a restore on a new machine. Empty from earlier
-  /// releases.
+  /// The address at which the node listens, as "host:port", for a restore on a new machine. Empty from earlier releases.
   public var listen: String = String()
 
-  /// The addresses that its operator has chosen for other machines to dial, at most 16. Empty if the process detects its
+  /// The addresses that its operator has chosen for other machines to dial, at most 16. Empty if the node detects its
   /// address, or publishes `listen`.
   public var advertise: [String] = []
 
@@ -262,7 +261,7 @@ public nonisolated struct Blocktree_V1_BackupPiecesResponse: @unchecked Sendable
   /// Clears the value of `trailer`. Subsequent reads from it will return its default value.
   public mutating func clearTrailer() {_uniqueStorage()._trailer = nil}
 
-  /// Only in files that store a backup: the pieces that contain the list of its pieces. Processes never send it.
+  /// Only in files that store a backup: the pieces that contain the list of its pieces. Nodes never send it.
   public var lists: [Blocktree_V1_BackupPiece] {
     get {_storage._lists}
     set {_uniqueStorage()._lists = newValue}

@@ -158,9 +158,9 @@ extension Blocktree_V1_ClusterService {
     /// > refuse answers of earlier incarnations, including answers without this metadata. This protects it from members that
     /// > do not know about the recovery.
     /// > 
-    /// > An answer without a warrant may have the metadata `blocktree-generation` instead: the generation that the process
+    /// > An answer without a warrant may have the metadata `blocktree-generation` instead: the generation that the node
     /// > stores, or 0 if it stores none. Accept such an answer if the number is 0, or higher than the warrant's generation:
-    /// > the process is a gateway, or the directory got a new cluster since.
+    /// > the node is a gateway, or the directory got a new cluster since.
     public protocol StreamingServiceProtocol: GRPCCore.RegistrableRPCService {
         /// Handle the "GetStatus" method.
         ///
@@ -191,8 +191,8 @@ extension Blocktree_V1_ClusterService {
         /// >
         /// > Transfers leadership to another voter, and answers when another member is known to lead. Acknowledged changes are
         /// > safe; commits in flight may need a retry. Only the leader accepts the call, from the owner of the directory that
-        /// > the cluster serves, the owner of the root directory, and the cluster's own processes. Retries are safe if the
-        /// > request names a member: if that member already leads, the call succeeds immediately.
+        /// > the cluster serves, the owner of the root directory, and the cluster's own nodes. Retries are safe if the request
+        /// > names a member: if that member already leads, the call succeeds immediately.
         /// > 
         /// > Errors: NOT_LEADER; PERMISSION_DENIED; INVALID_REQUEST for a malformed `to`; NOT_FOUND if no member has that path;
         /// > TRANSFER_FAILED with the metadata "cause":
@@ -221,7 +221,7 @@ extension Blocktree_V1_ClusterService {
         /// >
         /// > Makes the answering member verify all data that it stores, and repair damage from the other members. Answers when
         /// > the pass has begun; GetStatus returns its progress. A pass that is already running is cancelled. Only for the owner
-        /// > of the directory that the cluster serves, the owner of the root directory, and the cluster's own processes.
+        /// > of the directory that the cluster serves, the owner of the root directory, and the cluster's own nodes.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST for a rate that is too high; NOT_SERVING.
         /// > 
@@ -282,8 +282,8 @@ extension Blocktree_V1_ClusterService {
         /// > Retries are safe: if the cluster already has the level, nothing changes.
         /// > 
         /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; FORMAT_LEVEL_REFUSED with the metadata "cause":
-        /// > - TOO_OLD: the processes in "processes" do not support the level.
-        /// > - UNREACHABLE: the processes in "processes" do not answer, so the leader does not know which levels they support.
+        /// > - TOO_OLD: the nodes in "processes" do not support the level.
+        /// > - UNREACHABLE: the nodes in "processes" do not answer, so the leader does not know which levels they support.
         /// > - CHANGING: the membership is changing.
         /// > 
         /// > For operators; changes state.
@@ -368,9 +368,9 @@ extension Blocktree_V1_ClusterService {
     /// > refuse answers of earlier incarnations, including answers without this metadata. This protects it from members that
     /// > do not know about the recovery.
     /// > 
-    /// > An answer without a warrant may have the metadata `blocktree-generation` instead: the generation that the process
+    /// > An answer without a warrant may have the metadata `blocktree-generation` instead: the generation that the node
     /// > stores, or 0 if it stores none. Accept such an answer if the number is 0, or higher than the warrant's generation:
-    /// > the process is a gateway, or the directory got a new cluster since.
+    /// > the node is a gateway, or the directory got a new cluster since.
     public protocol ServiceProtocol: Blocktree_V1_ClusterService.StreamingServiceProtocol {
         /// Handle the "GetStatus" method.
         ///
@@ -401,8 +401,8 @@ extension Blocktree_V1_ClusterService {
         /// >
         /// > Transfers leadership to another voter, and answers when another member is known to lead. Acknowledged changes are
         /// > safe; commits in flight may need a retry. Only the leader accepts the call, from the owner of the directory that
-        /// > the cluster serves, the owner of the root directory, and the cluster's own processes. Retries are safe if the
-        /// > request names a member: if that member already leads, the call succeeds immediately.
+        /// > the cluster serves, the owner of the root directory, and the cluster's own nodes. Retries are safe if the request
+        /// > names a member: if that member already leads, the call succeeds immediately.
         /// > 
         /// > Errors: NOT_LEADER; PERMISSION_DENIED; INVALID_REQUEST for a malformed `to`; NOT_FOUND if no member has that path;
         /// > TRANSFER_FAILED with the metadata "cause":
@@ -431,7 +431,7 @@ extension Blocktree_V1_ClusterService {
         /// >
         /// > Makes the answering member verify all data that it stores, and repair damage from the other members. Answers when
         /// > the pass has begun; GetStatus returns its progress. A pass that is already running is cancelled. Only for the owner
-        /// > of the directory that the cluster serves, the owner of the root directory, and the cluster's own processes.
+        /// > of the directory that the cluster serves, the owner of the root directory, and the cluster's own nodes.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST for a rate that is too high; NOT_SERVING.
         /// > 
@@ -492,8 +492,8 @@ extension Blocktree_V1_ClusterService {
         /// > Retries are safe: if the cluster already has the level, nothing changes.
         /// > 
         /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; FORMAT_LEVEL_REFUSED with the metadata "cause":
-        /// > - TOO_OLD: the processes in "processes" do not support the level.
-        /// > - UNREACHABLE: the processes in "processes" do not answer, so the leader does not know which levels they support.
+        /// > - TOO_OLD: the nodes in "processes" do not support the level.
+        /// > - UNREACHABLE: the nodes in "processes" do not answer, so the leader does not know which levels they support.
         /// > - CHANGING: the membership is changing.
         /// > 
         /// > For operators; changes state.
@@ -576,9 +576,9 @@ extension Blocktree_V1_ClusterService {
     /// > refuse answers of earlier incarnations, including answers without this metadata. This protects it from members that
     /// > do not know about the recovery.
     /// > 
-    /// > An answer without a warrant may have the metadata `blocktree-generation` instead: the generation that the process
+    /// > An answer without a warrant may have the metadata `blocktree-generation` instead: the generation that the node
     /// > stores, or 0 if it stores none. Accept such an answer if the number is 0, or higher than the warrant's generation:
-    /// > the process is a gateway, or the directory got a new cluster since.
+    /// > the node is a gateway, or the directory got a new cluster since.
     public protocol SimpleServiceProtocol: Blocktree_V1_ClusterService.ServiceProtocol {
         /// Handle the "GetStatus" method.
         ///
@@ -609,8 +609,8 @@ extension Blocktree_V1_ClusterService {
         /// >
         /// > Transfers leadership to another voter, and answers when another member is known to lead. Acknowledged changes are
         /// > safe; commits in flight may need a retry. Only the leader accepts the call, from the owner of the directory that
-        /// > the cluster serves, the owner of the root directory, and the cluster's own processes. Retries are safe if the
-        /// > request names a member: if that member already leads, the call succeeds immediately.
+        /// > the cluster serves, the owner of the root directory, and the cluster's own nodes. Retries are safe if the request
+        /// > names a member: if that member already leads, the call succeeds immediately.
         /// > 
         /// > Errors: NOT_LEADER; PERMISSION_DENIED; INVALID_REQUEST for a malformed `to`; NOT_FOUND if no member has that path;
         /// > TRANSFER_FAILED with the metadata "cause":
@@ -639,7 +639,7 @@ extension Blocktree_V1_ClusterService {
         /// >
         /// > Makes the answering member verify all data that it stores, and repair damage from the other members. Answers when
         /// > the pass has begun; GetStatus returns its progress. A pass that is already running is cancelled. Only for the owner
-        /// > of the directory that the cluster serves, the owner of the root directory, and the cluster's own processes.
+        /// > of the directory that the cluster serves, the owner of the root directory, and the cluster's own nodes.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST for a rate that is too high; NOT_SERVING.
         /// > 
@@ -700,8 +700,8 @@ extension Blocktree_V1_ClusterService {
         /// > Retries are safe: if the cluster already has the level, nothing changes.
         /// > 
         /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; FORMAT_LEVEL_REFUSED with the metadata "cause":
-        /// > - TOO_OLD: the processes in "processes" do not support the level.
-        /// > - UNREACHABLE: the processes in "processes" do not answer, so the leader does not know which levels they support.
+        /// > - TOO_OLD: the nodes in "processes" do not support the level.
+        /// > - UNREACHABLE: the nodes in "processes" do not answer, so the leader does not know which levels they support.
         /// > - CHANGING: the membership is changing.
         /// > 
         /// > For operators; changes state.
@@ -1048,9 +1048,9 @@ extension Blocktree_V1_ClusterService {
     /// > refuse answers of earlier incarnations, including answers without this metadata. This protects it from members that
     /// > do not know about the recovery.
     /// > 
-    /// > An answer without a warrant may have the metadata `blocktree-generation` instead: the generation that the process
+    /// > An answer without a warrant may have the metadata `blocktree-generation` instead: the generation that the node
     /// > stores, or 0 if it stores none. Accept such an answer if the number is 0, or higher than the warrant's generation:
-    /// > the process is a gateway, or the directory got a new cluster since.
+    /// > the node is a gateway, or the directory got a new cluster since.
     public protocol ClientProtocol: Sendable {
         /// Call the "GetStatus" method.
         ///
@@ -1086,8 +1086,8 @@ extension Blocktree_V1_ClusterService {
         /// >
         /// > Transfers leadership to another voter, and answers when another member is known to lead. Acknowledged changes are
         /// > safe; commits in flight may need a retry. Only the leader accepts the call, from the owner of the directory that
-        /// > the cluster serves, the owner of the root directory, and the cluster's own processes. Retries are safe if the
-        /// > request names a member: if that member already leads, the call succeeds immediately.
+        /// > the cluster serves, the owner of the root directory, and the cluster's own nodes. Retries are safe if the request
+        /// > names a member: if that member already leads, the call succeeds immediately.
         /// > 
         /// > Errors: NOT_LEADER; PERMISSION_DENIED; INVALID_REQUEST for a malformed `to`; NOT_FOUND if no member has that path;
         /// > TRANSFER_FAILED with the metadata "cause":
@@ -1121,7 +1121,7 @@ extension Blocktree_V1_ClusterService {
         /// >
         /// > Makes the answering member verify all data that it stores, and repair damage from the other members. Answers when
         /// > the pass has begun; GetStatus returns its progress. A pass that is already running is cancelled. Only for the owner
-        /// > of the directory that the cluster serves, the owner of the root directory, and the cluster's own processes.
+        /// > of the directory that the cluster serves, the owner of the root directory, and the cluster's own nodes.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST for a rate that is too high; NOT_SERVING.
         /// > 
@@ -1192,8 +1192,8 @@ extension Blocktree_V1_ClusterService {
         /// > Retries are safe: if the cluster already has the level, nothing changes.
         /// > 
         /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; FORMAT_LEVEL_REFUSED with the metadata "cause":
-        /// > - TOO_OLD: the processes in "processes" do not support the level.
-        /// > - UNREACHABLE: the processes in "processes" do not answer, so the leader does not know which levels they support.
+        /// > - TOO_OLD: the nodes in "processes" do not support the level.
+        /// > - UNREACHABLE: the nodes in "processes" do not answer, so the leader does not know which levels they support.
         /// > - CHANGING: the membership is changing.
         /// > 
         /// > For operators; changes state.
@@ -1291,9 +1291,9 @@ extension Blocktree_V1_ClusterService {
     /// > refuse answers of earlier incarnations, including answers without this metadata. This protects it from members that
     /// > do not know about the recovery.
     /// > 
-    /// > An answer without a warrant may have the metadata `blocktree-generation` instead: the generation that the process
+    /// > An answer without a warrant may have the metadata `blocktree-generation` instead: the generation that the node
     /// > stores, or 0 if it stores none. Accept such an answer if the number is 0, or higher than the warrant's generation:
-    /// > the process is a gateway, or the directory got a new cluster since.
+    /// > the node is a gateway, or the directory got a new cluster since.
     public struct Client<Transport>: ClientProtocol where Transport: GRPCCore.ClientTransport {
         private let client: GRPCCore.GRPCClient<Transport>
 
@@ -1350,8 +1350,8 @@ extension Blocktree_V1_ClusterService {
         /// >
         /// > Transfers leadership to another voter, and answers when another member is known to lead. Acknowledged changes are
         /// > safe; commits in flight may need a retry. Only the leader accepts the call, from the owner of the directory that
-        /// > the cluster serves, the owner of the root directory, and the cluster's own processes. Retries are safe if the
-        /// > request names a member: if that member already leads, the call succeeds immediately.
+        /// > the cluster serves, the owner of the root directory, and the cluster's own nodes. Retries are safe if the request
+        /// > names a member: if that member already leads, the call succeeds immediately.
         /// > 
         /// > Errors: NOT_LEADER; PERMISSION_DENIED; INVALID_REQUEST for a malformed `to`; NOT_FOUND if no member has that path;
         /// > TRANSFER_FAILED with the metadata "cause":
@@ -1396,7 +1396,7 @@ extension Blocktree_V1_ClusterService {
         /// >
         /// > Makes the answering member verify all data that it stores, and repair damage from the other members. Answers when
         /// > the pass has begun; GetStatus returns its progress. A pass that is already running is cancelled. Only for the owner
-        /// > of the directory that the cluster serves, the owner of the root directory, and the cluster's own processes.
+        /// > of the directory that the cluster serves, the owner of the root directory, and the cluster's own nodes.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST for a rate that is too high; NOT_SERVING.
         /// > 
@@ -1489,8 +1489,8 @@ extension Blocktree_V1_ClusterService {
         /// > Retries are safe: if the cluster already has the level, nothing changes.
         /// > 
         /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; FORMAT_LEVEL_REFUSED with the metadata "cause":
-        /// > - TOO_OLD: the processes in "processes" do not support the level.
-        /// > - UNREACHABLE: the processes in "processes" do not answer, so the leader does not know which levels they support.
+        /// > - TOO_OLD: the nodes in "processes" do not support the level.
+        /// > - UNREACHABLE: the nodes in "processes" do not answer, so the leader does not know which levels they support.
         /// > - CHANGING: the membership is changing.
         /// > 
         /// > For operators; changes state.
@@ -1649,8 +1649,8 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
     /// >
     /// > Transfers leadership to another voter, and answers when another member is known to lead. Acknowledged changes are
     /// > safe; commits in flight may need a retry. Only the leader accepts the call, from the owner of the directory that
-    /// > the cluster serves, the owner of the root directory, and the cluster's own processes. Retries are safe if the
-    /// > request names a member: if that member already leads, the call succeeds immediately.
+    /// > the cluster serves, the owner of the root directory, and the cluster's own nodes. Retries are safe if the request
+    /// > names a member: if that member already leads, the call succeeds immediately.
     /// > 
     /// > Errors: NOT_LEADER; PERMISSION_DENIED; INVALID_REQUEST for a malformed `to`; NOT_FOUND if no member has that path;
     /// > TRANSFER_FAILED with the metadata "cause":
@@ -1690,7 +1690,7 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
     /// >
     /// > Makes the answering member verify all data that it stores, and repair damage from the other members. Answers when
     /// > the pass has begun; GetStatus returns its progress. A pass that is already running is cancelled. Only for the owner
-    /// > of the directory that the cluster serves, the owner of the root directory, and the cluster's own processes.
+    /// > of the directory that the cluster serves, the owner of the root directory, and the cluster's own nodes.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST for a rate that is too high; NOT_SERVING.
     /// > 
@@ -1773,8 +1773,8 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
     /// > Retries are safe: if the cluster already has the level, nothing changes.
     /// > 
     /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; FORMAT_LEVEL_REFUSED with the metadata "cause":
-    /// > - TOO_OLD: the processes in "processes" do not support the level.
-    /// > - UNREACHABLE: the processes in "processes" do not answer, so the leader does not know which levels they support.
+    /// > - TOO_OLD: the nodes in "processes" do not support the level.
+    /// > - UNREACHABLE: the nodes in "processes" do not answer, so the leader does not know which levels they support.
     /// > - CHANGING: the membership is changing.
     /// > 
     /// > For operators; changes state.
@@ -1921,8 +1921,8 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
     /// >
     /// > Transfers leadership to another voter, and answers when another member is known to lead. Acknowledged changes are
     /// > safe; commits in flight may need a retry. Only the leader accepts the call, from the owner of the directory that
-    /// > the cluster serves, the owner of the root directory, and the cluster's own processes. Retries are safe if the
-    /// > request names a member: if that member already leads, the call succeeds immediately.
+    /// > the cluster serves, the owner of the root directory, and the cluster's own nodes. Retries are safe if the request
+    /// > names a member: if that member already leads, the call succeeds immediately.
     /// > 
     /// > Errors: NOT_LEADER; PERMISSION_DENIED; INVALID_REQUEST for a malformed `to`; NOT_FOUND if no member has that path;
     /// > TRANSFER_FAILED with the metadata "cause":
@@ -1966,7 +1966,7 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
     /// >
     /// > Makes the answering member verify all data that it stores, and repair damage from the other members. Answers when
     /// > the pass has begun; GetStatus returns its progress. A pass that is already running is cancelled. Only for the owner
-    /// > of the directory that the cluster serves, the owner of the root directory, and the cluster's own processes.
+    /// > of the directory that the cluster serves, the owner of the root directory, and the cluster's own nodes.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST for a rate that is too high; NOT_SERVING.
     /// > 
@@ -2057,8 +2057,8 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
     /// > Retries are safe: if the cluster already has the level, nothing changes.
     /// > 
     /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; FORMAT_LEVEL_REFUSED with the metadata "cause":
-    /// > - TOO_OLD: the processes in "processes" do not support the level.
-    /// > - UNREACHABLE: the processes in "processes" do not answer, so the leader does not know which levels they support.
+    /// > - TOO_OLD: the nodes in "processes" do not support the level.
+    /// > - UNREACHABLE: the nodes in "processes" do not answer, so the leader does not know which levels they support.
     /// > - CHANGING: the membership is changing.
     /// > 
     /// > For operators; changes state.

@@ -279,7 +279,7 @@ public nonisolated struct Blocktree_V1_ClusterServiceGetStatusResponse: @uncheck
     set {_uniqueStorage()._member = newValue}
   }
 
-  /// The path of the answering member's process.
+  /// The path of the answering node.
   public var process: String {
     get {_storage._process}
     set {_uniqueStorage()._process = newValue}
@@ -365,7 +365,7 @@ public nonisolated struct Blocktree_V1_ClusterServiceGetStatusResponse: @uncheck
     set {_uniqueStorage()._isWritable = newValue}
   }
 
-  /// Why the member's store refuses all calls, for people, in at most 200 bytes. Empty while the store works.
+  /// Why the member's store refuses all calls, for users, in at most 200 bytes. Empty while the store works.
   public var storeFailure: String {
     get {_storage._storeFailure}
     set {_uniqueStorage()._storeFailure = newValue}
@@ -400,7 +400,7 @@ public nonisolated struct Blocktree_V1_ClusterServiceGetStatusResponse: @uncheck
   /// Clears the value of `scrub`. Subsequent reads from it will return its default value.
   public mutating func clearScrub() {_uniqueStorage()._scrub = nil}
 
-  /// The names of damaged or abandoned stores in the directory of the process, at most 16. Only people delete them.
+  /// The names of damaged or abandoned stores in the directory of the node, at most 16. Only an operator deletes them.
   public var storesSetAside: [String] {
     get {_storage._storesSetAside}
     set {_uniqueStorage()._storesSetAside = newValue}
@@ -433,7 +433,7 @@ public nonisolated struct Blocktree_V1_ClusterServiceGetStatusResponse: @uncheck
   }
 
   /// The capabilities of the answering member, as bits. Bit 0: Write has the mode REPLACE_UNCHANGED. Ignore unknown
-  /// bits. Each process also announces this value when a connection opens, in the HTTP/2 setting 0xF0B7. 0 from earlier
+  /// bits. Each node also announces this value when a connection opens, in the HTTP/2 setting 0xF0B7. 0 from earlier
   /// releases, which may have a capability without announcing it.
   public var capabilities: UInt32 {
     get {_storage._capabilities}
@@ -510,20 +510,20 @@ public nonisolated struct Blocktree_V1_ClusterStrayKey: Sendable {
   fileprivate var _fileID: Blocktree_V1_FileId? = nil
 }
 
-/// A background job that has failed repeatedly for at least ten seconds. Waiting for a leader or for another process
-/// does not count as a failure.
+/// A background job that has failed repeatedly for at least ten seconds. Waiting for a leader or for another node does
+/// not count as a failure.
 public nonisolated struct Blocktree_V1_ClusterFailingJob: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The job, for people, such as "publishing the address". At most 100 bytes.
+  /// The job, for users, such as "publishing the address". At most 100 bytes.
   public var name: String = String()
 
   /// Seconds since the first failure after the last success.
   public var durationSeconds: UInt32 = 0
 
-  /// The last error, for people, in at most 2,000 bytes. It can name paths, so it is empty unless the caller may call
+  /// The last error, for users, in at most 2,000 bytes. It can name paths, so it is empty unless the caller may call
   /// Scrub.
   public var lastError: String = String()
 
@@ -564,10 +564,10 @@ public nonisolated struct Blocktree_V1_ClusterLeader: Sendable {
   /// The member id.
   public var member: UInt64 = 0
 
-  /// The path of the leader's process. Empty if unknown.
+  /// The path of the leader's node. Empty if unknown.
   public var process: String = String()
 
-  /// The addresses of the process, as `host:port`. At most 16.
+  /// The addresses of the node, as `host:port`. At most 16.
   public var addresses: [String] = []
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -584,10 +584,10 @@ public nonisolated struct Blocktree_V1_ClusterMember: Sendable {
   /// The member id, drawn at random when the member's store was created.
   public var member: UInt64 = 0
 
-  /// The path of the member's process. Empty if unknown.
+  /// The path of the member's node. Empty if unknown.
   public var process: String = String()
 
-  /// The addresses that the process has published, as `host:port`. At most 16.
+  /// The addresses that the node has published, as `host:port`. At most 16.
   public var addresses: [String] = []
 
   /// Whether the member votes.
@@ -713,7 +713,7 @@ public nonisolated struct Blocktree_V1_TransferLeadershipRequest: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The path of the new leader's process. Empty for the voter with the most log entries.
+  /// The path of the new leader's node. Empty for the voter with the most log entries.
   public var to: String = String()
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -753,8 +753,8 @@ public nonisolated struct Blocktree_V1_RecoverRequest: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The warrant: domain, generation, new incarnation, path and member id of the surviving process, and time, signed by
-  /// the root principal. It has an encoding of its own. At most 16 KiB.
+  /// The warrant: domain, generation, new incarnation, path and member id of the surviving node, and time, signed by the
+  /// root principal. It has an encoding of its own. At most 16 KiB.
   public var warrant: Data = Data()
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -902,7 +902,7 @@ public nonisolated struct Blocktree_V1_ScrubRequest: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// Bytes to verify per second, at most 2^40; 0 for the rate in the process's settings.
+  /// Bytes to verify per second, at most 2^40; 0 for the rate in the node's settings.
   public var rate: UInt64 = 0
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -1018,7 +1018,7 @@ public nonisolated struct Blocktree_V1_ClusterDamage: Sendable {
   /// Why the damage is not repaired.
   public var cause: Blocktree_V1_ClusterDamageCause = .unspecified
 
-  /// More about the cause, for people, in at most 200 bytes. May be empty.
+  /// More about the cause, for users, in at most 200 bytes. May be empty.
   public var detail: String = String()
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()

@@ -27,7 +27,7 @@ fileprivate nonisolated struct _GeneratedWithProtocGenSwiftVersion: SwiftProtobu
   typealias Version = _2
 }
 
-/// All information that a new process or person needs to start. `btrpc process add` prints it.
+/// All information that a new node, program or user needs to start. `btrpc node add` prints it.
 public nonisolated struct Blocktree_V1_JoinPackage: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -39,10 +39,10 @@ public nonisolated struct Blocktree_V1_JoinPackage: Sendable {
   /// The credential file as stored in the tree, in the encoding of docs/sealed-format.md. At most 32,768 bytes.
   public var credential: Data = Data()
 
-  /// Processes to connect to first, with their paths and addresses.
+  /// Nodes to connect to first, with their paths and addresses.
   public var startFrom: [Blocktree_V1_ProcessAddress] = []
 
-  /// The keys of directories, sealed to the new process's key-agreement key.
+  /// The keys of directories, sealed to the new principal's key-agreement key.
   public var readcaps: [Blocktree_V1_DirectoryReadcap] = []
 
   /// The id of the directory that contains the credential file.
@@ -58,11 +58,11 @@ public nonisolated struct Blocktree_V1_JoinPackage: Sendable {
   /// The clusters from the root cluster down to the one that stores that directory.
   public var above: [Blocktree_V1_ServedDirectory] = []
 
-  /// The domain's DNS name, by which to find processes of the root directory. Empty for none.
+  /// The domain's DNS name, by which to find nodes of the root directory. Empty for none.
   public var dns: String = String()
 
-  /// The generation that stores new files in that directory. A process that stored another one there forgets it. 0 from
-  /// processes of earlier releases: then the new process keeps the generation that it knows.
+  /// The generation that stores new files in that directory. A node that stored another one there forgets it. 0 from
+  /// nodes of earlier releases: then the new node keeps the generation that it knows.
   public var generation: UInt64 = 0
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -101,13 +101,13 @@ public nonisolated struct Blocktree_V1_ServedDirectory: Sendable {
   fileprivate var _fileID: Blocktree_V1_FileId? = nil
 }
 
-/// The addresses of a process.
+/// The addresses of a node.
 public nonisolated struct Blocktree_V1_ProcessAddress: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The path of the process's credential file. Compute the process's TLS name from it:
+  /// The path of the node's credential file. Compute the node's TLS name from it:
   ///
   ///   name of /a/b = h("/b") + "." + h("/a") + "." + domain + ".blocktree.internal"
   ///   h(text) = base32(first 10 bytes of SHA-256("blocktree/dns/v1" + domain + text))

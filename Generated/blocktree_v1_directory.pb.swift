@@ -132,7 +132,7 @@ public nonisolated struct Blocktree_V1_StoredEntry: Sendable {
   /// The type of the inode.
   public var type: Blocktree_V1_FileType = .unspecified
 
-  /// The key of the inode, 32 bytes. Empty if the inode is cut off or not encrypted.
+  /// The key of the inode, 32 bytes. Empty if the inode is key-isolated or not encrypted.
   public var key: Data = Data()
 
   /// The epoch of that key.

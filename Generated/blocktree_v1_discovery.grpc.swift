@@ -94,11 +94,12 @@ extension Blocktree_V1_DiscoveryService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Finds processes by the directories of their credential files.
+    /// > Finds processes by the directories of their credential files. A process is a node, or a program whose credential
+    /// > names a service.
     /// > 
-    /// > A process answers for the directories that its cluster stores, including each directory below that has a cluster of
-    /// > its own, but not for their contents: for these it redirects to their processes. For paths outside its own directory,
-    /// > it redirects upwards, or to a deeper directory that it knows.
+    /// > A node answers for the directories that its cluster stores, including each site below (a directory with a cluster of
+    /// > its own), but not for the contents of sites: for these it redirects to their nodes. For paths outside its own
+    /// > directory, it redirects upwards, or to a deeper directory that it knows.
     /// > 
     /// > A client should follow only redirects that make progress: first upwards, each one further than the last, and then
     /// > downwards, each one deeper than the last. It should follow at most 64.
@@ -143,9 +144,8 @@ extension Blocktree_V1_DiscoveryService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Reads the credential file at a path, which identifies a principal. For processes, and for people who may read the
-        /// > file by its path. The cluster that stores the file's directory answers; for a directory with a cluster of its own,
-        /// > that is the parent cluster.
+        /// > Reads the credential file at a path, which identifies a principal. For processes, and for users who may read the
+        /// > file by its path. The cluster that stores the file's directory answers; for a site, that is the parent cluster.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_PATH; NOT_SERVING; BUSY; PARENT_UNREACHABLE.
         /// > 
@@ -167,9 +167,9 @@ extension Blocktree_V1_DiscoveryService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Lists the cached routes of the answering process: which processes host which service. Only for operators of the
-        /// > process: the owner of the directory of its credential, the owner of the root directory, and processes at or above
-        /// > that directory.
+        /// > Lists the cached routes of the answering node: which processes host which service. Only for operators of the node:
+        /// > the owner of the directory of its credential, the owner of the root directory, and processes at or above that
+        /// > directory.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST.
         /// > 
@@ -198,11 +198,12 @@ extension Blocktree_V1_DiscoveryService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Finds processes by the directories of their credential files.
+    /// > Finds processes by the directories of their credential files. A process is a node, or a program whose credential
+    /// > names a service.
     /// > 
-    /// > A process answers for the directories that its cluster stores, including each directory below that has a cluster of
-    /// > its own, but not for their contents: for these it redirects to their processes. For paths outside its own directory,
-    /// > it redirects upwards, or to a deeper directory that it knows.
+    /// > A node answers for the directories that its cluster stores, including each site below (a directory with a cluster of
+    /// > its own), but not for the contents of sites: for these it redirects to their nodes. For paths outside its own
+    /// > directory, it redirects upwards, or to a deeper directory that it knows.
     /// > 
     /// > A client should follow only redirects that make progress: first upwards, each one further than the last, and then
     /// > downwards, each one deeper than the last. It should follow at most 64.
@@ -247,9 +248,8 @@ extension Blocktree_V1_DiscoveryService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Reads the credential file at a path, which identifies a principal. For processes, and for people who may read the
-        /// > file by its path. The cluster that stores the file's directory answers; for a directory with a cluster of its own,
-        /// > that is the parent cluster.
+        /// > Reads the credential file at a path, which identifies a principal. For processes, and for users who may read the
+        /// > file by its path. The cluster that stores the file's directory answers; for a site, that is the parent cluster.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_PATH; NOT_SERVING; BUSY; PARENT_UNREACHABLE.
         /// > 
@@ -271,9 +271,9 @@ extension Blocktree_V1_DiscoveryService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Lists the cached routes of the answering process: which processes host which service. Only for operators of the
-        /// > process: the owner of the directory of its credential, the owner of the root directory, and processes at or above
-        /// > that directory.
+        /// > Lists the cached routes of the answering node: which processes host which service. Only for operators of the node:
+        /// > the owner of the directory of its credential, the owner of the root directory, and processes at or above that
+        /// > directory.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST.
         /// > 
@@ -300,11 +300,12 @@ extension Blocktree_V1_DiscoveryService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Finds processes by the directories of their credential files.
+    /// > Finds processes by the directories of their credential files. A process is a node, or a program whose credential
+    /// > names a service.
     /// > 
-    /// > A process answers for the directories that its cluster stores, including each directory below that has a cluster of
-    /// > its own, but not for their contents: for these it redirects to their processes. For paths outside its own directory,
-    /// > it redirects upwards, or to a deeper directory that it knows.
+    /// > A node answers for the directories that its cluster stores, including each site below (a directory with a cluster of
+    /// > its own), but not for the contents of sites: for these it redirects to their nodes. For paths outside its own
+    /// > directory, it redirects upwards, or to a deeper directory that it knows.
     /// > 
     /// > A client should follow only redirects that make progress: first upwards, each one further than the last, and then
     /// > downwards, each one deeper than the last. It should follow at most 64.
@@ -349,9 +350,8 @@ extension Blocktree_V1_DiscoveryService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Reads the credential file at a path, which identifies a principal. For processes, and for people who may read the
-        /// > file by its path. The cluster that stores the file's directory answers; for a directory with a cluster of its own,
-        /// > that is the parent cluster.
+        /// > Reads the credential file at a path, which identifies a principal. For processes, and for users who may read the
+        /// > file by its path. The cluster that stores the file's directory answers; for a site, that is the parent cluster.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_PATH; NOT_SERVING; BUSY; PARENT_UNREACHABLE.
         /// > 
@@ -373,9 +373,9 @@ extension Blocktree_V1_DiscoveryService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Lists the cached routes of the answering process: which processes host which service. Only for operators of the
-        /// > process: the owner of the directory of its credential, the owner of the root directory, and processes at or above
-        /// > that directory.
+        /// > Lists the cached routes of the answering node: which processes host which service. Only for operators of the node:
+        /// > the owner of the directory of its credential, the owner of the root directory, and processes at or above that
+        /// > directory.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST.
         /// > 
@@ -526,11 +526,12 @@ extension Blocktree_V1_DiscoveryService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Finds processes by the directories of their credential files.
+    /// > Finds processes by the directories of their credential files. A process is a node, or a program whose credential
+    /// > names a service.
     /// > 
-    /// > A process answers for the directories that its cluster stores, including each directory below that has a cluster of
-    /// > its own, but not for their contents: for these it redirects to their processes. For paths outside its own directory,
-    /// > it redirects upwards, or to a deeper directory that it knows.
+    /// > A node answers for the directories that its cluster stores, including each site below (a directory with a cluster of
+    /// > its own), but not for the contents of sites: for these it redirects to their nodes. For paths outside its own
+    /// > directory, it redirects upwards, or to a deeper directory that it knows.
     /// > 
     /// > A client should follow only redirects that make progress: first upwards, each one further than the last, and then
     /// > downwards, each one deeper than the last. It should follow at most 64.
@@ -580,9 +581,8 @@ extension Blocktree_V1_DiscoveryService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Reads the credential file at a path, which identifies a principal. For processes, and for people who may read the
-        /// > file by its path. The cluster that stores the file's directory answers; for a directory with a cluster of its own,
-        /// > that is the parent cluster.
+        /// > Reads the credential file at a path, which identifies a principal. For processes, and for users who may read the
+        /// > file by its path. The cluster that stores the file's directory answers; for a site, that is the parent cluster.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_PATH; NOT_SERVING; BUSY; PARENT_UNREACHABLE.
         /// > 
@@ -609,9 +609,9 @@ extension Blocktree_V1_DiscoveryService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Lists the cached routes of the answering process: which processes host which service. Only for operators of the
-        /// > process: the owner of the directory of its credential, the owner of the root directory, and processes at or above
-        /// > that directory.
+        /// > Lists the cached routes of the answering node: which processes host which service. Only for operators of the node:
+        /// > the owner of the directory of its credential, the owner of the root directory, and processes at or above that
+        /// > directory.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST.
         /// > 
@@ -643,11 +643,12 @@ extension Blocktree_V1_DiscoveryService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Finds processes by the directories of their credential files.
+    /// > Finds processes by the directories of their credential files. A process is a node, or a program whose credential
+    /// > names a service.
     /// > 
-    /// > A process answers for the directories that its cluster stores, including each directory below that has a cluster of
-    /// > its own, but not for their contents: for these it redirects to their processes. For paths outside its own directory,
-    /// > it redirects upwards, or to a deeper directory that it knows.
+    /// > A node answers for the directories that its cluster stores, including each site below (a directory with a cluster of
+    /// > its own), but not for the contents of sites: for these it redirects to their nodes. For paths outside its own
+    /// > directory, it redirects upwards, or to a deeper directory that it knows.
     /// > 
     /// > A client should follow only redirects that make progress: first upwards, each one further than the last, and then
     /// > downwards, each one deeper than the last. It should follow at most 64.
@@ -718,9 +719,8 @@ extension Blocktree_V1_DiscoveryService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Reads the credential file at a path, which identifies a principal. For processes, and for people who may read the
-        /// > file by its path. The cluster that stores the file's directory answers; for a directory with a cluster of its own,
-        /// > that is the parent cluster.
+        /// > Reads the credential file at a path, which identifies a principal. For processes, and for users who may read the
+        /// > file by its path. The cluster that stores the file's directory answers; for a site, that is the parent cluster.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_PATH; NOT_SERVING; BUSY; PARENT_UNREACHABLE.
         /// > 
@@ -758,9 +758,9 @@ extension Blocktree_V1_DiscoveryService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Lists the cached routes of the answering process: which processes host which service. Only for operators of the
-        /// > process: the owner of the directory of its credential, the owner of the root directory, and processes at or above
-        /// > that directory.
+        /// > Lists the cached routes of the answering node: which processes host which service. Only for operators of the node:
+        /// > the owner of the directory of its credential, the owner of the root directory, and processes at or above that
+        /// > directory.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST.
         /// > 
@@ -850,9 +850,8 @@ extension Blocktree_V1_DiscoveryService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Reads the credential file at a path, which identifies a principal. For processes, and for people who may read the
-    /// > file by its path. The cluster that stores the file's directory answers; for a directory with a cluster of its own,
-    /// > that is the parent cluster.
+    /// > Reads the credential file at a path, which identifies a principal. For processes, and for users who may read the
+    /// > file by its path. The cluster that stores the file's directory answers; for a site, that is the parent cluster.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_PATH; NOT_SERVING; BUSY; PARENT_UNREACHABLE.
     /// > 
@@ -885,9 +884,9 @@ extension Blocktree_V1_DiscoveryService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Lists the cached routes of the answering process: which processes host which service. Only for operators of the
-    /// > process: the owner of the directory of its credential, the owner of the root directory, and processes at or above
-    /// > that directory.
+    /// > Lists the cached routes of the answering node: which processes host which service. Only for operators of the node:
+    /// > the owner of the directory of its credential, the owner of the root directory, and processes at or above that
+    /// > directory.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST.
     /// > 
@@ -975,9 +974,8 @@ extension Blocktree_V1_DiscoveryService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Reads the credential file at a path, which identifies a principal. For processes, and for people who may read the
-    /// > file by its path. The cluster that stores the file's directory answers; for a directory with a cluster of its own,
-    /// > that is the parent cluster.
+    /// > Reads the credential file at a path, which identifies a principal. For processes, and for users who may read the
+    /// > file by its path. The cluster that stores the file's directory answers; for a site, that is the parent cluster.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_PATH; NOT_SERVING; BUSY; PARENT_UNREACHABLE.
     /// > 
@@ -1014,9 +1012,9 @@ extension Blocktree_V1_DiscoveryService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Lists the cached routes of the answering process: which processes host which service. Only for operators of the
-    /// > process: the owner of the directory of its credential, the owner of the root directory, and processes at or above
-    /// > that directory.
+    /// > Lists the cached routes of the answering node: which processes host which service. Only for operators of the node:
+    /// > the owner of the directory of its credential, the owner of the root directory, and processes at or above that
+    /// > directory.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST.
     /// > 

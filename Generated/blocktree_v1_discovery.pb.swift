@@ -110,7 +110,7 @@ public nonisolated struct Blocktree_V1_FindResponse: Sendable {
     set {answer = .found(newValue)}
   }
 
-  /// Other processes can answer.
+  /// Other nodes can answer.
   public var redirect: Blocktree_V1_Redirect {
     get {
       if case .redirect(let v)? = answer {return v}
@@ -125,7 +125,7 @@ public nonisolated struct Blocktree_V1_FindResponse: Sendable {
   public nonisolated enum OneOf_Answer: Equatable, Sendable {
     /// The processes. There may be none.
     case found(Blocktree_V1_FoundProcesses)
-    /// Other processes can answer.
+    /// Other nodes can answer.
     case redirect(Blocktree_V1_Redirect)
 
   }
@@ -148,8 +148,8 @@ public nonisolated struct Blocktree_V1_FoundProcesses: Sendable {
   /// How long the client may cache this answer, in milliseconds, even if there are no processes.
   public var lifetimeMs: UInt32 = 0
 
-  /// Whether the answer may be outdated: it comes from a copy, and the directory's own cluster cannot be reached. Or
-  /// a process did not say which programs are attached to it.
+  /// Whether the answer may be outdated: it comes from a copy, and the directory's own cluster cannot be reached. Or a
+  /// node did not say which programs are attached to it.
   public var isStale: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -180,7 +180,7 @@ public nonisolated struct Blocktree_V1_FoundProcess: Sendable {
   public init() {}
 }
 
-/// Says which processes can answer.
+/// Says which nodes can answer.
 public nonisolated struct Blocktree_V1_Redirect: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -189,15 +189,15 @@ public nonisolated struct Blocktree_V1_Redirect: Sendable {
   /// The path of their directory: the part of the way to the scope that is already resolved.
   public var directory: String = String()
 
-  /// Some of its processes, at most 16, in no particular order.
+  /// Some of its nodes, at most 16, in no particular order.
   public var processes: [Blocktree_V1_ProcessAddress] = []
 
   /// How long the client may cache this redirect, in milliseconds.
   public var lifetimeMs: UInt32 = 0
 
   /// For NEAREST: the result if no process further down is nearer. Absent if the caller may not know it, or the
-  /// answering process does not. Present without processes if no directory at or above the scope has any, among those
-  /// that the process answers for.
+  /// answering node does not. Present without processes if no directory at or above the scope has any, among those that
+  /// the node answers for.
   public var nearestAbove: Blocktree_V1_FoundProcesses {
     get {_nearestAbove ?? Blocktree_V1_FoundProcesses()}
     set {_nearestAbove = newValue}
@@ -246,7 +246,7 @@ public nonisolated struct Blocktree_V1_ReadCredentialResponse: Sendable {
     set {answer = .credential(newValue)}
   }
 
-  /// Other processes can answer.
+  /// Other nodes can answer.
   public var redirect: Blocktree_V1_Redirect {
     get {
       if case .redirect(let v)? = answer {return v}
@@ -261,7 +261,7 @@ public nonisolated struct Blocktree_V1_ReadCredentialResponse: Sendable {
   public nonisolated enum OneOf_Answer: Equatable, Sendable {
     /// The credential file.
     case credential(Blocktree_V1_CredentialAnswer)
-    /// Other processes can answer.
+    /// Other nodes can answer.
     case redirect(Blocktree_V1_Redirect)
 
   }

@@ -103,8 +103,8 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
   /// and nothing was done. Retry. Metadata: "retry_delay_ms".
   case busy // = 22
 
-  /// UNAVAILABLE: the process is starting or stopping, its disk has failed, or it has just stopped leading. Retry later,
-  /// or at another process.
+  /// UNAVAILABLE: the node is starting or stopping, its disk has failed, or it has just stopped leading. Retry later, or
+  /// at another node.
   case notServing // = 23
 
   /// UNAVAILABLE: another member leads the cluster, or none does. Nothing was done. Metadata, if known: "leader" (its
@@ -115,10 +115,10 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
   case fenced // = 25
 
   /// FAILED_PRECONDITION: a newer release wrote the file. Metadata: "file", "format", and "limit", the newest format
-  /// that the process knows.
+  /// that the node knows.
   case unsupportedVersion // = 26
 
-  /// INTERNAL: a fault of the process. Its log has the details under the number in the metadata "incident".
+  /// INTERNAL: a fault of the node. Its log has the details under the number in the metadata "incident".
   case `internal` // = 27
 
   /// RESOURCE_EXHAUSTED: a fixed limit is reached, such as the number of entries of an access list. Metadata: "limit";
@@ -128,20 +128,20 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
   /// OUT_OF_RANGE: an offset or size exceeds the largest possible file. Metadata: "limit".
   case outOfRange // = 29
 
-  /// UNAVAILABLE: another process cannot be reached. With the metadata "generation": no process of the cluster that
-  /// stores the file can be reached, and nothing was done.
+  /// UNAVAILABLE: another node cannot be reached. With the metadata "generation": no node of the cluster that stores the
+  /// file can be reached, and nothing was done.
   case peerUnreachable // = 30
 
-  /// UNAVAILABLE: the TLS handshake with another process has failed.
+  /// UNAVAILABLE: the TLS handshake with another node has failed.
   case peerHandshakeFailed // = 31
 
-  /// UNAVAILABLE: the certificate of another process is not valid, or belongs to another principal.
+  /// UNAVAILABLE: the certificate of another node is not valid, or belongs to another principal.
   case peerNotTrusted // = 32
 
-  /// RESOURCE_EXHAUSTED: the process accepts no more connections. Retry later, or at another process.
+  /// RESOURCE_EXHAUSTED: the node accepts no more connections. Retry later, or at another node.
   case tooManyConnections // = 33
 
-  /// UNAVAILABLE: the connection or process is shutting down. Retry later, or at another process.
+  /// UNAVAILABLE: the connection or node is shutting down. Retry later, or at another node.
   case shuttingDown // = 34
 
   /// RESOURCE_EXHAUSTED: a gRPC message has too many bytes or fields. Metadata: "limit".
@@ -162,32 +162,32 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
   /// LEADERSHIP_LOST; see TransferLeadership).
   case transferFailed // = 39
 
-  /// FAILED_PRECONDITION: the caller or the answering process belongs to an earlier incarnation of the cluster, which a
+  /// FAILED_PRECONDITION: the caller or the answering node belongs to an earlier incarnation of the cluster, which a
   /// recovery has ended. Metadata: "incarnation", the newest known one; between members also "warrant", which proves it,
-  /// in base64. Clients should not use the answering process any more.
+  /// in base64. Clients should not use the answering node any more.
   case staleIncarnation // = 40
 
   /// FAILED_PRECONDITION: the cluster was not recovered. Metadata: "cause" (LEADER_KNOWN, WRONG_MEMBER or NOT_NEWER; see
   /// Recover).
   case recoveryRefused // = 41
 
-  /// FAILED_PRECONDITION: the credential belongs to the only process that stores the domain, and cannot be removed.
+  /// FAILED_PRECONDITION: the credential belongs to the only node that stores the domain, and cannot be removed.
   case lastProcess // = 42
 
   /// FAILED_PRECONDITION: the credential belongs to a member that the cluster needs now, because too few of the other
   /// members are running. Retry when more of them run. Metadata: "process"; and "cause" is "relay" if the others run,
-  /// but reach each other only through this process.
+  /// but reach each other only through this node.
   case processNeeded // = 44
 
   /// FAILED_PRECONDITION: the cluster needs the member's store. Metadata: "cause" (LEADS, UNDER_WAY, CHANGING, NEEDED or
   /// LAGGING; see Release).
   case releaseRefused // = 43
 
-  /// FAILED_PRECONDITION: the processes of another directory serve this path. Nothing was done; repeat the request
-  /// there. Metadata:
+  /// FAILED_PRECONDITION: the nodes of another directory serve this path. Nothing was done; repeat the request there.
+  /// Metadata:
   /// - "directory": the path of the directory.
-  /// - "processes": at most 16 of its processes, as PATH=ADDRESS,ADDRESS separated by semicolons. In a path, the
-  ///   characters "%", "=", ";" and "," are written as "%" and two hexadecimal digits.
+  /// - "processes": at most 16 of its nodes, as PATH=ADDRESS,ADDRESS separated by semicolons. In a path, the characters
+  ///   "%", "=", ";" and "," are written as "%" and two hexadecimal digits.
   /// - "lifetime_ms": how long the client may cache this, in milliseconds.
   /// - "path": the path to request there. Only if symbolic links have led to another path.
   ///
@@ -199,34 +199,33 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
   /// that cluster cannot confirm the credential. Metadata, if known: "directory", the directory of the parent cluster.
   case parentUnreachable // = 46
 
-  /// FAILED_PRECONDITION: the credential belongs to the last process of a directory with its own cluster. Take the
+  /// FAILED_PRECONDITION: the credential belongs to the last node of a site (a directory with its own cluster). Take the
   /// directory back first; see Drain. Metadata: "directory".
   case delegated // = 47
 
-  /// FAILED_PRECONDITION: the generation was not allocated, or was allocated for another process. Metadata:
-  /// "generation".
+  /// FAILED_PRECONDITION: the generation was not allocated, or was allocated for another node. Metadata: "generation".
   case generationUnknown // = 48
 
-  /// FAILED_PRECONDITION: the answering process does not have the key of the file. Metadata: "file".
+  /// FAILED_PRECONDITION: the answering node does not have the key of the file. Metadata: "file".
   case noKey // = 49
 
   /// UNAVAILABLE: the data is being moved to the parent cluster, and cannot be changed until that is complete. Retry in
   /// a moment. Metadata: "generation", "retry_delay_ms".
   case generationFrozen // = 50
 
-  /// FAILED_PRECONDITION: the directory cannot be taken back from its cluster, or cannot be cut off at the same time.
-  /// Metadata "cause":
+  /// FAILED_PRECONDITION: the directory cannot be taken back from its cluster, or cannot be key-isolated at the same
+  /// time. Metadata "cause":
   /// - NOT_DELEGATED: the directory has no cluster of its own.
   /// - NESTED: a directory below it has a cluster of its own.
   /// - PROCESSES: remove the processes below it first. Metadata "processes" has up to 16 of them, separated by commas.
-  /// - NO_KEY: the processes of the parent cluster cannot read it, or it is cut off, or lies in a directory that is.
+  /// - NO_KEY: the nodes of the parent cluster cannot read it, or it is key-isolated, or lies in a directory that is.
   /// - SECTOR_SIZE: the clusters have different sector sizes.
   /// - UNDER_WAY: it is being taken back already.
   /// - FINISHING: the drain can only be completed.
   case drainRefused // = 51
 
-  /// NOT_FOUND: no program at the answering process hosts the service. Other processes of the directory may host it.
-  /// With the metadata "unreachable": the path of a member that could not be asked.
+  /// NOT_FOUND: no program at the answering node hosts the service. Other nodes of the directory may host it. With the
+  /// metadata "unreachable": the path of a member that could not be asked.
   case noSuchService // = 52
 
   /// RESOURCE_EXHAUSTED: too many messages are waiting for the program. Retry later. Metadata: "retry_delay_ms".
@@ -241,19 +240,18 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
   /// FAILED_PRECONDITION: the program refuses to answer the message. Metadata, if the program gives a reason: "refusal".
   case messageRefused // = 56
 
-  /// PERMISSION_DENIED: a request for a connection is forged, replayed, expired or for another process. Metadata:
-  /// "cause".
+  /// PERMISSION_DENIED: a request for a connection is forged, replayed, expired or for another node. Metadata: "cause".
   case offerRefused // = 57
 
-  /// UNAVAILABLE: neither this process nor any other that it can ask has a connection to the process. Metadata:
+  /// UNAVAILABLE: neither this node nor any other that it can ask has a connection to the target node. Metadata:
   /// "process".
   case processNotConnected // = 58
 
-  /// UNAVAILABLE: the process got the request for a connection, but none was established. Metadata: "cause".
+  /// UNAVAILABLE: the node got the request for a connection, but none was established. Metadata: "cause".
   case connectionNotMade // = 59
 
-  /// NOT_FOUND: the address has no living actor: it has ended, or its process was restarted. An open file is an actor,
-  /// too: it was closed, possibly because its lease has expired.
+  /// NOT_FOUND: the address has no living actor: it has ended, or its node or program was restarted. An open file is an
+  /// actor, too: it was closed, possibly because its lease has expired.
   case noSuchActor // = 60
 
   /// FAILED_PRECONDITION: another opening has a conflicting lock, or waits for one. Nothing was done. Metadata: "owner",
@@ -265,12 +263,12 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
   /// allow that with `accepts_more_readers`. Other callers can copy the file.
   case moreReaders // = 62
 
-  /// FAILED_PRECONDITION: this path belonged to a removed person, whose files and permissions a new person would
-  /// inherit. Nothing was done. Metadata: "removed_ns", the time of the removal.
+  /// FAILED_PRECONDITION: this path belonged to a removed user, whose files and permissions a new user would inherit.
+  /// Nothing was done. Metadata: "removed_ns", the time of the removal.
   case formerPrincipal // = 63
 
-  /// FAILED_PRECONDITION: another process runs as the same member of the cluster, from a copy of its store, and was
-  /// started earlier. The caller must stop.
+  /// FAILED_PRECONDITION: another node runs as the same member of the cluster, from a copy of its store, and was started
+  /// earlier. The caller must stop.
   case memberRunsTwice // = 64
 
   /// FAILED_PRECONDITION: a commit with `spares_open` would remove files that are open, or may be. Nothing was done.
@@ -298,9 +296,9 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
   /// INVALID_ARGUMENT: a write ended without `total_byte_count`, or had another size. See `WriteHeader.ends_explicitly`.
   case uploadIncomplete // = 71
 
-  /// UNAVAILABLE: no running server is exposed under this name at the answering process, or the scope has no processes.
-  /// Also if all servers refused the call, or the process cannot confirm the caller or find the scope at present.
-  /// No server has begun the call. See ExposureService.
+  /// UNAVAILABLE: no running server is exposed under this name at the answering node, or the scope has no nodes. Also if
+  /// all servers refused the call, or the node cannot confirm the caller or find the scope at present. No server has
+  /// begun the call. See ExposureService.
   case notExposed // = 72
 
   /// UNAVAILABLE: an exposed server has ended, or lost its connection, before it sent a status. It may have handled the
@@ -313,7 +311,7 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
   /// - CONSENT: another owner's file would enter a share. Metadata "owner", if the caller may see the file.
   /// - SHARED_FOLDER: only a share's manager may move this shared folder into it, or out of it.
   /// - OTHER_NAMES: only a share's manager may give a file names both inside and outside the share.
-  /// - UNCHECKED: the folder contains credentials, or a directory that is delegated or cut off.
+  /// - UNCHECKED: the folder contains credentials, a site, or a key-isolated directory.
   /// - SIZE: the folder contains too many files or directories to check them.
   /// - NOT_A_PERSON: the path in the metadata "person" is unknown, or belongs to a process or a device.
   /// - MANAGER: the manager cannot be made a reader, and only the owner of the root directory can replace the manager.
@@ -324,7 +322,7 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
 
   /// FAILED_PRECONDITION: the domain cannot have shared folders or devices yet, because an earlier release could serve
   /// them. Metadata: "cause", which is FORMAT_LEVEL, TOO_OLD or UNREACHABLE; "processes", at most 16 paths, separated by
-  /// commas; "directory", the directory of these processes.
+  /// commas; "directory", the directory of these nodes.
   case sharingRefused // = 80
 
   /// FAILED_PRECONDITION: the token cannot continue an upload. The pieces have expired, were cancelled, or were deleted
@@ -332,8 +330,8 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
   /// the stored bytes. Cancel the upload, and begin again without a token, with the same operation id.
   case uploadGone // = 81
 
-  /// FAILED_PRECONDITION: no person would own the root directory. Its owner's credential cannot be removed or become a
-  /// process, and a new owner must be a person who has not expired.
+  /// FAILED_PRECONDITION: no user would own the root directory. Its owner's credential cannot be removed or become a
+  /// process, and a new owner must be a user who has not expired.
   case lastOwner // = 90
   case UNRECOGNIZED(Int)
 

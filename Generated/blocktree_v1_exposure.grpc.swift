@@ -1,4 +1,4 @@
-/// Any gRPC server, called through the processes of a directory.
+/// Any gRPC server, called through the nodes of a directory.
 
 // DO NOT EDIT.
 // swift-format-ignore-file
@@ -83,36 +83,36 @@ extension Blocktree_V1_ExposureService {
     /// > Puts unchanged gRPC servers into the domain; `btrpc expose` uses it. Only for principals of the domain: anonymous
     /// > callers get PERMISSION_DENIED.
     /// > 
-    /// > Callers of an exposed server do not need this service. They call any process of the scope with the server's own
-    /// > stubs, and add this metadata, once each:
-    /// > - `blocktree-scope`: the directory of the process's credential.
+    /// > Callers of an exposed server do not need this service. They call any node of the scope with the server's own stubs,
+    /// > and add this metadata, once each:
+    /// > - `blocktree-scope`: the directory of the node's credential.
     /// > - `blocktree-service`: the name under which the server is exposed.
     /// > 
-    /// > The process passes such a call on, whatever its method, and does not parse its messages. It adds the metadata
+    /// > The node passes such a call on, whatever its method, and does not parse its messages. It adds the metadata
     /// > `blocktree-caller`: the path of the caller, as proved by its certificate. Paths in metadata are percent-encoded
     /// > UTF-8: "%", spaces and bytes outside printable ASCII are written as "%" and two hexadecimal digits.
     /// > 
-    /// > The process removes all other metadata that begins with `blocktree-`, from requests and answers. It also removes a
+    /// > The node removes all other metadata that begins with `blocktree-`, from requests and answers. It also removes a
     /// > server's status details if they have an ErrorInfo of the domain "blocktree". So a reason of this schema always comes
-    /// > from the process. The first metadata of each answer has `blocktree-proxy`, so a client can tell answers from errors
-    /// > of its own library. Earlier releases omit it.
+    /// > from the node. The first metadata of each answer has `blocktree-proxy`, so a client can tell answers from errors of
+    /// > its own library. Earlier releases omit it.
     /// > 
     /// > Of the programs that allow the caller and are not paused, the one with the fewest running calls gets the call. Late
-    /// > ones get it only if all are late. A call is sent again only on proof that no server has begun it.
-    /// > A program has at most 1,024 calls from each process; principals share this limit. Messages can have any size.
-    /// > Metadata can have 16 KiB in a request, and 32 KiB in an answer.
+    /// > ones get it only if all are late. A call is sent again only on proof that no server has begun it. A program has at
+    /// > most 1,024 calls from each node; principals share this limit. Messages can have any size. Metadata can have 16 KiB in
+    /// > a request, and 32 KiB in an answer.
     /// > 
     /// > Errors of such calls, besides those of the server: PERMISSION_DENIED; INVALID_REQUEST; REDIRECTED; NOT_EXPOSED;
     /// > EXPOSED_CALL_BROKEN; LIMIT_REACHED; TOO_MUCH_AT_ONCE; MESSAGE_TOO_LARGE.
     /// > 
-    /// > To go on when a process or a server restarts, a client:
-    /// > - finds the processes of the scope with `DiscoveryService.Find` and FIND_KIND_CONTAINED, or from REDIRECTED, and
-    /// >   reaches those that it cannot dial with LinkService;
+    /// > To go on when a node or a server restarts, a client:
+    /// > - finds the nodes of the scope with `DiscoveryService.Find` and FIND_KIND_CONTAINED, or from REDIRECTED, and reaches
+    /// >   those that it cannot dial with LinkService;
     /// > - can choose among them with CheckExposed, which is always safe to repeat;
     /// > - sends a call again only if it has got no header and no message, and one of these proofs: the reason NOT_EXPOSED,
     /// >   REDIRECTED or LIMIT_REACHED in an ErrorInfo of the domain "blocktree"; HTTP/2's REFUSED_STREAM; a GOAWAY whose last
     /// >   stream id is below the call's; or a failure to connect;
-    /// > - tries the other processes first, and then pauses. The restart of a process or a relay can take 30 seconds.
+    /// > - tries the other nodes first, and then pauses. The restart of a node or a relay can take 30 seconds.
     /// > 
     /// > After any other error, also a lost connection, the server may have handled the call. A status code or a text proves
     /// > nothing, because a server can send any. So do not use a retry policy for UNAVAILABLE, or this schema's other rules
@@ -122,13 +122,13 @@ extension Blocktree_V1_ExposureService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Exposes a server at the answering process for as long as the stream lasts. Running calls have two more seconds
-        /// > after its end, or up to 30 if it is cancelled. The right to do this is that of `RelayService.Attach`; if it is
-        /// > lost, all calls end within seconds.
+        /// > Exposes a server at the answering node for as long as the stream lasts. Running calls have two more seconds after
+        /// > its end, or up to 30 if it is cancelled. The right to do this is that of `RelayService.Attach`; if it is lost, all
+        /// > calls end within seconds.
         /// > 
         /// > The program first opens a reverse connection: it connects with its certificate and the ALPN name
-        /// > "blocktree-reverse". Within TLS, the process sends 41 bytes, of which the last 32 are a token. Then the process is
-        /// > the client of HTTP/2, and sends the calls.
+        /// > "blocktree-reverse". Within TLS, the node sends 41 bytes, of which the last 32 are a token. Then the node is the
+        /// > client of HTTP/2, and sends the calls.
         /// > 
         /// > Each request is answered when it has taken effect. The stream ends when the reverse connection closes.
         /// > 
@@ -152,7 +152,7 @@ extension Blocktree_V1_ExposureService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Succeeds if the answering process would now pass a call of this caller on. The server gets no call.
+        /// > Succeeds if the answering node would now pass a call of this caller on. The server gets no call.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; REDIRECTED; NOT_EXPOSED; LIMIT_REACHED.
         /// > 
@@ -184,36 +184,36 @@ extension Blocktree_V1_ExposureService {
     /// > Puts unchanged gRPC servers into the domain; `btrpc expose` uses it. Only for principals of the domain: anonymous
     /// > callers get PERMISSION_DENIED.
     /// > 
-    /// > Callers of an exposed server do not need this service. They call any process of the scope with the server's own
-    /// > stubs, and add this metadata, once each:
-    /// > - `blocktree-scope`: the directory of the process's credential.
+    /// > Callers of an exposed server do not need this service. They call any node of the scope with the server's own stubs,
+    /// > and add this metadata, once each:
+    /// > - `blocktree-scope`: the directory of the node's credential.
     /// > - `blocktree-service`: the name under which the server is exposed.
     /// > 
-    /// > The process passes such a call on, whatever its method, and does not parse its messages. It adds the metadata
+    /// > The node passes such a call on, whatever its method, and does not parse its messages. It adds the metadata
     /// > `blocktree-caller`: the path of the caller, as proved by its certificate. Paths in metadata are percent-encoded
     /// > UTF-8: "%", spaces and bytes outside printable ASCII are written as "%" and two hexadecimal digits.
     /// > 
-    /// > The process removes all other metadata that begins with `blocktree-`, from requests and answers. It also removes a
+    /// > The node removes all other metadata that begins with `blocktree-`, from requests and answers. It also removes a
     /// > server's status details if they have an ErrorInfo of the domain "blocktree". So a reason of this schema always comes
-    /// > from the process. The first metadata of each answer has `blocktree-proxy`, so a client can tell answers from errors
-    /// > of its own library. Earlier releases omit it.
+    /// > from the node. The first metadata of each answer has `blocktree-proxy`, so a client can tell answers from errors of
+    /// > its own library. Earlier releases omit it.
     /// > 
     /// > Of the programs that allow the caller and are not paused, the one with the fewest running calls gets the call. Late
-    /// > ones get it only if all are late. A call is sent again only on proof that no server has begun it.
-    /// > A program has at most 1,024 calls from each process; principals share this limit. Messages can have any size.
-    /// > Metadata can have 16 KiB in a request, and 32 KiB in an answer.
+    /// > ones get it only if all are late. A call is sent again only on proof that no server has begun it. A program has at
+    /// > most 1,024 calls from each node; principals share this limit. Messages can have any size. Metadata can have 16 KiB in
+    /// > a request, and 32 KiB in an answer.
     /// > 
     /// > Errors of such calls, besides those of the server: PERMISSION_DENIED; INVALID_REQUEST; REDIRECTED; NOT_EXPOSED;
     /// > EXPOSED_CALL_BROKEN; LIMIT_REACHED; TOO_MUCH_AT_ONCE; MESSAGE_TOO_LARGE.
     /// > 
-    /// > To go on when a process or a server restarts, a client:
-    /// > - finds the processes of the scope with `DiscoveryService.Find` and FIND_KIND_CONTAINED, or from REDIRECTED, and
-    /// >   reaches those that it cannot dial with LinkService;
+    /// > To go on when a node or a server restarts, a client:
+    /// > - finds the nodes of the scope with `DiscoveryService.Find` and FIND_KIND_CONTAINED, or from REDIRECTED, and reaches
+    /// >   those that it cannot dial with LinkService;
     /// > - can choose among them with CheckExposed, which is always safe to repeat;
     /// > - sends a call again only if it has got no header and no message, and one of these proofs: the reason NOT_EXPOSED,
     /// >   REDIRECTED or LIMIT_REACHED in an ErrorInfo of the domain "blocktree"; HTTP/2's REFUSED_STREAM; a GOAWAY whose last
     /// >   stream id is below the call's; or a failure to connect;
-    /// > - tries the other processes first, and then pauses. The restart of a process or a relay can take 30 seconds.
+    /// > - tries the other nodes first, and then pauses. The restart of a node or a relay can take 30 seconds.
     /// > 
     /// > After any other error, also a lost connection, the server may have handled the call. A status code or a text proves
     /// > nothing, because a server can send any. So do not use a retry policy for UNAVAILABLE, or this schema's other rules
@@ -223,13 +223,13 @@ extension Blocktree_V1_ExposureService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Exposes a server at the answering process for as long as the stream lasts. Running calls have two more seconds
-        /// > after its end, or up to 30 if it is cancelled. The right to do this is that of `RelayService.Attach`; if it is
-        /// > lost, all calls end within seconds.
+        /// > Exposes a server at the answering node for as long as the stream lasts. Running calls have two more seconds after
+        /// > its end, or up to 30 if it is cancelled. The right to do this is that of `RelayService.Attach`; if it is lost, all
+        /// > calls end within seconds.
         /// > 
         /// > The program first opens a reverse connection: it connects with its certificate and the ALPN name
-        /// > "blocktree-reverse". Within TLS, the process sends 41 bytes, of which the last 32 are a token. Then the process is
-        /// > the client of HTTP/2, and sends the calls.
+        /// > "blocktree-reverse". Within TLS, the node sends 41 bytes, of which the last 32 are a token. Then the node is the
+        /// > client of HTTP/2, and sends the calls.
         /// > 
         /// > Each request is answered when it has taken effect. The stream ends when the reverse connection closes.
         /// > 
@@ -253,7 +253,7 @@ extension Blocktree_V1_ExposureService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Succeeds if the answering process would now pass a call of this caller on. The server gets no call.
+        /// > Succeeds if the answering node would now pass a call of this caller on. The server gets no call.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; REDIRECTED; NOT_EXPOSED; LIMIT_REACHED.
         /// > 
@@ -283,36 +283,36 @@ extension Blocktree_V1_ExposureService {
     /// > Puts unchanged gRPC servers into the domain; `btrpc expose` uses it. Only for principals of the domain: anonymous
     /// > callers get PERMISSION_DENIED.
     /// > 
-    /// > Callers of an exposed server do not need this service. They call any process of the scope with the server's own
-    /// > stubs, and add this metadata, once each:
-    /// > - `blocktree-scope`: the directory of the process's credential.
+    /// > Callers of an exposed server do not need this service. They call any node of the scope with the server's own stubs,
+    /// > and add this metadata, once each:
+    /// > - `blocktree-scope`: the directory of the node's credential.
     /// > - `blocktree-service`: the name under which the server is exposed.
     /// > 
-    /// > The process passes such a call on, whatever its method, and does not parse its messages. It adds the metadata
+    /// > The node passes such a call on, whatever its method, and does not parse its messages. It adds the metadata
     /// > `blocktree-caller`: the path of the caller, as proved by its certificate. Paths in metadata are percent-encoded
     /// > UTF-8: "%", spaces and bytes outside printable ASCII are written as "%" and two hexadecimal digits.
     /// > 
-    /// > The process removes all other metadata that begins with `blocktree-`, from requests and answers. It also removes a
+    /// > The node removes all other metadata that begins with `blocktree-`, from requests and answers. It also removes a
     /// > server's status details if they have an ErrorInfo of the domain "blocktree". So a reason of this schema always comes
-    /// > from the process. The first metadata of each answer has `blocktree-proxy`, so a client can tell answers from errors
-    /// > of its own library. Earlier releases omit it.
+    /// > from the node. The first metadata of each answer has `blocktree-proxy`, so a client can tell answers from errors of
+    /// > its own library. Earlier releases omit it.
     /// > 
     /// > Of the programs that allow the caller and are not paused, the one with the fewest running calls gets the call. Late
-    /// > ones get it only if all are late. A call is sent again only on proof that no server has begun it.
-    /// > A program has at most 1,024 calls from each process; principals share this limit. Messages can have any size.
-    /// > Metadata can have 16 KiB in a request, and 32 KiB in an answer.
+    /// > ones get it only if all are late. A call is sent again only on proof that no server has begun it. A program has at
+    /// > most 1,024 calls from each node; principals share this limit. Messages can have any size. Metadata can have 16 KiB in
+    /// > a request, and 32 KiB in an answer.
     /// > 
     /// > Errors of such calls, besides those of the server: PERMISSION_DENIED; INVALID_REQUEST; REDIRECTED; NOT_EXPOSED;
     /// > EXPOSED_CALL_BROKEN; LIMIT_REACHED; TOO_MUCH_AT_ONCE; MESSAGE_TOO_LARGE.
     /// > 
-    /// > To go on when a process or a server restarts, a client:
-    /// > - finds the processes of the scope with `DiscoveryService.Find` and FIND_KIND_CONTAINED, or from REDIRECTED, and
-    /// >   reaches those that it cannot dial with LinkService;
+    /// > To go on when a node or a server restarts, a client:
+    /// > - finds the nodes of the scope with `DiscoveryService.Find` and FIND_KIND_CONTAINED, or from REDIRECTED, and reaches
+    /// >   those that it cannot dial with LinkService;
     /// > - can choose among them with CheckExposed, which is always safe to repeat;
     /// > - sends a call again only if it has got no header and no message, and one of these proofs: the reason NOT_EXPOSED,
     /// >   REDIRECTED or LIMIT_REACHED in an ErrorInfo of the domain "blocktree"; HTTP/2's REFUSED_STREAM; a GOAWAY whose last
     /// >   stream id is below the call's; or a failure to connect;
-    /// > - tries the other processes first, and then pauses. The restart of a process or a relay can take 30 seconds.
+    /// > - tries the other nodes first, and then pauses. The restart of a node or a relay can take 30 seconds.
     /// > 
     /// > After any other error, also a lost connection, the server may have handled the call. A status code or a text proves
     /// > nothing, because a server can send any. So do not use a retry policy for UNAVAILABLE, or this schema's other rules
@@ -322,13 +322,13 @@ extension Blocktree_V1_ExposureService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Exposes a server at the answering process for as long as the stream lasts. Running calls have two more seconds
-        /// > after its end, or up to 30 if it is cancelled. The right to do this is that of `RelayService.Attach`; if it is
-        /// > lost, all calls end within seconds.
+        /// > Exposes a server at the answering node for as long as the stream lasts. Running calls have two more seconds after
+        /// > its end, or up to 30 if it is cancelled. The right to do this is that of `RelayService.Attach`; if it is lost, all
+        /// > calls end within seconds.
         /// > 
         /// > The program first opens a reverse connection: it connects with its certificate and the ALPN name
-        /// > "blocktree-reverse". Within TLS, the process sends 41 bytes, of which the last 32 are a token. Then the process is
-        /// > the client of HTTP/2, and sends the calls.
+        /// > "blocktree-reverse". Within TLS, the node sends 41 bytes, of which the last 32 are a token. Then the node is the
+        /// > client of HTTP/2, and sends the calls.
         /// > 
         /// > Each request is answered when it has taken effect. The stream ends when the reverse connection closes.
         /// > 
@@ -353,7 +353,7 @@ extension Blocktree_V1_ExposureService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Succeeds if the answering process would now pass a call of this caller on. The server gets no call.
+        /// > Succeeds if the answering node would now pass a call of this caller on. The server gets no call.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; REDIRECTED; NOT_EXPOSED; LIMIT_REACHED.
         /// > 
@@ -465,36 +465,36 @@ extension Blocktree_V1_ExposureService {
     /// > Puts unchanged gRPC servers into the domain; `btrpc expose` uses it. Only for principals of the domain: anonymous
     /// > callers get PERMISSION_DENIED.
     /// > 
-    /// > Callers of an exposed server do not need this service. They call any process of the scope with the server's own
-    /// > stubs, and add this metadata, once each:
-    /// > - `blocktree-scope`: the directory of the process's credential.
+    /// > Callers of an exposed server do not need this service. They call any node of the scope with the server's own stubs,
+    /// > and add this metadata, once each:
+    /// > - `blocktree-scope`: the directory of the node's credential.
     /// > - `blocktree-service`: the name under which the server is exposed.
     /// > 
-    /// > The process passes such a call on, whatever its method, and does not parse its messages. It adds the metadata
+    /// > The node passes such a call on, whatever its method, and does not parse its messages. It adds the metadata
     /// > `blocktree-caller`: the path of the caller, as proved by its certificate. Paths in metadata are percent-encoded
     /// > UTF-8: "%", spaces and bytes outside printable ASCII are written as "%" and two hexadecimal digits.
     /// > 
-    /// > The process removes all other metadata that begins with `blocktree-`, from requests and answers. It also removes a
+    /// > The node removes all other metadata that begins with `blocktree-`, from requests and answers. It also removes a
     /// > server's status details if they have an ErrorInfo of the domain "blocktree". So a reason of this schema always comes
-    /// > from the process. The first metadata of each answer has `blocktree-proxy`, so a client can tell answers from errors
-    /// > of its own library. Earlier releases omit it.
+    /// > from the node. The first metadata of each answer has `blocktree-proxy`, so a client can tell answers from errors of
+    /// > its own library. Earlier releases omit it.
     /// > 
     /// > Of the programs that allow the caller and are not paused, the one with the fewest running calls gets the call. Late
-    /// > ones get it only if all are late. A call is sent again only on proof that no server has begun it.
-    /// > A program has at most 1,024 calls from each process; principals share this limit. Messages can have any size.
-    /// > Metadata can have 16 KiB in a request, and 32 KiB in an answer.
+    /// > ones get it only if all are late. A call is sent again only on proof that no server has begun it. A program has at
+    /// > most 1,024 calls from each node; principals share this limit. Messages can have any size. Metadata can have 16 KiB in
+    /// > a request, and 32 KiB in an answer.
     /// > 
     /// > Errors of such calls, besides those of the server: PERMISSION_DENIED; INVALID_REQUEST; REDIRECTED; NOT_EXPOSED;
     /// > EXPOSED_CALL_BROKEN; LIMIT_REACHED; TOO_MUCH_AT_ONCE; MESSAGE_TOO_LARGE.
     /// > 
-    /// > To go on when a process or a server restarts, a client:
-    /// > - finds the processes of the scope with `DiscoveryService.Find` and FIND_KIND_CONTAINED, or from REDIRECTED, and
-    /// >   reaches those that it cannot dial with LinkService;
+    /// > To go on when a node or a server restarts, a client:
+    /// > - finds the nodes of the scope with `DiscoveryService.Find` and FIND_KIND_CONTAINED, or from REDIRECTED, and reaches
+    /// >   those that it cannot dial with LinkService;
     /// > - can choose among them with CheckExposed, which is always safe to repeat;
     /// > - sends a call again only if it has got no header and no message, and one of these proofs: the reason NOT_EXPOSED,
     /// >   REDIRECTED or LIMIT_REACHED in an ErrorInfo of the domain "blocktree"; HTTP/2's REFUSED_STREAM; a GOAWAY whose last
     /// >   stream id is below the call's; or a failure to connect;
-    /// > - tries the other processes first, and then pauses. The restart of a process or a relay can take 30 seconds.
+    /// > - tries the other nodes first, and then pauses. The restart of a node or a relay can take 30 seconds.
     /// > 
     /// > After any other error, also a lost connection, the server may have handled the call. A status code or a text proves
     /// > nothing, because a server can send any. So do not use a retry policy for UNAVAILABLE, or this schema's other rules
@@ -504,13 +504,13 @@ extension Blocktree_V1_ExposureService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Exposes a server at the answering process for as long as the stream lasts. Running calls have two more seconds
-        /// > after its end, or up to 30 if it is cancelled. The right to do this is that of `RelayService.Attach`; if it is
-        /// > lost, all calls end within seconds.
+        /// > Exposes a server at the answering node for as long as the stream lasts. Running calls have two more seconds after
+        /// > its end, or up to 30 if it is cancelled. The right to do this is that of `RelayService.Attach`; if it is lost, all
+        /// > calls end within seconds.
         /// > 
         /// > The program first opens a reverse connection: it connects with its certificate and the ALPN name
-        /// > "blocktree-reverse". Within TLS, the process sends 41 bytes, of which the last 32 are a token. Then the process is
-        /// > the client of HTTP/2, and sends the calls.
+        /// > "blocktree-reverse". Within TLS, the node sends 41 bytes, of which the last 32 are a token. Then the node is the
+        /// > client of HTTP/2, and sends the calls.
         /// > 
         /// > Each request is answered when it has taken effect. The stream ends when the reverse connection closes.
         /// > 
@@ -539,7 +539,7 @@ extension Blocktree_V1_ExposureService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Succeeds if the answering process would now pass a call of this caller on. The server gets no call.
+        /// > Succeeds if the answering node would now pass a call of this caller on. The server gets no call.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; REDIRECTED; NOT_EXPOSED; LIMIT_REACHED.
         /// > 
@@ -574,36 +574,36 @@ extension Blocktree_V1_ExposureService {
     /// > Puts unchanged gRPC servers into the domain; `btrpc expose` uses it. Only for principals of the domain: anonymous
     /// > callers get PERMISSION_DENIED.
     /// > 
-    /// > Callers of an exposed server do not need this service. They call any process of the scope with the server's own
-    /// > stubs, and add this metadata, once each:
-    /// > - `blocktree-scope`: the directory of the process's credential.
+    /// > Callers of an exposed server do not need this service. They call any node of the scope with the server's own stubs,
+    /// > and add this metadata, once each:
+    /// > - `blocktree-scope`: the directory of the node's credential.
     /// > - `blocktree-service`: the name under which the server is exposed.
     /// > 
-    /// > The process passes such a call on, whatever its method, and does not parse its messages. It adds the metadata
+    /// > The node passes such a call on, whatever its method, and does not parse its messages. It adds the metadata
     /// > `blocktree-caller`: the path of the caller, as proved by its certificate. Paths in metadata are percent-encoded
     /// > UTF-8: "%", spaces and bytes outside printable ASCII are written as "%" and two hexadecimal digits.
     /// > 
-    /// > The process removes all other metadata that begins with `blocktree-`, from requests and answers. It also removes a
+    /// > The node removes all other metadata that begins with `blocktree-`, from requests and answers. It also removes a
     /// > server's status details if they have an ErrorInfo of the domain "blocktree". So a reason of this schema always comes
-    /// > from the process. The first metadata of each answer has `blocktree-proxy`, so a client can tell answers from errors
-    /// > of its own library. Earlier releases omit it.
+    /// > from the node. The first metadata of each answer has `blocktree-proxy`, so a client can tell answers from errors of
+    /// > its own library. Earlier releases omit it.
     /// > 
     /// > Of the programs that allow the caller and are not paused, the one with the fewest running calls gets the call. Late
-    /// > ones get it only if all are late. A call is sent again only on proof that no server has begun it.
-    /// > A program has at most 1,024 calls from each process; principals share this limit. Messages can have any size.
-    /// > Metadata can have 16 KiB in a request, and 32 KiB in an answer.
+    /// > ones get it only if all are late. A call is sent again only on proof that no server has begun it. A program has at
+    /// > most 1,024 calls from each node; principals share this limit. Messages can have any size. Metadata can have 16 KiB in
+    /// > a request, and 32 KiB in an answer.
     /// > 
     /// > Errors of such calls, besides those of the server: PERMISSION_DENIED; INVALID_REQUEST; REDIRECTED; NOT_EXPOSED;
     /// > EXPOSED_CALL_BROKEN; LIMIT_REACHED; TOO_MUCH_AT_ONCE; MESSAGE_TOO_LARGE.
     /// > 
-    /// > To go on when a process or a server restarts, a client:
-    /// > - finds the processes of the scope with `DiscoveryService.Find` and FIND_KIND_CONTAINED, or from REDIRECTED, and
-    /// >   reaches those that it cannot dial with LinkService;
+    /// > To go on when a node or a server restarts, a client:
+    /// > - finds the nodes of the scope with `DiscoveryService.Find` and FIND_KIND_CONTAINED, or from REDIRECTED, and reaches
+    /// >   those that it cannot dial with LinkService;
     /// > - can choose among them with CheckExposed, which is always safe to repeat;
     /// > - sends a call again only if it has got no header and no message, and one of these proofs: the reason NOT_EXPOSED,
     /// >   REDIRECTED or LIMIT_REACHED in an ErrorInfo of the domain "blocktree"; HTTP/2's REFUSED_STREAM; a GOAWAY whose last
     /// >   stream id is below the call's; or a failure to connect;
-    /// > - tries the other processes first, and then pauses. The restart of a process or a relay can take 30 seconds.
+    /// > - tries the other nodes first, and then pauses. The restart of a node or a relay can take 30 seconds.
     /// > 
     /// > After any other error, also a lost connection, the server may have handled the call. A status code or a text proves
     /// > nothing, because a server can send any. So do not use a retry policy for UNAVAILABLE, or this schema's other rules
@@ -623,13 +623,13 @@ extension Blocktree_V1_ExposureService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Exposes a server at the answering process for as long as the stream lasts. Running calls have two more seconds
-        /// > after its end, or up to 30 if it is cancelled. The right to do this is that of `RelayService.Attach`; if it is
-        /// > lost, all calls end within seconds.
+        /// > Exposes a server at the answering node for as long as the stream lasts. Running calls have two more seconds after
+        /// > its end, or up to 30 if it is cancelled. The right to do this is that of `RelayService.Attach`; if it is lost, all
+        /// > calls end within seconds.
         /// > 
         /// > The program first opens a reverse connection: it connects with its certificate and the ALPN name
-        /// > "blocktree-reverse". Within TLS, the process sends 41 bytes, of which the last 32 are a token. Then the process is
-        /// > the client of HTTP/2, and sends the calls.
+        /// > "blocktree-reverse". Within TLS, the node sends 41 bytes, of which the last 32 are a token. Then the node is the
+        /// > client of HTTP/2, and sends the calls.
         /// > 
         /// > Each request is answered when it has taken effect. The stream ends when the reverse connection closes.
         /// > 
@@ -667,7 +667,7 @@ extension Blocktree_V1_ExposureService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Succeeds if the answering process would now pass a call of this caller on. The server gets no call.
+        /// > Succeeds if the answering node would now pass a call of this caller on. The server gets no call.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; REDIRECTED; NOT_EXPOSED; LIMIT_REACHED.
         /// > 
@@ -710,13 +710,13 @@ extension Blocktree_V1_ExposureService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Exposes a server at the answering process for as long as the stream lasts. Running calls have two more seconds
-    /// > after its end, or up to 30 if it is cancelled. The right to do this is that of `RelayService.Attach`; if it is
-    /// > lost, all calls end within seconds.
+    /// > Exposes a server at the answering node for as long as the stream lasts. Running calls have two more seconds after
+    /// > its end, or up to 30 if it is cancelled. The right to do this is that of `RelayService.Attach`; if it is lost, all
+    /// > calls end within seconds.
     /// > 
     /// > The program first opens a reverse connection: it connects with its certificate and the ALPN name
-    /// > "blocktree-reverse". Within TLS, the process sends 41 bytes, of which the last 32 are a token. Then the process is
-    /// > the client of HTTP/2, and sends the calls.
+    /// > "blocktree-reverse". Within TLS, the node sends 41 bytes, of which the last 32 are a token. Then the node is the
+    /// > client of HTTP/2, and sends the calls.
     /// > 
     /// > Each request is answered when it has taken effect. The stream ends when the reverse connection closes.
     /// > 
@@ -749,7 +749,7 @@ extension Blocktree_V1_ExposureService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Succeeds if the answering process would now pass a call of this caller on. The server gets no call.
+    /// > Succeeds if the answering node would now pass a call of this caller on. The server gets no call.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; REDIRECTED; NOT_EXPOSED; LIMIT_REACHED.
     /// > 
@@ -786,13 +786,13 @@ extension Blocktree_V1_ExposureService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Exposes a server at the answering process for as long as the stream lasts. Running calls have two more seconds
-    /// > after its end, or up to 30 if it is cancelled. The right to do this is that of `RelayService.Attach`; if it is
-    /// > lost, all calls end within seconds.
+    /// > Exposes a server at the answering node for as long as the stream lasts. Running calls have two more seconds after
+    /// > its end, or up to 30 if it is cancelled. The right to do this is that of `RelayService.Attach`; if it is lost, all
+    /// > calls end within seconds.
     /// > 
     /// > The program first opens a reverse connection: it connects with its certificate and the ALPN name
-    /// > "blocktree-reverse". Within TLS, the process sends 41 bytes, of which the last 32 are a token. Then the process is
-    /// > the client of HTTP/2, and sends the calls.
+    /// > "blocktree-reverse". Within TLS, the node sends 41 bytes, of which the last 32 are a token. Then the node is the
+    /// > client of HTTP/2, and sends the calls.
     /// > 
     /// > Each request is answered when it has taken effect. The stream ends when the reverse connection closes.
     /// > 
@@ -830,7 +830,7 @@ extension Blocktree_V1_ExposureService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Succeeds if the answering process would now pass a call of this caller on. The server gets no call.
+    /// > Succeeds if the answering node would now pass a call of this caller on. The server gets no call.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; REDIRECTED; NOT_EXPOSED; LIMIT_REACHED.
     /// > 

@@ -8,7 +8,7 @@
 // For information on using the generated types, please see the documentation:
 //   https://github.com/apple/swift-protobuf/
 
-/// Any gRPC server, called through the processes of a directory.
+/// Any gRPC server, called through the nodes of a directory.
 
 #if canImport(FoundationEssentials)
 public import FoundationEssentials

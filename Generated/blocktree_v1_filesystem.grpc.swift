@@ -1,4 +1,4 @@
-/// The filesystem service: directories and files by path. The answering process encrypts and decrypts for its callers.
+/// The filesystem service: directories and files by path. The answering node encrypts and decrypts for its callers.
 
 // DO NOT EDIT.
 // swift-format-ignore-file
@@ -596,22 +596,21 @@ extension Blocktree_V1_FilesystemService {
     /// > - INVALID_REQUEST, INVALID_PATH, TOO_LARGE: the request is malformed.
     /// > - NOT_FOUND, NOT_DIRECTORY, LOOP: the path leads nowhere.
     /// > - PERMISSION_DENIED: the caller may not do this, or may not know whether the file exists.
-    /// > - REDIRECTED: another cluster serves the path. Send the request to the processes that the error names.
-    /// > - PARENT_UNREACHABLE, PEER_UNREACHABLE, NOT_SERVING, NOT_LEADER, BUSY: retry later, or at another process.
-    /// > - DATA_LOSS, NO_KEY: the process cannot read the file.
+    /// > - REDIRECTED: another cluster serves the path. Send the request to the nodes that the error names.
+    /// > - PARENT_UNREACHABLE, PEER_UNREACHABLE, NOT_SERVING, NOT_LEADER, BUSY: retry later, or at another node.
+    /// > - DATA_LOSS, NO_KEY: the node cannot read the file.
     /// > - For changes, also NO_SPACE and GENERATION_FROZEN; and with an operation id SESSION_UNKNOWN, OPERATION_TOO_OLD and
     /// >   OPERATION_REUSED.
     /// > 
-    /// > Every process of a cluster accepts these calls. A process that is not the leader sends the commit to the leader,
-    /// > which takes one more round trip. A client that can call the leader itself saves that: it sends the metadata
-    /// > `blocktree-leader: only` with its calls. Other processes then refuse changes with NOT_LEADER and the leader's
-    /// > addresses.
+    /// > Every node of a cluster accepts these calls. A node that is not the leader sends the commit to the leader, which
+    /// > takes one more round trip. A client that can call the leader itself saves that: it sends the metadata
+    /// > `blocktree-leader: only` with its calls. Other nodes then refuse changes with NOT_LEADER and the leader's addresses.
     /// > 
     /// > Without this metadata, only these calls get NOT_LEADER:
-    /// > - Session, Drain and ListTasks at a process that is not the leader;
+    /// > - Session, Drain and ListTasks at a node that is not the leader;
     /// > - every call after three seconds without a leader;
-    /// > - calls about keys, credentials or the trash, if the process stores nothing or the leader runs an earlier release;
-    /// >   and calls about credentials in a directory that is cut off and has a cluster of its own.
+    /// > - calls about keys, credentials or the trash, if the node is a gateway or the leader runs an earlier release; and
+    /// >   calls about credentials in a key-isolated site (a directory with its own cluster).
     public protocol StreamingServiceProtocol: GRPCCore.RegistrableRPCService {
         /// Handle the "Stat" method.
         ///
@@ -751,8 +750,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
         /// > version, even if the file changes meanwhile.
         /// > 
-        /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the process does
-        /// > not store the file, and the file changes during a read of more than 1 MiB. Read it again then.
+        /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the node does not
+        /// > store the file, and the file changes during a read of more than 1 MiB. Read it again then.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -797,7 +796,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Writes a whole file as Write does, and keeps the stored pieces if the call breaks. A new call continues with the
-        /// > last `resume_token`, at any process of the cluster. The client must read responses while it sends.
+        /// > last `resume_token`, at any node of the cluster. The client must read responses while it sends.
         /// > 
         /// > The pieces wait for up to an hour, and count towards limits on space. If space is short, waiting uploads are
         /// > deleted before any trash. Permissions and conditions are checked by each call, and by the commit that gives the
@@ -927,7 +926,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; for credential files LAST_PROCESS, PROCESS_NEEDED and
         /// > DELEGATED.
         /// > 
-        /// > People can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
+        /// > Users can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
         /// > 
         /// > For applications; changes state. Local endpoint: routed.
         ///
@@ -947,18 +946,18 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Opens a file at the answering process. Stat, Read, Write, Truncate, SetAttributes and the calls for locks and
-        /// > extended attributes accept its address instead of a path. They then mean this very file, even after it was renamed
-        /// > or has lost its last name.
+        /// > Opens a file at the answering node. Stat, Read, Write, Truncate, SetAttributes and the calls for locks and extended
+        /// > attributes accept its address instead of a path. They then mean this very file, even after it was renamed or has
+        /// > lost its last name.
         /// > 
         /// > Permissions are checked now, as in POSIX: later changes of permissions do not matter, and the caller that creates a
         /// > file may read and write it regardless of its mode.
         /// > 
-        /// > The process closes the file, and releases its locks, when the owner has ended, when the lease has expired, or when
-        /// > the caller's credential was removed. It also closes a file with locks when the caller has lost all permissions for
-        /// > the file. A file without a name is deleted when no opening is left.
+        /// > The node closes the file, and releases its locks, when the owner has ended, when the lease has expired, or when the
+        /// > caller's credential was removed. It also closes a file with locks when the caller has lost all permissions for the
+        /// > file. A file without a name is deleted when no opening is left.
         /// > 
-        /// > A principal can have 8,192 files open at a process, and all principals together 16,384.
+        /// > A principal can have 8,192 files open at a node, and all principals together 16,384.
         /// > 
         /// > Errors: as for Read and Write; LIMIT_REACHED; ALREADY_EXISTS. Anonymous callers get PERMISSION_DENIED.
         /// > 
@@ -1001,8 +1000,8 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Locks or unlocks a range of an open file. Locks are advisory: they exclude conflicting locks at all processes, but
-        /// > not reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
+        /// > Locks or unlocks a range of an open file. Locks are advisory: they exclude conflicting locks at all nodes, but not
+        /// > reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
         /// > 
         /// > Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED.
         /// > 
@@ -1136,8 +1135,8 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Returns how much disk space the cluster of the answering process has and uses. The caller must be allowed to pass
-        /// > all directories above the path.
+        /// > Returns how much disk space the cluster of the answering node has and uses. The caller must be allowed to pass all
+        /// > directories above the path.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -1157,12 +1156,11 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The process sends
+        /// > Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The node sends
         /// > the first message when the watch has begun: all later changes are reported. Each message has a position. After a
-        /// > lost connection, the caller can continue at any process that serves the path: it sends the last position that it
-        /// > got.
+        /// > lost connection, the caller can continue at any node that serves the path: it sends the last position that it got.
         /// > 
-        /// > The caller must be permitted to list the directory, or to call Stat for the file. The process checks this again for
+        /// > The caller must be permitted to list the directory, or to call Stat for the file. The node checks this again for
         /// > each change. It does not report changes in subdirectories that the caller may not list. If the caller loses the
         /// > permission for the path itself, the call ends with PERMISSION_DENIED. If a watched directory is removed or renamed,
         /// > the call ends without an error. A watch of a file continues, and reports when a file gets this path again.
@@ -1170,8 +1168,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Every member of a cluster accepts this call. The leader reports changes some milliseconds earlier than the others.
         /// > A gateway answers NOT_LEADER, and names a member to call instead.
         /// > 
-        /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the process already watches too many
-        /// > for other calls. PERMISSION_DENIED for anonymous callers.
+        /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the node already watches too many for
+        /// > other calls. PERMISSION_DENIED for anonymous callers.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -1198,7 +1196,7 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > A holder must follow these rules:
         /// > - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
-        /// > - Handle the messages of the process in order. Before confirming a recall, forget the data that it names.
+        /// > - Handle the messages of the node in order. Before confirming a recall, forget the data that it names.
         /// > - Do not cache that data from an answer that was requested before the recall arrived.
         /// > - When the stream ends, forget everything, and open another stream with the same `holder`. Otherwise changes wait
         /// >   until the leases have expired.
@@ -1278,9 +1276,9 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
-        /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
-        /// > when earlier ones are answered. Only the leader of the cluster performs changes here: other processes answer them
-        /// > with NOT_LEADER.
+        /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the node reads further ones when
+        /// > earlier ones are answered. Only the leader of the cluster performs changes here: other nodes answer them with
+        /// > NOT_LEADER.
         /// > 
         /// > For applications; changes state. Local endpoint: one node.
         ///
@@ -1302,7 +1300,7 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Gives a principal or group permissions for a file or directory and, on request, gives a principal its key. With the
         /// > key, the principal can decrypt the file, and everything below a directory, even if it gets the sectors from an
-        /// > untrusted process. Only for the file's owner and the owner of the root directory, who alone can share the key of a
+        /// > untrusted node. Only for the file's owner and the owner of the root directory, who alone can share the key of a
         /// > directory.
         /// > 
         /// > Errors: NOT_FOUND, also when the principal has no credential file; WRONG_TYPE for a credential file; LIMIT_REACHED
@@ -1371,9 +1369,10 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Cuts a directory off: gives it a new key, and does not store that in the directory above. From then on, only
-        /// > principals with a readcap can read the directory. Processes that serve the directories above cannot. The former key
-        /// > still opens older data until a Rekey of the directory has finished. Can also undo the cut. Callers as for Grant.
+        /// > Makes a directory key-isolated: gives it a new key, and does not store that in the directory above. From then on,
+        /// > only principals with a readcap can read the directory. Nodes that serve the directories above cannot. The former
+        /// > key still opens older data until a Rekey of the directory has finished. Can also undo the isolation. Callers as for
+        /// > Grant.
         /// > 
         /// > Errors: DRAIN_REFUSED while the directory, or one below it, is being taken back from its cluster.
         /// > 
@@ -1418,10 +1417,10 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Takes a directory back from its own cluster. A background task moves its contents to the cluster that stores the
-        /// > directory itself, while they are in use; see ListTasks. After that, the processes of the directory can be removed.
-        /// > Only for the owner of the directory and the owner of the root directory. Only the leader of the parent cluster
-        /// > accepts the call.
+        /// > Drains a site: takes a directory back from its own cluster. A background task moves its contents to the cluster
+        /// > that stores the directory itself, while they are in use; see ListTasks. After that, the nodes of the directory can
+        /// > be removed. Only for the owner of the directory and the owner of the root directory. Only the leader of the parent
+        /// > cluster accepts the call.
         /// > 
         /// > Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks, or when the contents do not fit within a limit
         /// > on space; NOT_FOUND when there is no drain to cancel.
@@ -1553,22 +1552,21 @@ extension Blocktree_V1_FilesystemService {
     /// > - INVALID_REQUEST, INVALID_PATH, TOO_LARGE: the request is malformed.
     /// > - NOT_FOUND, NOT_DIRECTORY, LOOP: the path leads nowhere.
     /// > - PERMISSION_DENIED: the caller may not do this, or may not know whether the file exists.
-    /// > - REDIRECTED: another cluster serves the path. Send the request to the processes that the error names.
-    /// > - PARENT_UNREACHABLE, PEER_UNREACHABLE, NOT_SERVING, NOT_LEADER, BUSY: retry later, or at another process.
-    /// > - DATA_LOSS, NO_KEY: the process cannot read the file.
+    /// > - REDIRECTED: another cluster serves the path. Send the request to the nodes that the error names.
+    /// > - PARENT_UNREACHABLE, PEER_UNREACHABLE, NOT_SERVING, NOT_LEADER, BUSY: retry later, or at another node.
+    /// > - DATA_LOSS, NO_KEY: the node cannot read the file.
     /// > - For changes, also NO_SPACE and GENERATION_FROZEN; and with an operation id SESSION_UNKNOWN, OPERATION_TOO_OLD and
     /// >   OPERATION_REUSED.
     /// > 
-    /// > Every process of a cluster accepts these calls. A process that is not the leader sends the commit to the leader,
-    /// > which takes one more round trip. A client that can call the leader itself saves that: it sends the metadata
-    /// > `blocktree-leader: only` with its calls. Other processes then refuse changes with NOT_LEADER and the leader's
-    /// > addresses.
+    /// > Every node of a cluster accepts these calls. A node that is not the leader sends the commit to the leader, which
+    /// > takes one more round trip. A client that can call the leader itself saves that: it sends the metadata
+    /// > `blocktree-leader: only` with its calls. Other nodes then refuse changes with NOT_LEADER and the leader's addresses.
     /// > 
     /// > Without this metadata, only these calls get NOT_LEADER:
-    /// > - Session, Drain and ListTasks at a process that is not the leader;
+    /// > - Session, Drain and ListTasks at a node that is not the leader;
     /// > - every call after three seconds without a leader;
-    /// > - calls about keys, credentials or the trash, if the process stores nothing or the leader runs an earlier release;
-    /// >   and calls about credentials in a directory that is cut off and has a cluster of its own.
+    /// > - calls about keys, credentials or the trash, if the node is a gateway or the leader runs an earlier release; and
+    /// >   calls about credentials in a key-isolated site (a directory with its own cluster).
     public protocol ServiceProtocol: Blocktree_V1_FilesystemService.StreamingServiceProtocol {
         /// Handle the "Stat" method.
         ///
@@ -1708,8 +1706,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
         /// > version, even if the file changes meanwhile.
         /// > 
-        /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the process does
-        /// > not store the file, and the file changes during a read of more than 1 MiB. Read it again then.
+        /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the node does not
+        /// > store the file, and the file changes during a read of more than 1 MiB. Read it again then.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -1754,7 +1752,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Writes a whole file as Write does, and keeps the stored pieces if the call breaks. A new call continues with the
-        /// > last `resume_token`, at any process of the cluster. The client must read responses while it sends.
+        /// > last `resume_token`, at any node of the cluster. The client must read responses while it sends.
         /// > 
         /// > The pieces wait for up to an hour, and count towards limits on space. If space is short, waiting uploads are
         /// > deleted before any trash. Permissions and conditions are checked by each call, and by the commit that gives the
@@ -1884,7 +1882,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; for credential files LAST_PROCESS, PROCESS_NEEDED and
         /// > DELEGATED.
         /// > 
-        /// > People can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
+        /// > Users can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
         /// > 
         /// > For applications; changes state. Local endpoint: routed.
         ///
@@ -1904,18 +1902,18 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Opens a file at the answering process. Stat, Read, Write, Truncate, SetAttributes and the calls for locks and
-        /// > extended attributes accept its address instead of a path. They then mean this very file, even after it was renamed
-        /// > or has lost its last name.
+        /// > Opens a file at the answering node. Stat, Read, Write, Truncate, SetAttributes and the calls for locks and extended
+        /// > attributes accept its address instead of a path. They then mean this very file, even after it was renamed or has
+        /// > lost its last name.
         /// > 
         /// > Permissions are checked now, as in POSIX: later changes of permissions do not matter, and the caller that creates a
         /// > file may read and write it regardless of its mode.
         /// > 
-        /// > The process closes the file, and releases its locks, when the owner has ended, when the lease has expired, or when
-        /// > the caller's credential was removed. It also closes a file with locks when the caller has lost all permissions for
-        /// > the file. A file without a name is deleted when no opening is left.
+        /// > The node closes the file, and releases its locks, when the owner has ended, when the lease has expired, or when the
+        /// > caller's credential was removed. It also closes a file with locks when the caller has lost all permissions for the
+        /// > file. A file without a name is deleted when no opening is left.
         /// > 
-        /// > A principal can have 8,192 files open at a process, and all principals together 16,384.
+        /// > A principal can have 8,192 files open at a node, and all principals together 16,384.
         /// > 
         /// > Errors: as for Read and Write; LIMIT_REACHED; ALREADY_EXISTS. Anonymous callers get PERMISSION_DENIED.
         /// > 
@@ -1958,8 +1956,8 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Locks or unlocks a range of an open file. Locks are advisory: they exclude conflicting locks at all processes, but
-        /// > not reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
+        /// > Locks or unlocks a range of an open file. Locks are advisory: they exclude conflicting locks at all nodes, but not
+        /// > reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
         /// > 
         /// > Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED.
         /// > 
@@ -2093,8 +2091,8 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Returns how much disk space the cluster of the answering process has and uses. The caller must be allowed to pass
-        /// > all directories above the path.
+        /// > Returns how much disk space the cluster of the answering node has and uses. The caller must be allowed to pass all
+        /// > directories above the path.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -2114,12 +2112,11 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The process sends
+        /// > Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The node sends
         /// > the first message when the watch has begun: all later changes are reported. Each message has a position. After a
-        /// > lost connection, the caller can continue at any process that serves the path: it sends the last position that it
-        /// > got.
+        /// > lost connection, the caller can continue at any node that serves the path: it sends the last position that it got.
         /// > 
-        /// > The caller must be permitted to list the directory, or to call Stat for the file. The process checks this again for
+        /// > The caller must be permitted to list the directory, or to call Stat for the file. The node checks this again for
         /// > each change. It does not report changes in subdirectories that the caller may not list. If the caller loses the
         /// > permission for the path itself, the call ends with PERMISSION_DENIED. If a watched directory is removed or renamed,
         /// > the call ends without an error. A watch of a file continues, and reports when a file gets this path again.
@@ -2127,8 +2124,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Every member of a cluster accepts this call. The leader reports changes some milliseconds earlier than the others.
         /// > A gateway answers NOT_LEADER, and names a member to call instead.
         /// > 
-        /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the process already watches too many
-        /// > for other calls. PERMISSION_DENIED for anonymous callers.
+        /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the node already watches too many for
+        /// > other calls. PERMISSION_DENIED for anonymous callers.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -2155,7 +2152,7 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > A holder must follow these rules:
         /// > - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
-        /// > - Handle the messages of the process in order. Before confirming a recall, forget the data that it names.
+        /// > - Handle the messages of the node in order. Before confirming a recall, forget the data that it names.
         /// > - Do not cache that data from an answer that was requested before the recall arrived.
         /// > - When the stream ends, forget everything, and open another stream with the same `holder`. Otherwise changes wait
         /// >   until the leases have expired.
@@ -2235,9 +2232,9 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
-        /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
-        /// > when earlier ones are answered. Only the leader of the cluster performs changes here: other processes answer them
-        /// > with NOT_LEADER.
+        /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the node reads further ones when
+        /// > earlier ones are answered. Only the leader of the cluster performs changes here: other nodes answer them with
+        /// > NOT_LEADER.
         /// > 
         /// > For applications; changes state. Local endpoint: one node.
         ///
@@ -2259,7 +2256,7 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Gives a principal or group permissions for a file or directory and, on request, gives a principal its key. With the
         /// > key, the principal can decrypt the file, and everything below a directory, even if it gets the sectors from an
-        /// > untrusted process. Only for the file's owner and the owner of the root directory, who alone can share the key of a
+        /// > untrusted node. Only for the file's owner and the owner of the root directory, who alone can share the key of a
         /// > directory.
         /// > 
         /// > Errors: NOT_FOUND, also when the principal has no credential file; WRONG_TYPE for a credential file; LIMIT_REACHED
@@ -2328,9 +2325,10 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Cuts a directory off: gives it a new key, and does not store that in the directory above. From then on, only
-        /// > principals with a readcap can read the directory. Processes that serve the directories above cannot. The former key
-        /// > still opens older data until a Rekey of the directory has finished. Can also undo the cut. Callers as for Grant.
+        /// > Makes a directory key-isolated: gives it a new key, and does not store that in the directory above. From then on,
+        /// > only principals with a readcap can read the directory. Nodes that serve the directories above cannot. The former
+        /// > key still opens older data until a Rekey of the directory has finished. Can also undo the isolation. Callers as for
+        /// > Grant.
         /// > 
         /// > Errors: DRAIN_REFUSED while the directory, or one below it, is being taken back from its cluster.
         /// > 
@@ -2375,10 +2373,10 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Takes a directory back from its own cluster. A background task moves its contents to the cluster that stores the
-        /// > directory itself, while they are in use; see ListTasks. After that, the processes of the directory can be removed.
-        /// > Only for the owner of the directory and the owner of the root directory. Only the leader of the parent cluster
-        /// > accepts the call.
+        /// > Drains a site: takes a directory back from its own cluster. A background task moves its contents to the cluster
+        /// > that stores the directory itself, while they are in use; see ListTasks. After that, the nodes of the directory can
+        /// > be removed. Only for the owner of the directory and the owner of the root directory. Only the leader of the parent
+        /// > cluster accepts the call.
         /// > 
         /// > Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks, or when the contents do not fit within a limit
         /// > on space; NOT_FOUND when there is no drain to cancel.
@@ -2508,22 +2506,21 @@ extension Blocktree_V1_FilesystemService {
     /// > - INVALID_REQUEST, INVALID_PATH, TOO_LARGE: the request is malformed.
     /// > - NOT_FOUND, NOT_DIRECTORY, LOOP: the path leads nowhere.
     /// > - PERMISSION_DENIED: the caller may not do this, or may not know whether the file exists.
-    /// > - REDIRECTED: another cluster serves the path. Send the request to the processes that the error names.
-    /// > - PARENT_UNREACHABLE, PEER_UNREACHABLE, NOT_SERVING, NOT_LEADER, BUSY: retry later, or at another process.
-    /// > - DATA_LOSS, NO_KEY: the process cannot read the file.
+    /// > - REDIRECTED: another cluster serves the path. Send the request to the nodes that the error names.
+    /// > - PARENT_UNREACHABLE, PEER_UNREACHABLE, NOT_SERVING, NOT_LEADER, BUSY: retry later, or at another node.
+    /// > - DATA_LOSS, NO_KEY: the node cannot read the file.
     /// > - For changes, also NO_SPACE and GENERATION_FROZEN; and with an operation id SESSION_UNKNOWN, OPERATION_TOO_OLD and
     /// >   OPERATION_REUSED.
     /// > 
-    /// > Every process of a cluster accepts these calls. A process that is not the leader sends the commit to the leader,
-    /// > which takes one more round trip. A client that can call the leader itself saves that: it sends the metadata
-    /// > `blocktree-leader: only` with its calls. Other processes then refuse changes with NOT_LEADER and the leader's
-    /// > addresses.
+    /// > Every node of a cluster accepts these calls. A node that is not the leader sends the commit to the leader, which
+    /// > takes one more round trip. A client that can call the leader itself saves that: it sends the metadata
+    /// > `blocktree-leader: only` with its calls. Other nodes then refuse changes with NOT_LEADER and the leader's addresses.
     /// > 
     /// > Without this metadata, only these calls get NOT_LEADER:
-    /// > - Session, Drain and ListTasks at a process that is not the leader;
+    /// > - Session, Drain and ListTasks at a node that is not the leader;
     /// > - every call after three seconds without a leader;
-    /// > - calls about keys, credentials or the trash, if the process stores nothing or the leader runs an earlier release;
-    /// >   and calls about credentials in a directory that is cut off and has a cluster of its own.
+    /// > - calls about keys, credentials or the trash, if the node is a gateway or the leader runs an earlier release; and
+    /// >   calls about credentials in a key-isolated site (a directory with its own cluster).
     public protocol SimpleServiceProtocol: Blocktree_V1_FilesystemService.ServiceProtocol {
         /// Handle the "Stat" method.
         ///
@@ -2663,8 +2660,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
         /// > version, even if the file changes meanwhile.
         /// > 
-        /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the process does
-        /// > not store the file, and the file changes during a read of more than 1 MiB. Read it again then.
+        /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the node does not
+        /// > store the file, and the file changes during a read of more than 1 MiB. Read it again then.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -2710,7 +2707,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Writes a whole file as Write does, and keeps the stored pieces if the call breaks. A new call continues with the
-        /// > last `resume_token`, at any process of the cluster. The client must read responses while it sends.
+        /// > last `resume_token`, at any node of the cluster. The client must read responses while it sends.
         /// > 
         /// > The pieces wait for up to an hour, and count towards limits on space. If space is short, waiting uploads are
         /// > deleted before any trash. Permissions and conditions are checked by each call, and by the commit that gives the
@@ -2842,7 +2839,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; for credential files LAST_PROCESS, PROCESS_NEEDED and
         /// > DELEGATED.
         /// > 
-        /// > People can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
+        /// > Users can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
         /// > 
         /// > For applications; changes state. Local endpoint: routed.
         ///
@@ -2862,18 +2859,18 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Opens a file at the answering process. Stat, Read, Write, Truncate, SetAttributes and the calls for locks and
-        /// > extended attributes accept its address instead of a path. They then mean this very file, even after it was renamed
-        /// > or has lost its last name.
+        /// > Opens a file at the answering node. Stat, Read, Write, Truncate, SetAttributes and the calls for locks and extended
+        /// > attributes accept its address instead of a path. They then mean this very file, even after it was renamed or has
+        /// > lost its last name.
         /// > 
         /// > Permissions are checked now, as in POSIX: later changes of permissions do not matter, and the caller that creates a
         /// > file may read and write it regardless of its mode.
         /// > 
-        /// > The process closes the file, and releases its locks, when the owner has ended, when the lease has expired, or when
-        /// > the caller's credential was removed. It also closes a file with locks when the caller has lost all permissions for
-        /// > the file. A file without a name is deleted when no opening is left.
+        /// > The node closes the file, and releases its locks, when the owner has ended, when the lease has expired, or when the
+        /// > caller's credential was removed. It also closes a file with locks when the caller has lost all permissions for the
+        /// > file. A file without a name is deleted when no opening is left.
         /// > 
-        /// > A principal can have 8,192 files open at a process, and all principals together 16,384.
+        /// > A principal can have 8,192 files open at a node, and all principals together 16,384.
         /// > 
         /// > Errors: as for Read and Write; LIMIT_REACHED; ALREADY_EXISTS. Anonymous callers get PERMISSION_DENIED.
         /// > 
@@ -2916,8 +2913,8 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Locks or unlocks a range of an open file. Locks are advisory: they exclude conflicting locks at all processes, but
-        /// > not reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
+        /// > Locks or unlocks a range of an open file. Locks are advisory: they exclude conflicting locks at all nodes, but not
+        /// > reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
         /// > 
         /// > Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED.
         /// > 
@@ -3051,8 +3048,8 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Returns how much disk space the cluster of the answering process has and uses. The caller must be allowed to pass
-        /// > all directories above the path.
+        /// > Returns how much disk space the cluster of the answering node has and uses. The caller must be allowed to pass all
+        /// > directories above the path.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -3072,12 +3069,11 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The process sends
+        /// > Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The node sends
         /// > the first message when the watch has begun: all later changes are reported. Each message has a position. After a
-        /// > lost connection, the caller can continue at any process that serves the path: it sends the last position that it
-        /// > got.
+        /// > lost connection, the caller can continue at any node that serves the path: it sends the last position that it got.
         /// > 
-        /// > The caller must be permitted to list the directory, or to call Stat for the file. The process checks this again for
+        /// > The caller must be permitted to list the directory, or to call Stat for the file. The node checks this again for
         /// > each change. It does not report changes in subdirectories that the caller may not list. If the caller loses the
         /// > permission for the path itself, the call ends with PERMISSION_DENIED. If a watched directory is removed or renamed,
         /// > the call ends without an error. A watch of a file continues, and reports when a file gets this path again.
@@ -3085,8 +3081,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Every member of a cluster accepts this call. The leader reports changes some milliseconds earlier than the others.
         /// > A gateway answers NOT_LEADER, and names a member to call instead.
         /// > 
-        /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the process already watches too many
-        /// > for other calls. PERMISSION_DENIED for anonymous callers.
+        /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the node already watches too many for
+        /// > other calls. PERMISSION_DENIED for anonymous callers.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -3114,7 +3110,7 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > A holder must follow these rules:
         /// > - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
-        /// > - Handle the messages of the process in order. Before confirming a recall, forget the data that it names.
+        /// > - Handle the messages of the node in order. Before confirming a recall, forget the data that it names.
         /// > - Do not cache that data from an answer that was requested before the recall arrived.
         /// > - When the stream ends, forget everything, and open another stream with the same `holder`. Otherwise changes wait
         /// >   until the leases have expired.
@@ -3195,9 +3191,9 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
-        /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
-        /// > when earlier ones are answered. Only the leader of the cluster performs changes here: other processes answer them
-        /// > with NOT_LEADER.
+        /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the node reads further ones when
+        /// > earlier ones are answered. Only the leader of the cluster performs changes here: other nodes answer them with
+        /// > NOT_LEADER.
         /// > 
         /// > For applications; changes state. Local endpoint: one node.
         ///
@@ -3220,7 +3216,7 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Gives a principal or group permissions for a file or directory and, on request, gives a principal its key. With the
         /// > key, the principal can decrypt the file, and everything below a directory, even if it gets the sectors from an
-        /// > untrusted process. Only for the file's owner and the owner of the root directory, who alone can share the key of a
+        /// > untrusted node. Only for the file's owner and the owner of the root directory, who alone can share the key of a
         /// > directory.
         /// > 
         /// > Errors: NOT_FOUND, also when the principal has no credential file; WRONG_TYPE for a credential file; LIMIT_REACHED
@@ -3289,9 +3285,10 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Cuts a directory off: gives it a new key, and does not store that in the directory above. From then on, only
-        /// > principals with a readcap can read the directory. Processes that serve the directories above cannot. The former key
-        /// > still opens older data until a Rekey of the directory has finished. Can also undo the cut. Callers as for Grant.
+        /// > Makes a directory key-isolated: gives it a new key, and does not store that in the directory above. From then on,
+        /// > only principals with a readcap can read the directory. Nodes that serve the directories above cannot. The former
+        /// > key still opens older data until a Rekey of the directory has finished. Can also undo the isolation. Callers as for
+        /// > Grant.
         /// > 
         /// > Errors: DRAIN_REFUSED while the directory, or one below it, is being taken back from its cluster.
         /// > 
@@ -3336,10 +3333,10 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Takes a directory back from its own cluster. A background task moves its contents to the cluster that stores the
-        /// > directory itself, while they are in use; see ListTasks. After that, the processes of the directory can be removed.
-        /// > Only for the owner of the directory and the owner of the root directory. Only the leader of the parent cluster
-        /// > accepts the call.
+        /// > Drains a site: takes a directory back from its own cluster. A background task moves its contents to the cluster
+        /// > that stores the directory itself, while they are in use; see ListTasks. After that, the nodes of the directory can
+        /// > be removed. Only for the owner of the directory and the owner of the root directory. Only the leader of the parent
+        /// > cluster accepts the call.
         /// > 
         /// > Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks, or when the contents do not fit within a limit
         /// > on space; NOT_FOUND when there is no drain to cancel.
@@ -4809,22 +4806,21 @@ extension Blocktree_V1_FilesystemService {
     /// > - INVALID_REQUEST, INVALID_PATH, TOO_LARGE: the request is malformed.
     /// > - NOT_FOUND, NOT_DIRECTORY, LOOP: the path leads nowhere.
     /// > - PERMISSION_DENIED: the caller may not do this, or may not know whether the file exists.
-    /// > - REDIRECTED: another cluster serves the path. Send the request to the processes that the error names.
-    /// > - PARENT_UNREACHABLE, PEER_UNREACHABLE, NOT_SERVING, NOT_LEADER, BUSY: retry later, or at another process.
-    /// > - DATA_LOSS, NO_KEY: the process cannot read the file.
+    /// > - REDIRECTED: another cluster serves the path. Send the request to the nodes that the error names.
+    /// > - PARENT_UNREACHABLE, PEER_UNREACHABLE, NOT_SERVING, NOT_LEADER, BUSY: retry later, or at another node.
+    /// > - DATA_LOSS, NO_KEY: the node cannot read the file.
     /// > - For changes, also NO_SPACE and GENERATION_FROZEN; and with an operation id SESSION_UNKNOWN, OPERATION_TOO_OLD and
     /// >   OPERATION_REUSED.
     /// > 
-    /// > Every process of a cluster accepts these calls. A process that is not the leader sends the commit to the leader,
-    /// > which takes one more round trip. A client that can call the leader itself saves that: it sends the metadata
-    /// > `blocktree-leader: only` with its calls. Other processes then refuse changes with NOT_LEADER and the leader's
-    /// > addresses.
+    /// > Every node of a cluster accepts these calls. A node that is not the leader sends the commit to the leader, which
+    /// > takes one more round trip. A client that can call the leader itself saves that: it sends the metadata
+    /// > `blocktree-leader: only` with its calls. Other nodes then refuse changes with NOT_LEADER and the leader's addresses.
     /// > 
     /// > Without this metadata, only these calls get NOT_LEADER:
-    /// > - Session, Drain and ListTasks at a process that is not the leader;
+    /// > - Session, Drain and ListTasks at a node that is not the leader;
     /// > - every call after three seconds without a leader;
-    /// > - calls about keys, credentials or the trash, if the process stores nothing or the leader runs an earlier release;
-    /// >   and calls about credentials in a directory that is cut off and has a cluster of its own.
+    /// > - calls about keys, credentials or the trash, if the node is a gateway or the leader runs an earlier release; and
+    /// >   calls about credentials in a key-isolated site (a directory with its own cluster).
     public protocol ClientProtocol: Sendable {
         /// Call the "Stat" method.
         ///
@@ -4994,8 +4990,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
         /// > version, even if the file changes meanwhile.
         /// > 
-        /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the process does
-        /// > not store the file, and the file changes during a read of more than 1 MiB. Read it again then.
+        /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the node does not
+        /// > store the file, and the file changes during a read of more than 1 MiB. Read it again then.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -5050,7 +5046,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Writes a whole file as Write does, and keeps the stored pieces if the call breaks. A new call continues with the
-        /// > last `resume_token`, at any process of the cluster. The client must read responses while it sends.
+        /// > last `resume_token`, at any node of the cluster. The client must read responses while it sends.
         /// > 
         /// > The pieces wait for up to an hour, and count towards limits on space. If space is short, waiting uploads are
         /// > deleted before any trash. Permissions and conditions are checked by each call, and by the commit that gives the
@@ -5205,7 +5201,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; for credential files LAST_PROCESS, PROCESS_NEEDED and
         /// > DELEGATED.
         /// > 
-        /// > People can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
+        /// > Users can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
         /// > 
         /// > For applications; changes state. Local endpoint: routed.
         ///
@@ -5230,18 +5226,18 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Opens a file at the answering process. Stat, Read, Write, Truncate, SetAttributes and the calls for locks and
-        /// > extended attributes accept its address instead of a path. They then mean this very file, even after it was renamed
-        /// > or has lost its last name.
+        /// > Opens a file at the answering node. Stat, Read, Write, Truncate, SetAttributes and the calls for locks and extended
+        /// > attributes accept its address instead of a path. They then mean this very file, even after it was renamed or has
+        /// > lost its last name.
         /// > 
         /// > Permissions are checked now, as in POSIX: later changes of permissions do not matter, and the caller that creates a
         /// > file may read and write it regardless of its mode.
         /// > 
-        /// > The process closes the file, and releases its locks, when the owner has ended, when the lease has expired, or when
-        /// > the caller's credential was removed. It also closes a file with locks when the caller has lost all permissions for
-        /// > the file. A file without a name is deleted when no opening is left.
+        /// > The node closes the file, and releases its locks, when the owner has ended, when the lease has expired, or when the
+        /// > caller's credential was removed. It also closes a file with locks when the caller has lost all permissions for the
+        /// > file. A file without a name is deleted when no opening is left.
         /// > 
-        /// > A principal can have 8,192 files open at a process, and all principals together 16,384.
+        /// > A principal can have 8,192 files open at a node, and all principals together 16,384.
         /// > 
         /// > Errors: as for Read and Write; LIMIT_REACHED; ALREADY_EXISTS. Anonymous callers get PERMISSION_DENIED.
         /// > 
@@ -5294,8 +5290,8 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Locks or unlocks a range of an open file. Locks are advisory: they exclude conflicting locks at all processes, but
-        /// > not reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
+        /// > Locks or unlocks a range of an open file. Locks are advisory: they exclude conflicting locks at all nodes, but not
+        /// > reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
         /// > 
         /// > Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED.
         /// > 
@@ -5459,8 +5455,8 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Returns how much disk space the cluster of the answering process has and uses. The caller must be allowed to pass
-        /// > all directories above the path.
+        /// > Returns how much disk space the cluster of the answering node has and uses. The caller must be allowed to pass all
+        /// > directories above the path.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -5485,12 +5481,11 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The process sends
+        /// > Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The node sends
         /// > the first message when the watch has begun: all later changes are reported. Each message has a position. After a
-        /// > lost connection, the caller can continue at any process that serves the path: it sends the last position that it
-        /// > got.
+        /// > lost connection, the caller can continue at any node that serves the path: it sends the last position that it got.
         /// > 
-        /// > The caller must be permitted to list the directory, or to call Stat for the file. The process checks this again for
+        /// > The caller must be permitted to list the directory, or to call Stat for the file. The node checks this again for
         /// > each change. It does not report changes in subdirectories that the caller may not list. If the caller loses the
         /// > permission for the path itself, the call ends with PERMISSION_DENIED. If a watched directory is removed or renamed,
         /// > the call ends without an error. A watch of a file continues, and reports when a file gets this path again.
@@ -5498,8 +5493,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Every member of a cluster accepts this call. The leader reports changes some milliseconds earlier than the others.
         /// > A gateway answers NOT_LEADER, and names a member to call instead.
         /// > 
-        /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the process already watches too many
-        /// > for other calls. PERMISSION_DENIED for anonymous callers.
+        /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the node already watches too many for
+        /// > other calls. PERMISSION_DENIED for anonymous callers.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -5531,7 +5526,7 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > A holder must follow these rules:
         /// > - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
-        /// > - Handle the messages of the process in order. Before confirming a recall, forget the data that it names.
+        /// > - Handle the messages of the node in order. Before confirming a recall, forget the data that it names.
         /// > - Do not cache that data from an answer that was requested before the recall arrived.
         /// > - When the stream ends, forget everything, and open another stream with the same `holder`. Otherwise changes wait
         /// >   until the leases have expired.
@@ -5626,9 +5621,9 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
-        /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
-        /// > when earlier ones are answered. Only the leader of the cluster performs changes here: other processes answer them
-        /// > with NOT_LEADER.
+        /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the node reads further ones when
+        /// > earlier ones are answered. Only the leader of the cluster performs changes here: other nodes answer them with
+        /// > NOT_LEADER.
         /// > 
         /// > For applications; changes state. Local endpoint: one node.
         ///
@@ -5655,7 +5650,7 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Gives a principal or group permissions for a file or directory and, on request, gives a principal its key. With the
         /// > key, the principal can decrypt the file, and everything below a directory, even if it gets the sectors from an
-        /// > untrusted process. Only for the file's owner and the owner of the root directory, who alone can share the key of a
+        /// > untrusted node. Only for the file's owner and the owner of the root directory, who alone can share the key of a
         /// > directory.
         /// > 
         /// > Errors: NOT_FOUND, also when the principal has no credential file; WRONG_TYPE for a credential file; LIMIT_REACHED
@@ -5739,9 +5734,10 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Cuts a directory off: gives it a new key, and does not store that in the directory above. From then on, only
-        /// > principals with a readcap can read the directory. Processes that serve the directories above cannot. The former key
-        /// > still opens older data until a Rekey of the directory has finished. Can also undo the cut. Callers as for Grant.
+        /// > Makes a directory key-isolated: gives it a new key, and does not store that in the directory above. From then on,
+        /// > only principals with a readcap can read the directory. Nodes that serve the directories above cannot. The former
+        /// > key still opens older data until a Rekey of the directory has finished. Can also undo the isolation. Callers as for
+        /// > Grant.
         /// > 
         /// > Errors: DRAIN_REFUSED while the directory, or one below it, is being taken back from its cluster.
         /// > 
@@ -5796,10 +5792,10 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Takes a directory back from its own cluster. A background task moves its contents to the cluster that stores the
-        /// > directory itself, while they are in use; see ListTasks. After that, the processes of the directory can be removed.
-        /// > Only for the owner of the directory and the owner of the root directory. Only the leader of the parent cluster
-        /// > accepts the call.
+        /// > Drains a site: takes a directory back from its own cluster. A background task moves its contents to the cluster
+        /// > that stores the directory itself, while they are in use; see ListTasks. After that, the nodes of the directory can
+        /// > be removed. Only for the owner of the directory and the owner of the root directory. Only the leader of the parent
+        /// > cluster accepts the call.
         /// > 
         /// > Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks, or when the contents do not fit within a limit
         /// > on space; NOT_FOUND when there is no drain to cancel.
@@ -5954,22 +5950,21 @@ extension Blocktree_V1_FilesystemService {
     /// > - INVALID_REQUEST, INVALID_PATH, TOO_LARGE: the request is malformed.
     /// > - NOT_FOUND, NOT_DIRECTORY, LOOP: the path leads nowhere.
     /// > - PERMISSION_DENIED: the caller may not do this, or may not know whether the file exists.
-    /// > - REDIRECTED: another cluster serves the path. Send the request to the processes that the error names.
-    /// > - PARENT_UNREACHABLE, PEER_UNREACHABLE, NOT_SERVING, NOT_LEADER, BUSY: retry later, or at another process.
-    /// > - DATA_LOSS, NO_KEY: the process cannot read the file.
+    /// > - REDIRECTED: another cluster serves the path. Send the request to the nodes that the error names.
+    /// > - PARENT_UNREACHABLE, PEER_UNREACHABLE, NOT_SERVING, NOT_LEADER, BUSY: retry later, or at another node.
+    /// > - DATA_LOSS, NO_KEY: the node cannot read the file.
     /// > - For changes, also NO_SPACE and GENERATION_FROZEN; and with an operation id SESSION_UNKNOWN, OPERATION_TOO_OLD and
     /// >   OPERATION_REUSED.
     /// > 
-    /// > Every process of a cluster accepts these calls. A process that is not the leader sends the commit to the leader,
-    /// > which takes one more round trip. A client that can call the leader itself saves that: it sends the metadata
-    /// > `blocktree-leader: only` with its calls. Other processes then refuse changes with NOT_LEADER and the leader's
-    /// > addresses.
+    /// > Every node of a cluster accepts these calls. A node that is not the leader sends the commit to the leader, which
+    /// > takes one more round trip. A client that can call the leader itself saves that: it sends the metadata
+    /// > `blocktree-leader: only` with its calls. Other nodes then refuse changes with NOT_LEADER and the leader's addresses.
     /// > 
     /// > Without this metadata, only these calls get NOT_LEADER:
-    /// > - Session, Drain and ListTasks at a process that is not the leader;
+    /// > - Session, Drain and ListTasks at a node that is not the leader;
     /// > - every call after three seconds without a leader;
-    /// > - calls about keys, credentials or the trash, if the process stores nothing or the leader runs an earlier release;
-    /// >   and calls about credentials in a directory that is cut off and has a cluster of its own.
+    /// > - calls about keys, credentials or the trash, if the node is a gateway or the leader runs an earlier release; and
+    /// >   calls about credentials in a key-isolated site (a directory with its own cluster).
     public struct Client<Transport>: ClientProtocol where Transport: GRPCCore.ClientTransport {
         private let client: GRPCCore.GRPCClient<Transport>
 
@@ -6215,8 +6210,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
         /// > version, even if the file changes meanwhile.
         /// > 
-        /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the process does
-        /// > not store the file, and the file changes during a read of more than 1 MiB. Read it again then.
+        /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the node does not
+        /// > store the file, and the file changes during a read of more than 1 MiB. Read it again then.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -6291,7 +6286,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Writes a whole file as Write does, and keeps the stored pieces if the call breaks. A new call continues with the
-        /// > last `resume_token`, at any process of the cluster. The client must read responses while it sends.
+        /// > last `resume_token`, at any node of the cluster. The client must read responses while it sends.
         /// > 
         /// > The pieces wait for up to an hour, and count towards limits on space. If space is short, waiting uploads are
         /// > deleted before any trash. Permissions and conditions are checked by each call, and by the commit that gives the
@@ -6497,7 +6492,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; for credential files LAST_PROCESS, PROCESS_NEEDED and
         /// > DELEGATED.
         /// > 
-        /// > People can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
+        /// > Users can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
         /// > 
         /// > For applications; changes state. Local endpoint: routed.
         ///
@@ -6533,18 +6528,18 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Opens a file at the answering process. Stat, Read, Write, Truncate, SetAttributes and the calls for locks and
-        /// > extended attributes accept its address instead of a path. They then mean this very file, even after it was renamed
-        /// > or has lost its last name.
+        /// > Opens a file at the answering node. Stat, Read, Write, Truncate, SetAttributes and the calls for locks and extended
+        /// > attributes accept its address instead of a path. They then mean this very file, even after it was renamed or has
+        /// > lost its last name.
         /// > 
         /// > Permissions are checked now, as in POSIX: later changes of permissions do not matter, and the caller that creates a
         /// > file may read and write it regardless of its mode.
         /// > 
-        /// > The process closes the file, and releases its locks, when the owner has ended, when the lease has expired, or when
-        /// > the caller's credential was removed. It also closes a file with locks when the caller has lost all permissions for
-        /// > the file. A file without a name is deleted when no opening is left.
+        /// > The node closes the file, and releases its locks, when the owner has ended, when the lease has expired, or when the
+        /// > caller's credential was removed. It also closes a file with locks when the caller has lost all permissions for the
+        /// > file. A file without a name is deleted when no opening is left.
         /// > 
-        /// > A principal can have 8,192 files open at a process, and all principals together 16,384.
+        /// > A principal can have 8,192 files open at a node, and all principals together 16,384.
         /// > 
         /// > Errors: as for Read and Write; LIMIT_REACHED; ALREADY_EXISTS. Anonymous callers get PERMISSION_DENIED.
         /// > 
@@ -6619,8 +6614,8 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Locks or unlocks a range of an open file. Locks are advisory: they exclude conflicting locks at all processes, but
-        /// > not reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
+        /// > Locks or unlocks a range of an open file. Locks are advisory: they exclude conflicting locks at all nodes, but not
+        /// > reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
         /// > 
         /// > Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED.
         /// > 
@@ -6850,8 +6845,8 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Returns how much disk space the cluster of the answering process has and uses. The caller must be allowed to pass
-        /// > all directories above the path.
+        /// > Returns how much disk space the cluster of the answering node has and uses. The caller must be allowed to pass all
+        /// > directories above the path.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -6887,12 +6882,11 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The process sends
+        /// > Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The node sends
         /// > the first message when the watch has begun: all later changes are reported. Each message has a position. After a
-        /// > lost connection, the caller can continue at any process that serves the path: it sends the last position that it
-        /// > got.
+        /// > lost connection, the caller can continue at any node that serves the path: it sends the last position that it got.
         /// > 
-        /// > The caller must be permitted to list the directory, or to call Stat for the file. The process checks this again for
+        /// > The caller must be permitted to list the directory, or to call Stat for the file. The node checks this again for
         /// > each change. It does not report changes in subdirectories that the caller may not list. If the caller loses the
         /// > permission for the path itself, the call ends with PERMISSION_DENIED. If a watched directory is removed or renamed,
         /// > the call ends without an error. A watch of a file continues, and reports when a file gets this path again.
@@ -6900,8 +6894,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Every member of a cluster accepts this call. The leader reports changes some milliseconds earlier than the others.
         /// > A gateway answers NOT_LEADER, and names a member to call instead.
         /// > 
-        /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the process already watches too many
-        /// > for other calls. PERMISSION_DENIED for anonymous callers.
+        /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the node already watches too many for
+        /// > other calls. PERMISSION_DENIED for anonymous callers.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -6942,7 +6936,7 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > A holder must follow these rules:
         /// > - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
-        /// > - Handle the messages of the process in order. Before confirming a recall, forget the data that it names.
+        /// > - Handle the messages of the node in order. Before confirming a recall, forget the data that it names.
         /// > - Do not cache that data from an answer that was requested before the recall arrived.
         /// > - When the stream ends, forget everything, and open another stream with the same `holder`. Otherwise changes wait
         /// >   until the leases have expired.
@@ -7068,9 +7062,9 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
-        /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
-        /// > when earlier ones are answered. Only the leader of the cluster performs changes here: other processes answer them
-        /// > with NOT_LEADER.
+        /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the node reads further ones when
+        /// > earlier ones are answered. Only the leader of the cluster performs changes here: other nodes answer them with
+        /// > NOT_LEADER.
         /// > 
         /// > For applications; changes state. Local endpoint: one node.
         ///
@@ -7106,7 +7100,7 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Gives a principal or group permissions for a file or directory and, on request, gives a principal its key. With the
         /// > key, the principal can decrypt the file, and everything below a directory, even if it gets the sectors from an
-        /// > untrusted process. Only for the file's owner and the owner of the root directory, who alone can share the key of a
+        /// > untrusted node. Only for the file's owner and the owner of the root directory, who alone can share the key of a
         /// > directory.
         /// > 
         /// > Errors: NOT_FOUND, also when the principal has no credential file; WRONG_TYPE for a credential file; LIMIT_REACHED
@@ -7223,9 +7217,10 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Cuts a directory off: gives it a new key, and does not store that in the directory above. From then on, only
-        /// > principals with a readcap can read the directory. Processes that serve the directories above cannot. The former key
-        /// > still opens older data until a Rekey of the directory has finished. Can also undo the cut. Callers as for Grant.
+        /// > Makes a directory key-isolated: gives it a new key, and does not store that in the directory above. From then on,
+        /// > only principals with a readcap can read the directory. Nodes that serve the directories above cannot. The former
+        /// > key still opens older data until a Rekey of the directory has finished. Can also undo the isolation. Callers as for
+        /// > Grant.
         /// > 
         /// > Errors: DRAIN_REFUSED while the directory, or one below it, is being taken back from its cluster.
         /// > 
@@ -7302,10 +7297,10 @@ extension Blocktree_V1_FilesystemService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Takes a directory back from its own cluster. A background task moves its contents to the cluster that stores the
-        /// > directory itself, while they are in use; see ListTasks. After that, the processes of the directory can be removed.
-        /// > Only for the owner of the directory and the owner of the root directory. Only the leader of the parent cluster
-        /// > accepts the call.
+        /// > Drains a site: takes a directory back from its own cluster. A background task moves its contents to the cluster
+        /// > that stores the directory itself, while they are in use; see ListTasks. After that, the nodes of the directory can
+        /// > be removed. Only for the owner of the directory and the owner of the root directory. Only the leader of the parent
+        /// > cluster accepts the call.
         /// > 
         /// > Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks, or when the contents do not fit within a limit
         /// > on space; NOT_FOUND when there is no drain to cancel.
@@ -7703,8 +7698,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
     /// > version, even if the file changes meanwhile.
     /// > 
-    /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the process does
-    /// > not store the file, and the file changes during a read of more than 1 MiB. Read it again then.
+    /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the node does not
+    /// > store the file, and the file changes during a read of more than 1 MiB. Read it again then.
     /// > 
     /// > For applications; only reads. Local endpoint: routed.
     ///
@@ -7769,7 +7764,7 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Writes a whole file as Write does, and keeps the stored pieces if the call breaks. A new call continues with the
-    /// > last `resume_token`, at any process of the cluster. The client must read responses while it sends.
+    /// > last `resume_token`, at any node of the cluster. The client must read responses while it sends.
     /// > 
     /// > The pieces wait for up to an hour, and count towards limits on space. If space is short, waiting uploads are
     /// > deleted before any trash. Permissions and conditions are checked by each call, and by the commit that gives the
@@ -7950,7 +7945,7 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; for credential files LAST_PROCESS, PROCESS_NEEDED and
     /// > DELEGATED.
     /// > 
-    /// > People can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
+    /// > Users can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
     /// > 
     /// > For applications; changes state. Local endpoint: routed.
     ///
@@ -7981,18 +7976,18 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Opens a file at the answering process. Stat, Read, Write, Truncate, SetAttributes and the calls for locks and
-    /// > extended attributes accept its address instead of a path. They then mean this very file, even after it was renamed
-    /// > or has lost its last name.
+    /// > Opens a file at the answering node. Stat, Read, Write, Truncate, SetAttributes and the calls for locks and extended
+    /// > attributes accept its address instead of a path. They then mean this very file, even after it was renamed or has
+    /// > lost its last name.
     /// > 
     /// > Permissions are checked now, as in POSIX: later changes of permissions do not matter, and the caller that creates a
     /// > file may read and write it regardless of its mode.
     /// > 
-    /// > The process closes the file, and releases its locks, when the owner has ended, when the lease has expired, or when
-    /// > the caller's credential was removed. It also closes a file with locks when the caller has lost all permissions for
-    /// > the file. A file without a name is deleted when no opening is left.
+    /// > The node closes the file, and releases its locks, when the owner has ended, when the lease has expired, or when the
+    /// > caller's credential was removed. It also closes a file with locks when the caller has lost all permissions for the
+    /// > file. A file without a name is deleted when no opening is left.
     /// > 
-    /// > A principal can have 8,192 files open at a process, and all principals together 16,384.
+    /// > A principal can have 8,192 files open at a node, and all principals together 16,384.
     /// > 
     /// > Errors: as for Read and Write; LIMIT_REACHED; ALREADY_EXISTS. Anonymous callers get PERMISSION_DENIED.
     /// > 
@@ -8057,8 +8052,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Locks or unlocks a range of an open file. Locks are advisory: they exclude conflicting locks at all processes, but
-    /// > not reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
+    /// > Locks or unlocks a range of an open file. Locks are advisory: they exclude conflicting locks at all nodes, but not
+    /// > reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
     /// > 
     /// > Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED.
     /// > 
@@ -8258,8 +8253,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Returns how much disk space the cluster of the answering process has and uses. The caller must be allowed to pass
-    /// > all directories above the path.
+    /// > Returns how much disk space the cluster of the answering node has and uses. The caller must be allowed to pass all
+    /// > directories above the path.
     /// > 
     /// > For applications; only reads. Local endpoint: routed.
     ///
@@ -8290,12 +8285,11 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The process sends
+    /// > Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The node sends
     /// > the first message when the watch has begun: all later changes are reported. Each message has a position. After a
-    /// > lost connection, the caller can continue at any process that serves the path: it sends the last position that it
-    /// > got.
+    /// > lost connection, the caller can continue at any node that serves the path: it sends the last position that it got.
     /// > 
-    /// > The caller must be permitted to list the directory, or to call Stat for the file. The process checks this again for
+    /// > The caller must be permitted to list the directory, or to call Stat for the file. The node checks this again for
     /// > each change. It does not report changes in subdirectories that the caller may not list. If the caller loses the
     /// > permission for the path itself, the call ends with PERMISSION_DENIED. If a watched directory is removed or renamed,
     /// > the call ends without an error. A watch of a file continues, and reports when a file gets this path again.
@@ -8303,8 +8297,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Every member of a cluster accepts this call. The leader reports changes some milliseconds earlier than the others.
     /// > A gateway answers NOT_LEADER, and names a member to call instead.
     /// > 
-    /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the process already watches too many
-    /// > for other calls. PERMISSION_DENIED for anonymous callers.
+    /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the node already watches too many for
+    /// > other calls. PERMISSION_DENIED for anonymous callers.
     /// > 
     /// > For applications; only reads. Local endpoint: routed.
     ///
@@ -8340,7 +8334,7 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > 
     /// > A holder must follow these rules:
     /// > - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
-    /// > - Handle the messages of the process in order. Before confirming a recall, forget the data that it names.
+    /// > - Handle the messages of the node in order. Before confirming a recall, forget the data that it names.
     /// > - Do not cache that data from an answer that was requested before the recall arrived.
     /// > - When the stream ends, forget everything, and open another stream with the same `holder`. Otherwise changes wait
     /// >   until the leases have expired.
@@ -8451,9 +8445,9 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
-    /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
-    /// > when earlier ones are answered. Only the leader of the cluster performs changes here: other processes answer them
-    /// > with NOT_LEADER.
+    /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the node reads further ones when
+    /// > earlier ones are answered. Only the leader of the cluster performs changes here: other nodes answer them with
+    /// > NOT_LEADER.
     /// > 
     /// > For applications; changes state. Local endpoint: one node.
     ///
@@ -8484,7 +8478,7 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// >
     /// > Gives a principal or group permissions for a file or directory and, on request, gives a principal its key. With the
     /// > key, the principal can decrypt the file, and everything below a directory, even if it gets the sectors from an
-    /// > untrusted process. Only for the file's owner and the owner of the root directory, who alone can share the key of a
+    /// > untrusted node. Only for the file's owner and the owner of the root directory, who alone can share the key of a
     /// > directory.
     /// > 
     /// > Errors: NOT_FOUND, also when the principal has no credential file; WRONG_TYPE for a credential file; LIMIT_REACHED
@@ -8586,9 +8580,10 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Cuts a directory off: gives it a new key, and does not store that in the directory above. From then on, only
-    /// > principals with a readcap can read the directory. Processes that serve the directories above cannot. The former key
-    /// > still opens older data until a Rekey of the directory has finished. Can also undo the cut. Callers as for Grant.
+    /// > Makes a directory key-isolated: gives it a new key, and does not store that in the directory above. From then on,
+    /// > only principals with a readcap can read the directory. Nodes that serve the directories above cannot. The former
+    /// > key still opens older data until a Rekey of the directory has finished. Can also undo the isolation. Callers as for
+    /// > Grant.
     /// > 
     /// > Errors: DRAIN_REFUSED while the directory, or one below it, is being taken back from its cluster.
     /// > 
@@ -8655,10 +8650,10 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Takes a directory back from its own cluster. A background task moves its contents to the cluster that stores the
-    /// > directory itself, while they are in use; see ListTasks. After that, the processes of the directory can be removed.
-    /// > Only for the owner of the directory and the owner of the root directory. Only the leader of the parent cluster
-    /// > accepts the call.
+    /// > Drains a site: takes a directory back from its own cluster. A background task moves its contents to the cluster
+    /// > that stores the directory itself, while they are in use; see ListTasks. After that, the nodes of the directory can
+    /// > be removed. Only for the owner of the directory and the owner of the root directory. Only the leader of the parent
+    /// > cluster accepts the call.
     /// > 
     /// > Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks, or when the contents do not fit within a limit
     /// > on space; NOT_FOUND when there is no drain to cancel.
@@ -9054,8 +9049,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
     /// > version, even if the file changes meanwhile.
     /// > 
-    /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the process does
-    /// > not store the file, and the file changes during a read of more than 1 MiB. Read it again then.
+    /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the node does not
+    /// > store the file, and the file changes during a read of more than 1 MiB. Read it again then.
     /// > 
     /// > For applications; only reads. Local endpoint: routed.
     ///
@@ -9129,7 +9124,7 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Writes a whole file as Write does, and keeps the stored pieces if the call breaks. A new call continues with the
-    /// > last `resume_token`, at any process of the cluster. The client must read responses while it sends.
+    /// > last `resume_token`, at any node of the cluster. The client must read responses while it sends.
     /// > 
     /// > The pieces wait for up to an hour, and count towards limits on space. If space is short, waiting uploads are
     /// > deleted before any trash. Permissions and conditions are checked by each call, and by the commit that gives the
@@ -9331,7 +9326,7 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; for credential files LAST_PROCESS, PROCESS_NEEDED and
     /// > DELEGATED.
     /// > 
-    /// > People can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
+    /// > Users can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
     /// > 
     /// > For applications; changes state. Local endpoint: routed.
     ///
@@ -9366,18 +9361,18 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Opens a file at the answering process. Stat, Read, Write, Truncate, SetAttributes and the calls for locks and
-    /// > extended attributes accept its address instead of a path. They then mean this very file, even after it was renamed
-    /// > or has lost its last name.
+    /// > Opens a file at the answering node. Stat, Read, Write, Truncate, SetAttributes and the calls for locks and extended
+    /// > attributes accept its address instead of a path. They then mean this very file, even after it was renamed or has
+    /// > lost its last name.
     /// > 
     /// > Permissions are checked now, as in POSIX: later changes of permissions do not matter, and the caller that creates a
     /// > file may read and write it regardless of its mode.
     /// > 
-    /// > The process closes the file, and releases its locks, when the owner has ended, when the lease has expired, or when
-    /// > the caller's credential was removed. It also closes a file with locks when the caller has lost all permissions for
-    /// > the file. A file without a name is deleted when no opening is left.
+    /// > The node closes the file, and releases its locks, when the owner has ended, when the lease has expired, or when the
+    /// > caller's credential was removed. It also closes a file with locks when the caller has lost all permissions for the
+    /// > file. A file without a name is deleted when no opening is left.
     /// > 
-    /// > A principal can have 8,192 files open at a process, and all principals together 16,384.
+    /// > A principal can have 8,192 files open at a node, and all principals together 16,384.
     /// > 
     /// > Errors: as for Read and Write; LIMIT_REACHED; ALREADY_EXISTS. Anonymous callers get PERMISSION_DENIED.
     /// > 
@@ -9450,8 +9445,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Locks or unlocks a range of an open file. Locks are advisory: they exclude conflicting locks at all processes, but
-    /// > not reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
+    /// > Locks or unlocks a range of an open file. Locks are advisory: they exclude conflicting locks at all nodes, but not
+    /// > reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
     /// > 
     /// > Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED.
     /// > 
@@ -9675,8 +9670,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Returns how much disk space the cluster of the answering process has and uses. The caller must be allowed to pass
-    /// > all directories above the path.
+    /// > Returns how much disk space the cluster of the answering node has and uses. The caller must be allowed to pass all
+    /// > directories above the path.
     /// > 
     /// > For applications; only reads. Local endpoint: routed.
     ///
@@ -9711,12 +9706,11 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The process sends
+    /// > Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The node sends
     /// > the first message when the watch has begun: all later changes are reported. Each message has a position. After a
-    /// > lost connection, the caller can continue at any process that serves the path: it sends the last position that it
-    /// > got.
+    /// > lost connection, the caller can continue at any node that serves the path: it sends the last position that it got.
     /// > 
-    /// > The caller must be permitted to list the directory, or to call Stat for the file. The process checks this again for
+    /// > The caller must be permitted to list the directory, or to call Stat for the file. The node checks this again for
     /// > each change. It does not report changes in subdirectories that the caller may not list. If the caller loses the
     /// > permission for the path itself, the call ends with PERMISSION_DENIED. If a watched directory is removed or renamed,
     /// > the call ends without an error. A watch of a file continues, and reports when a file gets this path again.
@@ -9724,8 +9718,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Every member of a cluster accepts this call. The leader reports changes some milliseconds earlier than the others.
     /// > A gateway answers NOT_LEADER, and names a member to call instead.
     /// > 
-    /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the process already watches too many
-    /// > for other calls. PERMISSION_DENIED for anonymous callers.
+    /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the node already watches too many for
+    /// > other calls. PERMISSION_DENIED for anonymous callers.
     /// > 
     /// > For applications; only reads. Local endpoint: routed.
     ///
@@ -9765,7 +9759,7 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > 
     /// > A holder must follow these rules:
     /// > - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
-    /// > - Handle the messages of the process in order. Before confirming a recall, forget the data that it names.
+    /// > - Handle the messages of the node in order. Before confirming a recall, forget the data that it names.
     /// > - Do not cache that data from an answer that was requested before the recall arrived.
     /// > - When the stream ends, forget everything, and open another stream with the same `holder`. Otherwise changes wait
     /// >   until the leases have expired.
@@ -9889,9 +9883,9 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
-    /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
-    /// > when earlier ones are answered. Only the leader of the cluster performs changes here: other processes answer them
-    /// > with NOT_LEADER.
+    /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the node reads further ones when
+    /// > earlier ones are answered. Only the leader of the cluster performs changes here: other nodes answer them with
+    /// > NOT_LEADER.
     /// > 
     /// > For applications; changes state. Local endpoint: one node.
     ///
@@ -9927,7 +9921,7 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// >
     /// > Gives a principal or group permissions for a file or directory and, on request, gives a principal its key. With the
     /// > key, the principal can decrypt the file, and everything below a directory, even if it gets the sectors from an
-    /// > untrusted process. Only for the file's owner and the owner of the root directory, who alone can share the key of a
+    /// > untrusted node. Only for the file's owner and the owner of the root directory, who alone can share the key of a
     /// > directory.
     /// > 
     /// > Errors: NOT_FOUND, also when the principal has no credential file; WRONG_TYPE for a credential file; LIMIT_REACHED
@@ -10041,9 +10035,10 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Cuts a directory off: gives it a new key, and does not store that in the directory above. From then on, only
-    /// > principals with a readcap can read the directory. Processes that serve the directories above cannot. The former key
-    /// > still opens older data until a Rekey of the directory has finished. Can also undo the cut. Callers as for Grant.
+    /// > Makes a directory key-isolated: gives it a new key, and does not store that in the directory above. From then on,
+    /// > only principals with a readcap can read the directory. Nodes that serve the directories above cannot. The former
+    /// > key still opens older data until a Rekey of the directory has finished. Can also undo the isolation. Callers as for
+    /// > Grant.
     /// > 
     /// > Errors: DRAIN_REFUSED while the directory, or one below it, is being taken back from its cluster.
     /// > 
@@ -10118,10 +10113,10 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Takes a directory back from its own cluster. A background task moves its contents to the cluster that stores the
-    /// > directory itself, while they are in use; see ListTasks. After that, the processes of the directory can be removed.
-    /// > Only for the owner of the directory and the owner of the root directory. Only the leader of the parent cluster
-    /// > accepts the call.
+    /// > Drains a site: takes a directory back from its own cluster. A background task moves its contents to the cluster
+    /// > that stores the directory itself, while they are in use; see ListTasks. After that, the nodes of the directory can
+    /// > be removed. Only for the owner of the directory and the owner of the root directory. Only the leader of the parent
+    /// > cluster accepts the call.
     /// > 
     /// > Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks, or when the contents do not fit within a limit
     /// > on space; NOT_FOUND when there is no drain to cancel.

@@ -8,7 +8,7 @@
 // For information on using the generated types, please see the documentation:
 //   https://github.com/apple/swift-protobuf/
 
-/// The filesystem service: directories and files by path. The answering process encrypts and decrypts for its callers.
+/// The filesystem service: directories and files by path. The answering node encrypts and decrypts for its callers.
 
 #if canImport(FoundationEssentials)
 public import FoundationEssentials
@@ -295,17 +295,17 @@ public nonisolated enum Blocktree_V1_WatchEventKind: SwiftProtobuf.Enum, Swift.C
   /// The file or directory was renamed from `former_path` to `path`, and may have replaced a file there.
   case renamed // = 5
 
-  /// Files in this directory may have been removed or renamed, and the process cannot tell which. This happens when a
+  /// Files in this directory may have been removed or renamed, and the node cannot tell which. This happens when a
   /// caller continues an earlier watch, or was not permitted to list the directory for a while. List the directory
   /// again, and all directories below it.
   case namesChanged // = 6
 
-  /// The process does not know all changes after the requested position: there were too many, or it was restarted. Read
+  /// The node does not know all changes after the requested position: there were too many, or it was restarted. Read
   /// everything again.
   case changesLost // = 7
 
-  /// This watch does not cover this directory, because other processes serve it, or because this process cannot read it.
-  /// Watch its path with a separate call.
+  /// This watch does not cover this directory, because other nodes serve it, or because this node cannot read it. Watch
+  /// its path with a separate call.
   case unwatched // = 8
   case UNRECOGNIZED(Int)
 
@@ -372,6 +372,7 @@ public nonisolated enum Blocktree_V1_TaskKind: SwiftProtobuf.Enum, Swift.CaseIte
   case drain // = 2
 
   /// Makes the manager of an automatic share the owner of the files in it, so that they count for the manager's quota.
+  /// If they do not all fit that quota, the task ends with a `problem`, and the leader tries again later.
   case handover // = 3
   case UNRECOGNIZED(Int)
 
@@ -795,8 +796,8 @@ public nonisolated struct Blocktree_V1_FileInfo: @unchecked Sendable {
   /// Clears the value of `accessed`. Subsequent reads from it will return its default value.
   public mutating func clearAccessed() {_uniqueStorage()._accessed = nil}
 
-  /// Attributes for machines that use the tree as their own filesystem. Absent if none are stored, or the answering
-  /// process does not have the key.
+  /// Attributes for machines that use the tree as their own filesystem. Absent if none are stored, or the answering node
+  /// does not have the key.
   public var unix: Blocktree_V1_UnixAttributes {
     get {_storage._unix ?? Blocktree_V1_UnixAttributes()}
     set {_uniqueStorage()._unix = newValue}
@@ -816,8 +817,8 @@ public nonisolated struct Blocktree_V1_FileInfo: @unchecked Sendable {
   /// Clears the value of `directoryCount`. Subsequent reads from it will return its default value.
   public mutating func clearDirectoryCount() {_uniqueStorage()._directoryCount = nil}
 
-  /// For a directory: its rule for removed files. Absent if its owner has set none, or the answering process does not
-  /// have the key.
+  /// For a directory: its rule for removed files. Absent if its owner has set none, or the answering node does not have
+  /// the key.
   public var trash: Blocktree_V1_TrashRule {
     get {_storage._trash ?? Blocktree_V1_TrashRule()}
     set {_uniqueStorage()._trash = newValue}
@@ -834,7 +835,7 @@ public nonisolated struct Blocktree_V1_FileInfo: @unchecked Sendable {
     set {_uniqueStorage()._holeBytes = newValue}
   }
 
-  /// For a shared folder: its people. Absent for the files and directories in it.
+  /// For a shared folder: its users. Absent for the files and directories in it.
   public var share: Blocktree_V1_Share {
     get {_storage._share ?? Blocktree_V1_Share()}
     set {_uniqueStorage()._share = newValue}
@@ -896,8 +897,8 @@ public nonisolated struct Blocktree_V1_KnownFile: Sendable {
   /// symbolic link is then not followed.
   public var name: String = String()
 
-  /// If the path of the request is empty: the last known path of `file_id`. It helps to find the processes that serve
-  /// the file.
+  /// If the path of the request is empty: the last known path of `file_id`. It helps to find the nodes that serve the
+  /// file.
   public var path: String = String()
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -1000,7 +1001,7 @@ public nonisolated struct Blocktree_V1_StatResponse: Sendable {
 
 /// The facts that decide who can read and write a file, apart from its own FileInfo.
 ///
-/// It is complete for the file's owner, the people of its share, the owner of the root directory, and callers that may
+/// It is complete for the file's owner, the users of its share, the owner of the root directory, and callers that may
 /// see all directories above the file. Other callers learn only about their own access.
 public nonisolated struct Blocktree_V1_AccessContext: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
@@ -1041,7 +1042,7 @@ public nonisolated struct Blocktree_V1_AccessContext: @unchecked Sendable {
     set {_uniqueStorage()._omitsNames = newValue}
   }
 
-  /// The key holders that are known to be processes.
+  /// The key holders that are known to be processes: nodes, or programs that host a service.
   public var processes: [String] {
     get {_storage._processes}
     set {_uniqueStorage()._processes = newValue}
@@ -1211,11 +1212,11 @@ public nonisolated struct Blocktree_V1_ListRequest: Sendable {
   fileprivate var _ahead: Blocktree_V1_ListingsAhead? = nil
 }
 
-/// Limits the directories that a process lists ahead of their use. The requested page counts towards each limit, but is
+/// Limits the directories that a node lists ahead of their use. The requested page counts towards each limit, but is
 /// never cut by them. A larger value than the maximum stands for the maximum.
 ///
-/// The process prefers directories with few siblings on their way, so it follows narrow chains deeply. It leaves out
-/// those that have changed in the last second, that need several pages, or of which the caller cannot have a lease.
+/// The node prefers directories with few siblings on their way, so it follows narrow chains deeply. It leaves out those
+/// that have changed in the last second, that need several pages, or of which the caller cannot have a lease.
 public nonisolated struct Blocktree_V1_ListingsAhead: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -1706,8 +1707,8 @@ public nonisolated struct Blocktree_V1_ReadRequest: Sendable {
   /// The address of an open file, instead of a path.
   public var openFile: String = String()
 
-  /// For an open file: the oldest acceptable version. If the process has this version or a later one, it reads that
-  /// without asking for a newer one. 0 for the newest version.
+  /// For an open file: the oldest acceptable version. If the node has this version or a later one, it reads that without
+  /// asking for a newer one. 0 for the newest version.
   public var knownVersion: UInt64 = 0
 
   /// The file, or its directory, if the caller has found it before.
@@ -1785,7 +1786,7 @@ public nonisolated struct Blocktree_V1_FileStretch: Sendable {
   /// The offset after the last byte of the range. At most the size of the file.
   public var end: UInt64 = 0
 
-  /// Whether the range may continue after `end`, because the process has not looked further.
+  /// Whether the range may continue after `end`, because the node has not looked further.
   public var mayGoOn: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -2020,8 +2021,8 @@ public nonisolated struct Blocktree_V1_WriteHeader: @unchecked Sendable {
   }
 
   /// For a whole file with `operation`: whether no earlier attempt of the operation has sent all of its data, so that
-  /// none can have been applied. The process drops a session if its owner opens more than a thousand others. If that
-  /// happens during a long upload, the process then finishes the upload in a new session. Earlier releases ignore this
+  /// none can have been applied. The node drops a session if its owner opens more than a thousand others. If that
+  /// happens during a long upload, the node then finishes the upload in a new session. Earlier releases ignore this
   /// field, and refuse the complete file with SESSION_UNKNOWN.
   public var isFirstAttempt: Bool {
     get {_storage._isFirstAttempt}
@@ -2030,8 +2031,9 @@ public nonisolated struct Blocktree_V1_WriteHeader: @unchecked Sendable {
 
   /// For a whole file over a stream: the expected size in bytes, without whole sectors of `zeros`. If this many bytes
   /// cannot fit a quota or the disks, even by displacing the trash, the node refuses a long write after its first 2 MiB.
-  /// A write without this field, or with more data than announced, displaces only the caller's own items in the trash.
-  /// A wrong size that fits is not an error. Earlier releases refuse a write only when the space is used up.
+  /// Without this field, or with more data than announced, a whole file displaces only the caller's own items in the
+  /// trash; docs/files-reference.md has the rules for other writes. A wrong size that fits is not an error. Earlier
+  /// releases refuse a write only when the space is used up.
   public var announcedByteCount: UInt64 {
     get {_storage._announcedByteCount ?? 0}
     set {_uniqueStorage()._announcedByteCount = newValue}
@@ -2092,8 +2094,8 @@ public nonisolated struct Blocktree_V1_RequestOrigin: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// Identifies the program's process among those of the caller; 0 if it is unknown. A file that one process removes and
-  /// creates again within a minute keeps its versions and links.
+  /// Identifies the program's OS process among those of the caller; 0 if it is unknown. A file that one process removes
+  /// and creates again within a minute keeps its versions and links.
   public var process: UInt64 = 0
 
   /// The `FileInfo.content_token` of the removed, replaced or truncated file, if the caller has written all of that
@@ -2112,7 +2114,7 @@ public nonisolated struct Blocktree_V1_PreparedFile: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// An id from `OpenFileResponse.first_reserved_id`. The file gets another id if the answering process has not reserved
+  /// An id from `OpenFileResponse.first_reserved_id`. The file gets another id if the answering node has not reserved
   /// this one for the caller, if a request has used it before, or if another generation stores the file.
   public var fileID: Blocktree_V1_FileId {
     get {_fileID ?? Blocktree_V1_FileId()}
@@ -2291,7 +2293,7 @@ public nonisolated struct Blocktree_V1_UploadResponse: Sendable {
   /// lie within a message. A client may wait for it to grow when 16 MiB or more of `data` are unconfirmed.
   public var storedByteCount: UInt64 = 0
 
-  /// The position up to which the process has received the file. It only shows progress.
+  /// The position up to which the node has received the file. It only shows progress.
   public var receivedByteCount: UInt64 = 0
 
   /// Only in the last response: the complete file, which is durable and has its name.
@@ -2431,11 +2433,12 @@ public nonisolated struct Blocktree_V1_TruncateRequest: Sendable {
   public mutating func clearKnown() {self._known = nil}
 
   /// For size 0: whether to copy the content to the trash first, if the owner of the directory has set a trash rule. The
-  /// process does not copy files of more than 16 MiB, and no file whose last copy is less than `minimum_age_seconds`
-  /// old. Earlier releases ignore this field.
+  /// node does not copy files of more than 16 MiB, and no file whose last copy is less than `minimum_age_seconds` old.
+  /// Earlier releases ignore this field.
   public var toTrash: Bool = false
 
-  /// With `to_trash`: copies no file that was created less than this many seconds ago, or has at most 12 bytes.
+  /// With `to_trash`: copies no file of at most 12 bytes, and no temporary file; see
+  /// `RenameRequest.minimum_age_seconds`.
   public var minimumAgeSeconds: UInt32 = 0
 
   /// The program that a mount acts for.
@@ -2564,10 +2567,10 @@ public nonisolated struct Blocktree_V1_OpenFileRequest: @unchecked Sendable {
   /// Clears the value of `known`. Subsequent reads from it will return its default value.
   public mutating func clearKnown() {_uniqueStorage()._known = nil}
 
-  /// Opens a file again after the process where it was open has failed: the last `proof` of that opening, by the same
+  /// Opens a file again after the node where it was open has failed: the last `proof` of that opening, by the same
   /// principal. Needs `known`, and excludes `creates`. The permissions of the earlier opening then apply instead of the
   /// present ones, even if the file has lost its last name. That ends a day after the first opening, and once the file
-  /// has been in a share. Proofs from a process of another directory are ignored.
+  /// has been in a share. Proofs from a node of another directory are ignored.
   public var proof: Data {
     get {_storage._proof}
     set {_uniqueStorage()._proof = newValue}
@@ -2624,14 +2627,14 @@ public nonisolated struct Blocktree_V1_OpenFileResponse: Sendable {
   /// As in LockFileResponse.
   public var holder: Data = Data()
 
-  /// Whether the process supports `WriteHeader.follows`, and streams with an operation id, for this file.
+  /// Whether the node supports `WriteHeader.follows`, and streams with an operation id, for this file.
   public var ordersWrites: Bool = false
 
   /// The value for `OpenFileRequest.proof`. At most 16,384 bytes. Empty from earlier releases.
   public var proof: Data = Data()
 
-  /// With `reserves_ids`: the first of several ids with consecutive inode numbers, for `PreparedFile.file_id`. The
-  /// process remembers the last 32 reservations of a principal, and 4,096 in all, until it ends.
+  /// With `reserves_ids`: the first of several ids with consecutive inode numbers, for `PreparedFile.file_id`. The node
+  /// remembers the last 32 reservations of a principal, and 4,096 in all, until it ends.
   public var firstReservedID: Blocktree_V1_FileId {
     get {_firstReservedID ?? Blocktree_V1_FileId()}
     set {_firstReservedID = newValue}
@@ -2727,13 +2730,13 @@ public nonisolated struct Blocktree_V1_LockFileRequest: Sendable {
   /// of their requests, even if they must repeat them.
   public var waitMs: UInt32 = 0
 
-  /// Takes over all locks of another opening, whose process has failed, before this lock is set: the last `holder` of
-  /// that opening, by the same principal. Refused with FENCED if those locks were lost, and with INVALID_REQUEST if this
+  /// Takes over all locks of another opening, whose node has failed, before this lock is set: the last `holder` of that
+  /// opening, by the same principal. Refused with FENCED if those locks were lost, and with INVALID_REQUEST if this
   /// opening has locks of its own.
   public var formerHolder: Data = Data()
 
-  /// Asks earlier releases to keep the locks until their lease ends if the process is stopped, so that another opening
-  /// can take them over. This release always does that.
+  /// Asks earlier releases to keep the locks until their lease ends if the node is stopped, so that another opening can
+  /// take them over. This release always does that.
   public var outlivesProcess: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -2949,8 +2952,10 @@ public nonisolated struct Blocktree_V1_RenameRequest: @unchecked Sendable {
     set {_uniqueStorage()._keptSeconds = newValue}
   }
 
-  /// With `replaced_to_trash`: deletes a replaced file at once if it was created less than this many seconds ago, or has
-  /// at most 12 bytes. For programs that do not know about the trash, and often replace temporary files and lock files.
+  /// With `replaced_to_trash`: deletes a replaced file at once if it is temporary, or a lock file: an open or new file
+  /// of at most 12 bytes. A file is temporary if it was created less than this many seconds ago, has no versions, and
+  /// was not renamed by another user. Versions do not protect a file that a program removes and creates again and again,
+  /// as a linker does. For programs that do not know about the trash, and often replace temporary files and lock files.
   /// Earlier releases ignore this field.
   public var minimumAgeSeconds: UInt32 {
     get {_storage._minimumAgeSeconds}
@@ -3100,8 +3105,8 @@ public nonisolated struct Blocktree_V1_RemoveRequest: @unchecked Sendable {
   public mutating func clearExpected() {_uniqueStorage()._expected = nil}
 
   /// If this is not 0: moves the file to the trash, as with `to_trash`. But deletes the name at once if the file is a
-  /// lock file, has other names, or was created less than this many seconds ago and has no versions. For programs that
-  /// do not know about the trash. Earlier releases ignore this field, and delete the file.
+  /// lock file, has other names, or is temporary; see `RenameRequest.minimum_age_seconds`. For programs that do not know
+  /// about the trash. Earlier releases ignore this field, and delete the file.
   public var minimumAgeSeconds: UInt32 {
     get {_storage._minimumAgeSeconds}
     set {_uniqueStorage()._minimumAgeSeconds = newValue}
@@ -3161,7 +3166,7 @@ public nonisolated struct Blocktree_V1_RemoveResponse: Sendable {
   /// Clears the value of `trash`. Subsequent reads from it will return its default value.
   public mutating func clearTrash() {self._trash = nil}
 
-  /// Whether the process has accepted `keys_only`.
+  /// Whether the node has accepted `keys_only`.
   public var keysOnly: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -3538,10 +3543,10 @@ public nonisolated struct Blocktree_V1_StatFilesystemResponse: Sendable {
   /// Estimated number of inodes that can still be created, with one sector each.
   public var freeInodes: UInt64 = 0
 
-  /// Bytes that emptying the trash would free, at the last count. 0 if the process does not know.
+  /// Bytes that emptying the trash would free, at the last count. 0 if the node does not know.
   public var trashBytes: UInt64 = 0
 
-  /// Number of removed files and directories in the trash, at the last count. 0 if the process does not know.
+  /// Number of removed files and directories in the trash, at the last count. 0 if the node does not know.
   public var trashItems: UInt64 = 0
 
   /// The limits on space that cover the path or the caller, innermost directory first. For a file that the caller may
@@ -3549,7 +3554,7 @@ public nonisolated struct Blocktree_V1_StatFilesystemResponse: Sendable {
   public var limits: [Blocktree_V1_SpaceLimit] = []
 
   /// Number of items in the trash that were deleted before their time to make room. The count returns to 0 after seven
-  /// days without such a deletion. 0 if the process does not know.
+  /// days without such a deletion. 0 if the node does not know.
   public var earlyDeletedItems: UInt64 = 0
 
   /// Time of the last of these deletions; 0 if `early_deleted_items` is 0.
@@ -3598,7 +3603,7 @@ public nonisolated struct Blocktree_V1_WatchResponse: Sendable {
   /// The changes. Empty if only the position has advanced.
   public var events: [Blocktree_V1_WatchEvent] = []
 
-  /// The caller now knows all changes up to this position. At most 64 bytes. Valid at all processes that serve the path.
+  /// The caller now knows all changes up to this position. At most 64 bytes. Valid at all nodes that serve the path.
   public var position: Data = Data()
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -4175,8 +4180,8 @@ public nonisolated struct Blocktree_V1_AddCredentialRequest: Sendable {
   /// Clears the value of `operation`. Subsequent reads from it will return its default value.
   public mutating func clearOperation() {self._operation = nil}
 
-  /// Whether to refuse a new person the path of a removed one, with FORMER_PRINCIPAL. The new person would inherit the
-  /// files and permissions of the removed one.
+  /// Whether to refuse a new user the path of a removed one, with FORMER_PRINCIPAL. The new user would inherit the files
+  /// and permissions of the removed one.
   public var refusesFormerPath: Bool = false
 
   /// Whether to fail with ALREADY_EXISTS if anything is at the path, instead of replacing an older credential file.
@@ -4184,15 +4189,15 @@ public nonisolated struct Blocktree_V1_AddCredentialRequest: Sendable {
   public var mustBeNew: Bool = false
 
   /// Recovers the domain's owner: the root key's signature of the SHA-256 of `credential`, with the purpose "owner
-  /// recovery". The caller may be anonymous. The credential must be a person's, with new keys, in the root cluster. It
+  /// recovery". The caller may be anonymous. The credential must be a user's, with new keys, in the root cluster. It
   /// becomes the owner of the root directory, and gets its key. Later credentials of other authorities than its issuer
   /// and the root get BAD_SIGNATURE with the detail RETIRED_AUTHORITY. With an empty `credential`, nothing changes, and
   /// the answer has `root_owner`. Idempotent. `must_be_new` applies, too. The join package has only `start_from`.
   /// Errors: PERMISSION_DENIED for a wrong signature, and from gateways and earlier releases; CROSS_GENERATION.
   public var rootSignature: Data = Data()
 
-  /// Stores the certificates of this connection in the credential file of the calling person, whose devices end with
-  /// the stored ones. Needs no permission. Idempotent; the other fields are ignored, and the answer is empty.
+  /// Stores the certificates of this connection in the credential file of the calling user, whose devices end with the
+  /// stored ones. Needs no permission. Idempotent; the other fields are ignored, and the answer is empty.
   public var renewsCaller: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -4208,7 +4213,7 @@ public nonisolated struct Blocktree_V1_AddCredentialResponse: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The information that the new process or person needs to start.
+  /// The information that the new node, program or user needs to start.
   public var joinPackage: Blocktree_V1_JoinPackage {
     get {_joinPackage ?? Blocktree_V1_JoinPackage()}
     set {_joinPackage = newValue}
@@ -4425,8 +4430,8 @@ public nonisolated struct Blocktree_V1_CutOffRequest: Sendable {
   /// The path of the directory.
   public var path: String = String()
 
-  /// True to cut the directory off. False to store its key in the directory above again; only processes that have the
-  /// key can do that.
+  /// True to make the directory key-isolated. False to store its key in the directory above again; only nodes that have
+  /// the key can do that.
   public var isCutOff: Bool = false
 
   /// Makes retries safe.
@@ -4479,15 +4484,15 @@ public nonisolated struct Blocktree_V1_ChangeShareRequest: Sendable {
   /// The path of the directory.
   public var path: String = String()
 
-  /// People to add, or whose role changes; at most 256. Makes the share if necessary, with the caller as its manager.
+  /// Users to add, or whose role changes; at most 256. Makes the share if necessary, with the caller as its manager.
   public var add: [Blocktree_V1_ShareMember] = []
 
-  /// The paths of people to remove; at most 256. The folder stays shared, even without members. The owner of the root
+  /// The paths of users to remove; at most 256. The folder stays shared, even without members. The owner of the root
   /// directory can remove another manager, and then becomes the manager.
   public var remove: [String] = []
 
   /// Whether to end the share. Owners and modes then decide again, or the share around the folder. Without a share
-  /// around it, a folder that may contain other people's files becomes an automatic share of its manager instead.
+  /// around it, a folder that may contain other users' files becomes an automatic share of its manager instead.
   public var end: Bool = false
 
   /// Makes retries safe.
@@ -4500,7 +4505,7 @@ public nonisolated struct Blocktree_V1_ChangeShareRequest: Sendable {
   /// Clears the value of `operation`. Subsequent reads from it will return its default value.
   public mutating func clearOperation() {self._operation = nil}
 
-  /// Whether the only person in `add`, a writer, becomes the manager. The former manager stays as a writer. Only for the
+  /// Whether the only user in `add`, a writer, becomes the manager. The former manager stays as a writer. Only for the
   /// owner of the root directory. Earlier releases ignore this, so check the answer.
   public var asManager: Bool = false
 
@@ -4648,7 +4653,7 @@ public nonisolated struct Blocktree_V1_Task: Sendable {
   /// Whether the task is running.
   public var state: Blocktree_V1_TaskState = .unspecified
 
-  /// Number of inodes processed so far. All counts restart from zero when another process takes over.
+  /// Number of inodes processed so far. All counts restart from zero when another node takes over.
   public var inodesDone: UInt64 = 0
 
   /// Number of inodes found so far. It can still grow.
@@ -4660,13 +4665,13 @@ public nonisolated struct Blocktree_V1_Task: Sendable {
   /// Bytes of their contents found so far. It can still grow.
   public var bytesTotal: UInt64 = 0
 
-  /// The present step, for people.
+  /// The present step, for users.
   public var step: String = String()
 
-  /// Why the task is waiting, or which data it could not process, for people. Empty if there is no problem.
+  /// Why the task is waiting, or which data it could not process, for users. Empty if there is no problem.
   public var problem: String = String()
 
-  /// For a drain: the limits on space that end or change with it, one sentence for each, for people. At most 1,024.
+  /// For a drain: the limits on space that end or change with it, one sentence for each, for users. At most 1,024.
   public var notes: [String] = []
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -4678,7 +4683,7 @@ public nonisolated struct Blocktree_V1_Task: Sendable {
 
 /// Asks for a lease of a directory; see HoldLeases. The caller must be permitted to read and pass the directory.
 ///
-/// The process answers without a lease if it does not lead, if another cluster stores the directory, if a path without a
+/// The node answers without a lease if it does not lead, if another cluster stores the directory, if a path without a
 /// KnownFile leads through a symbolic link, or if the holder has 8,192 leases.
 public nonisolated struct Blocktree_V1_LeaseRequest: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
@@ -4759,7 +4764,7 @@ public nonisolated struct Blocktree_V1_HoldLeasesRequest: Sendable {
   /// The numbers of recalls whose data the holder has forgotten: at most 8,192.
   public var confirmed: [UInt64] = []
 
-  /// Whether the holder has forgotten everything. The process then ends all its leases, and the stream.
+  /// Whether the holder has forgotten everything. The node then ends all its leases, and the stream.
   public var ends: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -4776,11 +4781,11 @@ public nonisolated struct Blocktree_V1_HoldLeasesResponse: Sendable {
   /// The data that the holder must forget.
   public var recalls: [Blocktree_V1_LeaseRecall] = []
 
-  /// The number of the renewal that this message answers; 0 for none. The process may answer only the latest renewal.
+  /// The number of the renewal that this message answers; 0 for none. The node may answer only the latest renewal.
   public var renewal: UInt64 = 0
 
-  /// With `renewal`: how long the leases last, in milliseconds from when the renewal was sent. 0 if the process grants
-  /// no leases at present: it is a gateway, the cluster is frozen, or a member may run a release without leases.
+  /// With `renewal`: how long the leases last, in milliseconds from when the renewal was sent. 0 if the node grants no
+  /// leases at present: it is a gateway, the cluster is frozen, or a member may run a release without leases.
   public var leaseMs: UInt32 = 0
 
   /// With `renewal`: whether the leader knows `OperationId.forgotten_files`. A lease then covers the description in the
@@ -4942,7 +4947,7 @@ public nonisolated struct Blocktree_V1_ListSharesResponse: Sendable {
   /// Clears the value of `next`. Subsequent reads from it will return its default value.
   public mutating func clearNext() {self._next = nil}
 
-  /// Directories with further folders, whose names only their own processes can read. Ask again with these paths.
+  /// Directories with further folders, whose names only their own nodes can read. Ask again with these paths.
   public var cutOff: [String] = []
 
   /// Directories below which folders may be missing, usually because a cluster did not answer.

@@ -485,7 +485,7 @@ public nonisolated struct Blocktree_V1_AttributesPart: @unchecked Sendable {
     set {_uniqueStorage()._servedByGeneration = newValue}
   }
 
-  /// Whether the inode is cut off: no directory entry contains its key, only readcaps do.
+  /// Whether the inode is key-isolated: no directory entry contains its key, only readcaps do.
   public var cutOff: Bool {
     get {_storage._cutOff}
     set {_uniqueStorage()._cutOff = newValue}
@@ -519,7 +519,7 @@ public nonisolated struct Blocktree_V1_AttributesPart: @unchecked Sendable {
   /// Clears the value of `modified`. Subsequent reads from it will return its default value.
   public mutating func clearModified() {_uniqueStorage()._modified = nil}
 
-  /// For a shared folder, from format level 3: its people. Only a filesystem service may set or change it.
+  /// For a shared folder, from format level 3: its users. Only a filesystem service may set or change it.
   public var share: Blocktree_V1_Share {
     get {_storage._share ?? Blocktree_V1_Share()}
     set {_uniqueStorage()._share = newValue}
@@ -675,8 +675,8 @@ public nonisolated struct Blocktree_V1_TrashRule: Sendable {
   /// Clears the value of `keptSeconds`. Subsequent reads from it will return its default value.
   public mutating func clearKeptSeconds() {self._keptSeconds = nil}
 
-  /// Whether this is a copy of the rule above, which the parent cluster maintains for the processes of a delegated
-  /// directory. These processes cannot read the directories above. Ignored in requests.
+  /// Whether this is a copy of the rule above, which the parent cluster maintains for the nodes of a site. These nodes
+  /// cannot read the directories above. Ignored in requests.
   public var isInherited: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()

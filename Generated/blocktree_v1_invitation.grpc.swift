@@ -80,10 +80,10 @@ extension Blocktree_V1_InvitationService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Connects two clients that know the same code: an inviter, which has opened an invitation at this process, and a
-    /// > joiner, which has no credential yet and is an anonymous caller. The process passes their messages on. It does not
-    /// > know the code, cannot create or change messages, and issues nothing. The inviter issues the credential, as it would
-    /// > for a request in a file.
+    /// > Connects two clients that know the same code: an inviter, which has opened an invitation at this node, and a joiner,
+    /// > which has no credential yet and is an anonymous caller. The node passes their messages on. It does not know the code,
+    /// > cannot create or change messages, and issues nothing. The inviter issues the credential, as it would for a request in
+    /// > a file.
     /// > 
     /// > The code has 80 random bits. HKDF-SHA-256 derives three values from it, without a salt, and with these texts as
     /// > `info`:
@@ -98,12 +98,12 @@ extension Blocktree_V1_InvitationService {
         /// > Source IDL Documentation:
         /// >
         /// > Opens an invitation, and waits for the joiner. The first message opens the invitation; the others answer the
-        /// > joiner. The invitation ends with the stream, after its lifetime, and when the process stops.
+        /// > joiner. The invitation ends with the stream, after its lifetime, and when the node stops.
         /// > 
-        /// > Only for principals of the domain. A process has at most 64 open invitations, and 16 of one principal.
+        /// > Only for principals of the domain. A node has at most 64 open invitations, and 16 of one principal.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED; MESSAGE_EXPIRED at the end of the lifetime;
-        /// > ACTOR_STOPPED when the process stops.
+        /// > ACTOR_STOPPED when the node stops.
         /// > 
         /// > For operators; changes state.
         ///
@@ -156,10 +156,10 @@ extension Blocktree_V1_InvitationService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Connects two clients that know the same code: an inviter, which has opened an invitation at this process, and a
-    /// > joiner, which has no credential yet and is an anonymous caller. The process passes their messages on. It does not
-    /// > know the code, cannot create or change messages, and issues nothing. The inviter issues the credential, as it would
-    /// > for a request in a file.
+    /// > Connects two clients that know the same code: an inviter, which has opened an invitation at this node, and a joiner,
+    /// > which has no credential yet and is an anonymous caller. The node passes their messages on. It does not know the code,
+    /// > cannot create or change messages, and issues nothing. The inviter issues the credential, as it would for a request in
+    /// > a file.
     /// > 
     /// > The code has 80 random bits. HKDF-SHA-256 derives three values from it, without a salt, and with these texts as
     /// > `info`:
@@ -174,12 +174,12 @@ extension Blocktree_V1_InvitationService {
         /// > Source IDL Documentation:
         /// >
         /// > Opens an invitation, and waits for the joiner. The first message opens the invitation; the others answer the
-        /// > joiner. The invitation ends with the stream, after its lifetime, and when the process stops.
+        /// > joiner. The invitation ends with the stream, after its lifetime, and when the node stops.
         /// > 
-        /// > Only for principals of the domain. A process has at most 64 open invitations, and 16 of one principal.
+        /// > Only for principals of the domain. A node has at most 64 open invitations, and 16 of one principal.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED; MESSAGE_EXPIRED at the end of the lifetime;
-        /// > ACTOR_STOPPED when the process stops.
+        /// > ACTOR_STOPPED when the node stops.
         /// > 
         /// > For operators; changes state.
         ///
@@ -230,10 +230,10 @@ extension Blocktree_V1_InvitationService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Connects two clients that know the same code: an inviter, which has opened an invitation at this process, and a
-    /// > joiner, which has no credential yet and is an anonymous caller. The process passes their messages on. It does not
-    /// > know the code, cannot create or change messages, and issues nothing. The inviter issues the credential, as it would
-    /// > for a request in a file.
+    /// > Connects two clients that know the same code: an inviter, which has opened an invitation at this node, and a joiner,
+    /// > which has no credential yet and is an anonymous caller. The node passes their messages on. It does not know the code,
+    /// > cannot create or change messages, and issues nothing. The inviter issues the credential, as it would for a request in
+    /// > a file.
     /// > 
     /// > The code has 80 random bits. HKDF-SHA-256 derives three values from it, without a salt, and with these texts as
     /// > `info`:
@@ -248,12 +248,12 @@ extension Blocktree_V1_InvitationService {
         /// > Source IDL Documentation:
         /// >
         /// > Opens an invitation, and waits for the joiner. The first message opens the invitation; the others answer the
-        /// > joiner. The invitation ends with the stream, after its lifetime, and when the process stops.
+        /// > joiner. The invitation ends with the stream, after its lifetime, and when the node stops.
         /// > 
-        /// > Only for principals of the domain. A process has at most 64 open invitations, and 16 of one principal.
+        /// > Only for principals of the domain. A node has at most 64 open invitations, and 16 of one principal.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED; MESSAGE_EXPIRED at the end of the lifetime;
-        /// > ACTOR_STOPPED when the process stops.
+        /// > ACTOR_STOPPED when the node stops.
         /// > 
         /// > For operators; changes state.
         ///
@@ -387,10 +387,10 @@ extension Blocktree_V1_InvitationService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Connects two clients that know the same code: an inviter, which has opened an invitation at this process, and a
-    /// > joiner, which has no credential yet and is an anonymous caller. The process passes their messages on. It does not
-    /// > know the code, cannot create or change messages, and issues nothing. The inviter issues the credential, as it would
-    /// > for a request in a file.
+    /// > Connects two clients that know the same code: an inviter, which has opened an invitation at this node, and a joiner,
+    /// > which has no credential yet and is an anonymous caller. The node passes their messages on. It does not know the code,
+    /// > cannot create or change messages, and issues nothing. The inviter issues the credential, as it would for a request in
+    /// > a file.
     /// > 
     /// > The code has 80 random bits. HKDF-SHA-256 derives three values from it, without a salt, and with these texts as
     /// > `info`:
@@ -405,12 +405,12 @@ extension Blocktree_V1_InvitationService {
         /// > Source IDL Documentation:
         /// >
         /// > Opens an invitation, and waits for the joiner. The first message opens the invitation; the others answer the
-        /// > joiner. The invitation ends with the stream, after its lifetime, and when the process stops.
+        /// > joiner. The invitation ends with the stream, after its lifetime, and when the node stops.
         /// > 
-        /// > Only for principals of the domain. A process has at most 64 open invitations, and 16 of one principal.
+        /// > Only for principals of the domain. A node has at most 64 open invitations, and 16 of one principal.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED; MESSAGE_EXPIRED at the end of the lifetime;
-        /// > ACTOR_STOPPED when the process stops.
+        /// > ACTOR_STOPPED when the node stops.
         /// > 
         /// > For operators; changes state.
         ///
@@ -471,10 +471,10 @@ extension Blocktree_V1_InvitationService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Connects two clients that know the same code: an inviter, which has opened an invitation at this process, and a
-    /// > joiner, which has no credential yet and is an anonymous caller. The process passes their messages on. It does not
-    /// > know the code, cannot create or change messages, and issues nothing. The inviter issues the credential, as it would
-    /// > for a request in a file.
+    /// > Connects two clients that know the same code: an inviter, which has opened an invitation at this node, and a joiner,
+    /// > which has no credential yet and is an anonymous caller. The node passes their messages on. It does not know the code,
+    /// > cannot create or change messages, and issues nothing. The inviter issues the credential, as it would for a request in
+    /// > a file.
     /// > 
     /// > The code has 80 random bits. HKDF-SHA-256 derives three values from it, without a salt, and with these texts as
     /// > `info`:
@@ -499,12 +499,12 @@ extension Blocktree_V1_InvitationService {
         /// > Source IDL Documentation:
         /// >
         /// > Opens an invitation, and waits for the joiner. The first message opens the invitation; the others answer the
-        /// > joiner. The invitation ends with the stream, after its lifetime, and when the process stops.
+        /// > joiner. The invitation ends with the stream, after its lifetime, and when the node stops.
         /// > 
-        /// > Only for principals of the domain. A process has at most 64 open invitations, and 16 of one principal.
+        /// > Only for principals of the domain. A node has at most 64 open invitations, and 16 of one principal.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED; MESSAGE_EXPIRED at the end of the lifetime;
-        /// > ACTOR_STOPPED when the process stops.
+        /// > ACTOR_STOPPED when the node stops.
         /// > 
         /// > For operators; changes state.
         ///
@@ -586,12 +586,12 @@ extension Blocktree_V1_InvitationService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Opens an invitation, and waits for the joiner. The first message opens the invitation; the others answer the
-    /// > joiner. The invitation ends with the stream, after its lifetime, and when the process stops.
+    /// > joiner. The invitation ends with the stream, after its lifetime, and when the node stops.
     /// > 
-    /// > Only for principals of the domain. A process has at most 64 open invitations, and 16 of one principal.
+    /// > Only for principals of the domain. A node has at most 64 open invitations, and 16 of one principal.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED; MESSAGE_EXPIRED at the end of the lifetime;
-    /// > ACTOR_STOPPED when the process stops.
+    /// > ACTOR_STOPPED when the node stops.
     /// > 
     /// > For operators; changes state.
     ///
@@ -662,12 +662,12 @@ extension Blocktree_V1_InvitationService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Opens an invitation, and waits for the joiner. The first message opens the invitation; the others answer the
-    /// > joiner. The invitation ends with the stream, after its lifetime, and when the process stops.
+    /// > joiner. The invitation ends with the stream, after its lifetime, and when the node stops.
     /// > 
-    /// > Only for principals of the domain. A process has at most 64 open invitations, and 16 of one principal.
+    /// > Only for principals of the domain. A node has at most 64 open invitations, and 16 of one principal.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED; MESSAGE_EXPIRED at the end of the lifetime;
-    /// > ACTOR_STOPPED when the process stops.
+    /// > ACTOR_STOPPED when the node stops.
     /// > 
     /// > For operators; changes state.
     ///

@@ -27,7 +27,7 @@ fileprivate nonisolated struct _GeneratedWithProtocGenSwiftVersion: SwiftProtobu
   typealias Version = _2
 }
 
-/// From the inviter to the process.
+/// From the inviter to the node.
 public nonisolated struct Blocktree_V1_InviteRequest: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -111,7 +111,7 @@ public nonisolated struct Blocktree_V1_InvitationReply: Sendable {
   fileprivate var _message: Blocktree_V1_InvitationMessage? = nil
 }
 
-/// From the process to the inviter.
+/// From the node to the inviter.
 public nonisolated struct Blocktree_V1_InviteResponse: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -158,10 +158,10 @@ public nonisolated struct Blocktree_V1_InvitationOpened: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The path of the process.
+  /// The path of the node.
   public var process: String = String()
 
-  /// The addresses of the process for other machines, as "host:port". At most 16.
+  /// The addresses of the node for other machines, as "host:port". At most 16.
   public var addresses: [String] = []
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -314,8 +314,8 @@ public nonisolated struct Blocktree_V1_JoinerStatement: Sendable {
   public init() {}
 }
 
-/// Asks who the inviter is. The joiner does not trust the process yet. The answer proves the domain; the joiner then
-/// continues over a connection to a process that has proved to belong to it.
+/// Asks who the inviter is. The joiner does not trust the node yet. The answer proves the domain; the joiner then
+/// continues over a connection to a node that has proved to belong to it.
 public nonisolated struct Blocktree_V1_InvitationGreeting: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -435,10 +435,10 @@ public nonisolated struct Blocktree_V1_InvitationIntroduction: Sendable {
   /// The path of the credential that will be issued.
   public var path: String = String()
 
-  /// Whether the credential is for a process. Otherwise it is for a person or a client program.
+  /// Whether the credential is for a node. Otherwise it is for a user or a client program.
   public var isProcess: Bool = false
 
-  /// The path of the process that passes these messages on.
+  /// The path of the node that passes these messages on.
   public var meetingPoint: String = String()
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -463,7 +463,7 @@ public nonisolated struct Blocktree_V1_InvitationRefusal: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The reason, for people.
+  /// The reason, for users.
   public var message: String = String()
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()

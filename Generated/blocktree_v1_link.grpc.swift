@@ -1,4 +1,4 @@
-/// Connections between processes: lists them, and establishes connections to processes that cannot be dialled.
+/// Connections between nodes: lists them, and establishes connections to nodes that cannot be dialled.
 
 // DO NOT EDIT.
 // swift-format-ignore-file
@@ -94,15 +94,15 @@ extension Blocktree_V1_LinkService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Establishes connections to processes behind firewalls. Such a process keeps connections to a process above its
-    /// > directory, and to the other processes of its directory. Over these, it learns which client wants to connect.
+    /// > Establishes connections to nodes behind NAT or a firewall. Such a node keeps connections to a node above its
+    /// > directory, and to the other nodes of its directory. Over these, it learns which client wants to connect.
     /// > 
-    /// > The result is a connection between client and process, with TLS from end to end. The client makes calls on it as on
-    /// > any other connection.
+    /// > The result is a connection between client and node, with TLS from end to end. The client makes calls on it as on any
+    /// > other connection.
     /// > 
-    /// > A client that accepts no connections reaches such a process in three steps:
-    /// > 1. It calls Connect at a process in or above the target's directory, with an offer that has no addresses. After
-    /// >    PROCESS_NOT_CONNECTED or CONNECTION_NOT_MADE, it tries another process, with a new offer.
+    /// > A client that accepts no connections reaches such a node in three steps:
+    /// > 1. It calls Connect at a node in or above the target's directory, with an offer that has no addresses. After
+    /// >    PROCESS_NOT_CONNECTED or CONNECTION_NOT_MADE, it tries another node, with a new offer.
     /// > 2. It opens a TCP connection to the address at which it has called Connect. Without TLS, it sends 41 bytes: "blktree"
     /// >    in ASCII, the bytes 1 and 3, and `relay.token` of the answer. The relay sends no confirmation.
     /// > 3. It begins TLS on that connection, with the target's TLS name; see ProcessAddress.
@@ -111,12 +111,12 @@ extension Blocktree_V1_LinkService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Asks for a connection to a process at or below the directory of the answering process. The answering process
-        /// > forwards the request over existing connections. The target then dials the caller, if the caller has an address that
-        /// > can be dialled. Otherwise it dials the answering process, which relays the bytes between the two.
+        /// > Asks for a connection to a node at or below the directory of the answering node. The answering node forwards the
+        /// > request over existing connections. The target then dials the caller, if the caller has an address that can be
+        /// > dialled. Otherwise it dials the answering node, which relays the bytes between the two.
         /// > 
-        /// > A process below the directory of the answering process may ask for any process of the domain. If the target cannot
-        /// > be made to dial, the answering process connects to it, and relays.
+        /// > A process below the directory of the answering node may ask for any node of the domain. If the target cannot
+        /// > be made to dial, the answering node connects to it, and relays.
         /// > 
         /// > Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
         /// > 
@@ -141,7 +141,7 @@ extension Blocktree_V1_LinkService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Lists the open connections of the answering process. Only for the owner of the directory of its credential, and the
+        /// > Lists the open connections of the answering node. Only for the owner of the directory of its credential, and the
         /// > owner of the root directory.
         /// > 
         /// > Errors: PERMISSION_DENIED.
@@ -164,9 +164,9 @@ extension Blocktree_V1_LinkService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Says that the calling process is about to stop relaying. The answering process takes no new calls on the
-        /// > connections that it has made through the caller, and answers when they have closed. Only for processes of its own
-        /// > directory, and of those above.
+        /// > Says that the calling node is about to stop relaying. The answering node takes no new calls on the connections that
+        /// > it has made through the caller, and answers when they have closed. Only for processes of its own directory, and of
+        /// > those above.
         /// > 
         /// > Errors: PERMISSION_DENIED.
         /// > 
@@ -195,15 +195,15 @@ extension Blocktree_V1_LinkService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Establishes connections to processes behind firewalls. Such a process keeps connections to a process above its
-    /// > directory, and to the other processes of its directory. Over these, it learns which client wants to connect.
+    /// > Establishes connections to nodes behind NAT or a firewall. Such a node keeps connections to a node above its
+    /// > directory, and to the other nodes of its directory. Over these, it learns which client wants to connect.
     /// > 
-    /// > The result is a connection between client and process, with TLS from end to end. The client makes calls on it as on
-    /// > any other connection.
+    /// > The result is a connection between client and node, with TLS from end to end. The client makes calls on it as on any
+    /// > other connection.
     /// > 
-    /// > A client that accepts no connections reaches such a process in three steps:
-    /// > 1. It calls Connect at a process in or above the target's directory, with an offer that has no addresses. After
-    /// >    PROCESS_NOT_CONNECTED or CONNECTION_NOT_MADE, it tries another process, with a new offer.
+    /// > A client that accepts no connections reaches such a node in three steps:
+    /// > 1. It calls Connect at a node in or above the target's directory, with an offer that has no addresses. After
+    /// >    PROCESS_NOT_CONNECTED or CONNECTION_NOT_MADE, it tries another node, with a new offer.
     /// > 2. It opens a TCP connection to the address at which it has called Connect. Without TLS, it sends 41 bytes: "blktree"
     /// >    in ASCII, the bytes 1 and 3, and `relay.token` of the answer. The relay sends no confirmation.
     /// > 3. It begins TLS on that connection, with the target's TLS name; see ProcessAddress.
@@ -212,12 +212,12 @@ extension Blocktree_V1_LinkService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Asks for a connection to a process at or below the directory of the answering process. The answering process
-        /// > forwards the request over existing connections. The target then dials the caller, if the caller has an address that
-        /// > can be dialled. Otherwise it dials the answering process, which relays the bytes between the two.
+        /// > Asks for a connection to a node at or below the directory of the answering node. The answering node forwards the
+        /// > request over existing connections. The target then dials the caller, if the caller has an address that can be
+        /// > dialled. Otherwise it dials the answering node, which relays the bytes between the two.
         /// > 
-        /// > A process below the directory of the answering process may ask for any process of the domain. If the target cannot
-        /// > be made to dial, the answering process connects to it, and relays.
+        /// > A process below the directory of the answering node may ask for any node of the domain. If the target cannot
+        /// > be made to dial, the answering node connects to it, and relays.
         /// > 
         /// > Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
         /// > 
@@ -242,7 +242,7 @@ extension Blocktree_V1_LinkService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Lists the open connections of the answering process. Only for the owner of the directory of its credential, and the
+        /// > Lists the open connections of the answering node. Only for the owner of the directory of its credential, and the
         /// > owner of the root directory.
         /// > 
         /// > Errors: PERMISSION_DENIED.
@@ -265,9 +265,9 @@ extension Blocktree_V1_LinkService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Says that the calling process is about to stop relaying. The answering process takes no new calls on the
-        /// > connections that it has made through the caller, and answers when they have closed. Only for processes of its own
-        /// > directory, and of those above.
+        /// > Says that the calling node is about to stop relaying. The answering node takes no new calls on the connections that
+        /// > it has made through the caller, and answers when they have closed. Only for processes of its own directory, and of
+        /// > those above.
         /// > 
         /// > Errors: PERMISSION_DENIED.
         /// > 
@@ -294,15 +294,15 @@ extension Blocktree_V1_LinkService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Establishes connections to processes behind firewalls. Such a process keeps connections to a process above its
-    /// > directory, and to the other processes of its directory. Over these, it learns which client wants to connect.
+    /// > Establishes connections to nodes behind NAT or a firewall. Such a node keeps connections to a node above its
+    /// > directory, and to the other nodes of its directory. Over these, it learns which client wants to connect.
     /// > 
-    /// > The result is a connection between client and process, with TLS from end to end. The client makes calls on it as on
-    /// > any other connection.
+    /// > The result is a connection between client and node, with TLS from end to end. The client makes calls on it as on any
+    /// > other connection.
     /// > 
-    /// > A client that accepts no connections reaches such a process in three steps:
-    /// > 1. It calls Connect at a process in or above the target's directory, with an offer that has no addresses. After
-    /// >    PROCESS_NOT_CONNECTED or CONNECTION_NOT_MADE, it tries another process, with a new offer.
+    /// > A client that accepts no connections reaches such a node in three steps:
+    /// > 1. It calls Connect at a node in or above the target's directory, with an offer that has no addresses. After
+    /// >    PROCESS_NOT_CONNECTED or CONNECTION_NOT_MADE, it tries another node, with a new offer.
     /// > 2. It opens a TCP connection to the address at which it has called Connect. Without TLS, it sends 41 bytes: "blktree"
     /// >    in ASCII, the bytes 1 and 3, and `relay.token` of the answer. The relay sends no confirmation.
     /// > 3. It begins TLS on that connection, with the target's TLS name; see ProcessAddress.
@@ -311,12 +311,12 @@ extension Blocktree_V1_LinkService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Asks for a connection to a process at or below the directory of the answering process. The answering process
-        /// > forwards the request over existing connections. The target then dials the caller, if the caller has an address that
-        /// > can be dialled. Otherwise it dials the answering process, which relays the bytes between the two.
+        /// > Asks for a connection to a node at or below the directory of the answering node. The answering node forwards the
+        /// > request over existing connections. The target then dials the caller, if the caller has an address that can be
+        /// > dialled. Otherwise it dials the answering node, which relays the bytes between the two.
         /// > 
-        /// > A process below the directory of the answering process may ask for any process of the domain. If the target cannot
-        /// > be made to dial, the answering process connects to it, and relays.
+        /// > A process below the directory of the answering node may ask for any node of the domain. If the target cannot
+        /// > be made to dial, the answering node connects to it, and relays.
         /// > 
         /// > Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
         /// > 
@@ -341,7 +341,7 @@ extension Blocktree_V1_LinkService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Lists the open connections of the answering process. Only for the owner of the directory of its credential, and the
+        /// > Lists the open connections of the answering node. Only for the owner of the directory of its credential, and the
         /// > owner of the root directory.
         /// > 
         /// > Errors: PERMISSION_DENIED.
@@ -364,9 +364,9 @@ extension Blocktree_V1_LinkService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Says that the calling process is about to stop relaying. The answering process takes no new calls on the
-        /// > connections that it has made through the caller, and answers when they have closed. Only for processes of its own
-        /// > directory, and of those above.
+        /// > Says that the calling node is about to stop relaying. The answering node takes no new calls on the connections that
+        /// > it has made through the caller, and answers when they have closed. Only for processes of its own directory, and of
+        /// > those above.
         /// > 
         /// > Errors: PERMISSION_DENIED.
         /// > 
@@ -517,15 +517,15 @@ extension Blocktree_V1_LinkService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Establishes connections to processes behind firewalls. Such a process keeps connections to a process above its
-    /// > directory, and to the other processes of its directory. Over these, it learns which client wants to connect.
+    /// > Establishes connections to nodes behind NAT or a firewall. Such a node keeps connections to a node above its
+    /// > directory, and to the other nodes of its directory. Over these, it learns which client wants to connect.
     /// > 
-    /// > The result is a connection between client and process, with TLS from end to end. The client makes calls on it as on
-    /// > any other connection.
+    /// > The result is a connection between client and node, with TLS from end to end. The client makes calls on it as on any
+    /// > other connection.
     /// > 
-    /// > A client that accepts no connections reaches such a process in three steps:
-    /// > 1. It calls Connect at a process in or above the target's directory, with an offer that has no addresses. After
-    /// >    PROCESS_NOT_CONNECTED or CONNECTION_NOT_MADE, it tries another process, with a new offer.
+    /// > A client that accepts no connections reaches such a node in three steps:
+    /// > 1. It calls Connect at a node in or above the target's directory, with an offer that has no addresses. After
+    /// >    PROCESS_NOT_CONNECTED or CONNECTION_NOT_MADE, it tries another node, with a new offer.
     /// > 2. It opens a TCP connection to the address at which it has called Connect. Without TLS, it sends 41 bytes: "blktree"
     /// >    in ASCII, the bytes 1 and 3, and `relay.token` of the answer. The relay sends no confirmation.
     /// > 3. It begins TLS on that connection, with the target's TLS name; see ProcessAddress.
@@ -534,12 +534,12 @@ extension Blocktree_V1_LinkService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Asks for a connection to a process at or below the directory of the answering process. The answering process
-        /// > forwards the request over existing connections. The target then dials the caller, if the caller has an address that
-        /// > can be dialled. Otherwise it dials the answering process, which relays the bytes between the two.
+        /// > Asks for a connection to a node at or below the directory of the answering node. The answering node forwards the
+        /// > request over existing connections. The target then dials the caller, if the caller has an address that can be
+        /// > dialled. Otherwise it dials the answering node, which relays the bytes between the two.
         /// > 
-        /// > A process below the directory of the answering process may ask for any process of the domain. If the target cannot
-        /// > be made to dial, the answering process connects to it, and relays.
+        /// > A process below the directory of the answering node may ask for any node of the domain. If the target cannot
+        /// > be made to dial, the answering node connects to it, and relays.
         /// > 
         /// > Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
         /// > 
@@ -569,7 +569,7 @@ extension Blocktree_V1_LinkService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Lists the open connections of the answering process. Only for the owner of the directory of its credential, and the
+        /// > Lists the open connections of the answering node. Only for the owner of the directory of its credential, and the
         /// > owner of the root directory.
         /// > 
         /// > Errors: PERMISSION_DENIED.
@@ -597,9 +597,9 @@ extension Blocktree_V1_LinkService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Says that the calling process is about to stop relaying. The answering process takes no new calls on the
-        /// > connections that it has made through the caller, and answers when they have closed. Only for processes of its own
-        /// > directory, and of those above.
+        /// > Says that the calling node is about to stop relaying. The answering node takes no new calls on the connections that
+        /// > it has made through the caller, and answers when they have closed. Only for processes of its own directory, and of
+        /// > those above.
         /// > 
         /// > Errors: PERMISSION_DENIED.
         /// > 
@@ -631,15 +631,15 @@ extension Blocktree_V1_LinkService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Establishes connections to processes behind firewalls. Such a process keeps connections to a process above its
-    /// > directory, and to the other processes of its directory. Over these, it learns which client wants to connect.
+    /// > Establishes connections to nodes behind NAT or a firewall. Such a node keeps connections to a node above its
+    /// > directory, and to the other nodes of its directory. Over these, it learns which client wants to connect.
     /// > 
-    /// > The result is a connection between client and process, with TLS from end to end. The client makes calls on it as on
-    /// > any other connection.
+    /// > The result is a connection between client and node, with TLS from end to end. The client makes calls on it as on any
+    /// > other connection.
     /// > 
-    /// > A client that accepts no connections reaches such a process in three steps:
-    /// > 1. It calls Connect at a process in or above the target's directory, with an offer that has no addresses. After
-    /// >    PROCESS_NOT_CONNECTED or CONNECTION_NOT_MADE, it tries another process, with a new offer.
+    /// > A client that accepts no connections reaches such a node in three steps:
+    /// > 1. It calls Connect at a node in or above the target's directory, with an offer that has no addresses. After
+    /// >    PROCESS_NOT_CONNECTED or CONNECTION_NOT_MADE, it tries another node, with a new offer.
     /// > 2. It opens a TCP connection to the address at which it has called Connect. Without TLS, it sends 41 bytes: "blktree"
     /// >    in ASCII, the bytes 1 and 3, and `relay.token` of the answer. The relay sends no confirmation.
     /// > 3. It begins TLS on that connection, with the target's TLS name; see ProcessAddress.
@@ -658,12 +658,12 @@ extension Blocktree_V1_LinkService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Asks for a connection to a process at or below the directory of the answering process. The answering process
-        /// > forwards the request over existing connections. The target then dials the caller, if the caller has an address that
-        /// > can be dialled. Otherwise it dials the answering process, which relays the bytes between the two.
+        /// > Asks for a connection to a node at or below the directory of the answering node. The answering node forwards the
+        /// > request over existing connections. The target then dials the caller, if the caller has an address that can be
+        /// > dialled. Otherwise it dials the answering node, which relays the bytes between the two.
         /// > 
-        /// > A process below the directory of the answering process may ask for any process of the domain. If the target cannot
-        /// > be made to dial, the answering process connects to it, and relays.
+        /// > A process below the directory of the answering node may ask for any node of the domain. If the target cannot
+        /// > be made to dial, the answering node connects to it, and relays.
         /// > 
         /// > Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
         /// > 
@@ -704,7 +704,7 @@ extension Blocktree_V1_LinkService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Lists the open connections of the answering process. Only for the owner of the directory of its credential, and the
+        /// > Lists the open connections of the answering node. Only for the owner of the directory of its credential, and the
         /// > owner of the root directory.
         /// > 
         /// > Errors: PERMISSION_DENIED.
@@ -743,9 +743,9 @@ extension Blocktree_V1_LinkService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Says that the calling process is about to stop relaying. The answering process takes no new calls on the
-        /// > connections that it has made through the caller, and answers when they have closed. Only for processes of its own
-        /// > directory, and of those above.
+        /// > Says that the calling node is about to stop relaying. The answering node takes no new calls on the connections that
+        /// > it has made through the caller, and answers when they have closed. Only for processes of its own directory, and of
+        /// > those above.
         /// > 
         /// > Errors: PERMISSION_DENIED.
         /// > 
@@ -788,12 +788,12 @@ extension Blocktree_V1_LinkService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Asks for a connection to a process at or below the directory of the answering process. The answering process
-    /// > forwards the request over existing connections. The target then dials the caller, if the caller has an address that
-    /// > can be dialled. Otherwise it dials the answering process, which relays the bytes between the two.
+    /// > Asks for a connection to a node at or below the directory of the answering node. The answering node forwards the
+    /// > request over existing connections. The target then dials the caller, if the caller has an address that can be
+    /// > dialled. Otherwise it dials the answering node, which relays the bytes between the two.
     /// > 
-    /// > A process below the directory of the answering process may ask for any process of the domain. If the target cannot
-    /// > be made to dial, the answering process connects to it, and relays.
+    /// > A process below the directory of the answering node may ask for any node of the domain. If the target cannot
+    /// > be made to dial, the answering node connects to it, and relays.
     /// > 
     /// > Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
     /// > 
@@ -829,7 +829,7 @@ extension Blocktree_V1_LinkService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Lists the open connections of the answering process. Only for the owner of the directory of its credential, and the
+    /// > Lists the open connections of the answering node. Only for the owner of the directory of its credential, and the
     /// > owner of the root directory.
     /// > 
     /// > Errors: PERMISSION_DENIED.
@@ -863,9 +863,9 @@ extension Blocktree_V1_LinkService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Says that the calling process is about to stop relaying. The answering process takes no new calls on the
-    /// > connections that it has made through the caller, and answers when they have closed. Only for processes of its own
-    /// > directory, and of those above.
+    /// > Says that the calling node is about to stop relaying. The answering node takes no new calls on the connections that
+    /// > it has made through the caller, and answers when they have closed. Only for processes of its own directory, and of
+    /// > those above.
     /// > 
     /// > Errors: PERMISSION_DENIED.
     /// > 
@@ -902,12 +902,12 @@ extension Blocktree_V1_LinkService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Asks for a connection to a process at or below the directory of the answering process. The answering process
-    /// > forwards the request over existing connections. The target then dials the caller, if the caller has an address that
-    /// > can be dialled. Otherwise it dials the answering process, which relays the bytes between the two.
+    /// > Asks for a connection to a node at or below the directory of the answering node. The answering node forwards the
+    /// > request over existing connections. The target then dials the caller, if the caller has an address that can be
+    /// > dialled. Otherwise it dials the answering node, which relays the bytes between the two.
     /// > 
-    /// > A process below the directory of the answering process may ask for any process of the domain. If the target cannot
-    /// > be made to dial, the answering process connects to it, and relays.
+    /// > A process below the directory of the answering node may ask for any node of the domain. If the target cannot
+    /// > be made to dial, the answering node connects to it, and relays.
     /// > 
     /// > Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
     /// > 
@@ -947,7 +947,7 @@ extension Blocktree_V1_LinkService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Lists the open connections of the answering process. Only for the owner of the directory of its credential, and the
+    /// > Lists the open connections of the answering node. Only for the owner of the directory of its credential, and the
     /// > owner of the root directory.
     /// > 
     /// > Errors: PERMISSION_DENIED.
@@ -985,9 +985,9 @@ extension Blocktree_V1_LinkService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Says that the calling process is about to stop relaying. The answering process takes no new calls on the
-    /// > connections that it has made through the caller, and answers when they have closed. Only for processes of its own
-    /// > directory, and of those above.
+    /// > Says that the calling node is about to stop relaying. The answering node takes no new calls on the connections that
+    /// > it has made through the caller, and answers when they have closed. Only for processes of its own directory, and of
+    /// > those above.
     /// > 
     /// > Errors: PERMISSION_DENIED.
     /// > 

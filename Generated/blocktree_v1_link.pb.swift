@@ -8,7 +8,7 @@
 // For information on using the generated types, please see the documentation:
 //   https://github.com/apple/swift-protobuf/
 
-/// Connections between processes: lists them, and establishes connections to processes that cannot be dialled.
+/// Connections between nodes: lists them, and establishes connections to nodes that cannot be dialled.
 
 #if canImport(FoundationEssentials)
 public import FoundationEssentials
@@ -118,8 +118,8 @@ public nonisolated struct Blocktree_V1_ConnectRequest: Sendable {
   /// The caller's certificate chain in DER, leaf first. At most 16 certificates with 64 KiB in all.
   public var certificates: [Data] = []
 
-  /// The process where the target can meet the caller. Absent in the caller's request: the first process that gets it
-  /// adds itself.
+  /// The node where the target can meet the caller. Absent in the caller's request: the first node that gets it adds
+  /// itself.
   public var relay: Blocktree_V1_Relay {
     get {_relay ?? Blocktree_V1_Relay()}
     set {_relay = newValue}
@@ -132,8 +132,8 @@ public nonisolated struct Blocktree_V1_ConnectRequest: Sendable {
   /// How often the request was forwarded, at most 8.
   public var hops: UInt32 = 0
 
-  /// Whether the connection must lead to the target's listening port. A process sets this to reach a relay that it
-  /// cannot dial. Only for processes below the directory of the answering process: others get PERMISSION_DENIED.
+  /// Whether the connection must lead to the target's listening port. A node sets this to reach a relay that it cannot
+  /// dial. Only for processes below the directory of the answering node: others get PERMISSION_DENIED.
   public var needsListener: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -143,13 +143,13 @@ public nonisolated struct Blocktree_V1_ConnectRequest: Sendable {
   fileprivate var _relay: Blocktree_V1_Relay? = nil
 }
 
-/// A process that relays bytes between two others.
+/// A node that relays bytes between two others.
 public nonisolated struct Blocktree_V1_Relay: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The path of the process.
+  /// The path of the node.
   public var process: String = String()
 
   /// Its addresses, as host:port. At most 16. Empty in the answer to the caller.
@@ -182,7 +182,7 @@ public nonisolated struct Blocktree_V1_ConnectResponse: Sendable {
     set {way = .reversed(newValue)}
   }
 
-  /// The target waits at the relay, which is the answering process.
+  /// The target waits at the relay, which is the answering node.
   public var relay: Blocktree_V1_Relay {
     get {
       if case .relay(let v)? = way {return v}
@@ -200,7 +200,7 @@ public nonisolated struct Blocktree_V1_ConnectResponse: Sendable {
   public nonisolated enum OneOf_Way: Equatable, Sendable {
     /// The target has dialled the caller, and the connection is open.
     case reversed(Blocktree_V1_Reversed)
-    /// The target waits at the relay, which is the answering process.
+    /// The target waits at the relay, which is the answering node.
     case relay(Blocktree_V1_Relay)
 
   }
@@ -240,10 +240,10 @@ public nonisolated struct Blocktree_V1_ListLinksResponse: Sendable {
   /// The connections, in no particular order.
   public var links: [Blocktree_V1_Link] = []
 
-  /// Bytes that the process has relayed between others since its start.
+  /// Bytes that the node has relayed between others since its start.
   public var relayedByteCount: UInt64 = 0
 
-  /// The open tunnels between other processes.
+  /// The open tunnels between other nodes.
   public var tunnels: [Blocktree_V1_Tunnel] = []
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -289,7 +289,7 @@ public nonisolated struct Blocktree_V1_Link: Sendable {
   public init() {}
 }
 
-/// A connection that the process relays between two others.
+/// A connection that the node relays between two others.
 public nonisolated struct Blocktree_V1_Tunnel: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -298,7 +298,7 @@ public nonisolated struct Blocktree_V1_Tunnel: Sendable {
   /// The path of the principal that has asked for it.
   public var caller: String = String()
 
-  /// The path of the process that it leads to.
+  /// The path of the node that it leads to.
   public var target: String = String()
 
   /// Milliseconds since the tunnel was opened.

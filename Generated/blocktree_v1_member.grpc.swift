@@ -94,25 +94,24 @@ extension Blocktree_V1_MemberService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Each member of a sector cluster serves this to the other members. Callers must be processes that the cluster admits;
+    /// > Each member of a sector cluster serves this to the other members. Callers must be nodes that the cluster admits;
     /// > others get PERMISSION_DENIED.
     public protocol StreamingServiceProtocol: GRPCCore.RegistrableRPCService {
         /// Handle the "Deliver" method.
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Carries messages of consensus (Raft) in one direction, as long as both processes run. A member opens two of these
-        /// > streams to each other member, on separate connections: one for urgent messages, and one for log entries and their
-        /// > replies. So a heartbeat never waits behind bulk data. Messages on a stream arrive in order. If a stream breaks,
-        /// > messages in flight may be lost, and the sender does not know which ones arrived. The consensus protocol repeats
-        /// > them.
+        /// > Carries Raft messages in one direction, as long as both nodes run. A member opens two of these streams to each
+        /// > other member, on separate connections: one for urgent messages, and one for log entries and their replies. So a
+        /// > heartbeat never waits behind bulk data. Messages on a stream arrive in order. If a stream breaks, messages in
+        /// > flight may be lost, and the sender does not know which ones arrived. Raft repeats them.
         /// > 
         /// > Errors:
         /// > - PERMISSION_DENIED; WRONG_GENERATION; INVALID_REQUEST and TOO_LARGE for malformed requests.
         /// > - WRONG_MEMBER: the sender or receiver is another member than the header says.
         /// > - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
-        /// > - MEMBER_RUNS_TWICE: another process runs as the same member, from a copy of its store, and was started earlier.
-        /// > - NOT_SERVING: the process has no store yet, or is stopping.
+        /// > - MEMBER_RUNS_TWICE: another node runs as the same member, from a copy of its store, and was started earlier.
+        /// > - NOT_SERVING: the node has no store yet, or is stopping.
         /// > 
         /// > For nodes only; changes state.
         ///
@@ -132,7 +131,7 @@ extension Blocktree_V1_MemberService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Returns the identity of a process, before it is made a member or a stream is opened to it.
+        /// > Returns the identity of a node, before it is made a member or a stream is opened to it.
         /// > 
         /// > Errors: PERMISSION_DENIED; WRONG_GENERATION; STALE_INCARNATION as for Deliver; NOT_SERVING; INVALID_REQUEST.
         /// > 
@@ -154,7 +153,7 @@ extension Blocktree_V1_MemberService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Asks the leader whether the calling process may abandon its damaged store, and return as a new member with a new
+        /// > Asks the leader whether the calling node may abandon its damaged store, and return as a new member with a new
         /// > store. The leader allows that to one member at a time. All other voters must be connected, must have all entries
         /// > that the leader has now, and must be a majority without the caller. The permission is durable on a majority when it
         /// > is answered, so that another leader knows it. Retries are safe.
@@ -191,25 +190,24 @@ extension Blocktree_V1_MemberService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Each member of a sector cluster serves this to the other members. Callers must be processes that the cluster admits;
+    /// > Each member of a sector cluster serves this to the other members. Callers must be nodes that the cluster admits;
     /// > others get PERMISSION_DENIED.
     public protocol ServiceProtocol: Blocktree_V1_MemberService.StreamingServiceProtocol {
         /// Handle the "Deliver" method.
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Carries messages of consensus (Raft) in one direction, as long as both processes run. A member opens two of these
-        /// > streams to each other member, on separate connections: one for urgent messages, and one for log entries and their
-        /// > replies. So a heartbeat never waits behind bulk data. Messages on a stream arrive in order. If a stream breaks,
-        /// > messages in flight may be lost, and the sender does not know which ones arrived. The consensus protocol repeats
-        /// > them.
+        /// > Carries Raft messages in one direction, as long as both nodes run. A member opens two of these streams to each
+        /// > other member, on separate connections: one for urgent messages, and one for log entries and their replies. So a
+        /// > heartbeat never waits behind bulk data. Messages on a stream arrive in order. If a stream breaks, messages in
+        /// > flight may be lost, and the sender does not know which ones arrived. Raft repeats them.
         /// > 
         /// > Errors:
         /// > - PERMISSION_DENIED; WRONG_GENERATION; INVALID_REQUEST and TOO_LARGE for malformed requests.
         /// > - WRONG_MEMBER: the sender or receiver is another member than the header says.
         /// > - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
-        /// > - MEMBER_RUNS_TWICE: another process runs as the same member, from a copy of its store, and was started earlier.
-        /// > - NOT_SERVING: the process has no store yet, or is stopping.
+        /// > - MEMBER_RUNS_TWICE: another node runs as the same member, from a copy of its store, and was started earlier.
+        /// > - NOT_SERVING: the node has no store yet, or is stopping.
         /// > 
         /// > For nodes only; changes state.
         ///
@@ -229,7 +227,7 @@ extension Blocktree_V1_MemberService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Returns the identity of a process, before it is made a member or a stream is opened to it.
+        /// > Returns the identity of a node, before it is made a member or a stream is opened to it.
         /// > 
         /// > Errors: PERMISSION_DENIED; WRONG_GENERATION; STALE_INCARNATION as for Deliver; NOT_SERVING; INVALID_REQUEST.
         /// > 
@@ -251,7 +249,7 @@ extension Blocktree_V1_MemberService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Asks the leader whether the calling process may abandon its damaged store, and return as a new member with a new
+        /// > Asks the leader whether the calling node may abandon its damaged store, and return as a new member with a new
         /// > store. The leader allows that to one member at a time. All other voters must be connected, must have all entries
         /// > that the leader has now, and must be a majority without the caller. The permission is durable on a majority when it
         /// > is answered, so that another leader knows it. Retries are safe.
@@ -286,25 +284,24 @@ extension Blocktree_V1_MemberService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Each member of a sector cluster serves this to the other members. Callers must be processes that the cluster admits;
+    /// > Each member of a sector cluster serves this to the other members. Callers must be nodes that the cluster admits;
     /// > others get PERMISSION_DENIED.
     public protocol SimpleServiceProtocol: Blocktree_V1_MemberService.ServiceProtocol {
         /// Handle the "Deliver" method.
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Carries messages of consensus (Raft) in one direction, as long as both processes run. A member opens two of these
-        /// > streams to each other member, on separate connections: one for urgent messages, and one for log entries and their
-        /// > replies. So a heartbeat never waits behind bulk data. Messages on a stream arrive in order. If a stream breaks,
-        /// > messages in flight may be lost, and the sender does not know which ones arrived. The consensus protocol repeats
-        /// > them.
+        /// > Carries Raft messages in one direction, as long as both nodes run. A member opens two of these streams to each
+        /// > other member, on separate connections: one for urgent messages, and one for log entries and their replies. So a
+        /// > heartbeat never waits behind bulk data. Messages on a stream arrive in order. If a stream breaks, messages in
+        /// > flight may be lost, and the sender does not know which ones arrived. Raft repeats them.
         /// > 
         /// > Errors:
         /// > - PERMISSION_DENIED; WRONG_GENERATION; INVALID_REQUEST and TOO_LARGE for malformed requests.
         /// > - WRONG_MEMBER: the sender or receiver is another member than the header says.
         /// > - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
-        /// > - MEMBER_RUNS_TWICE: another process runs as the same member, from a copy of its store, and was started earlier.
-        /// > - NOT_SERVING: the process has no store yet, or is stopping.
+        /// > - MEMBER_RUNS_TWICE: another node runs as the same member, from a copy of its store, and was started earlier.
+        /// > - NOT_SERVING: the node has no store yet, or is stopping.
         /// > 
         /// > For nodes only; changes state.
         ///
@@ -324,7 +321,7 @@ extension Blocktree_V1_MemberService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Returns the identity of a process, before it is made a member or a stream is opened to it.
+        /// > Returns the identity of a node, before it is made a member or a stream is opened to it.
         /// > 
         /// > Errors: PERMISSION_DENIED; WRONG_GENERATION; STALE_INCARNATION as for Deliver; NOT_SERVING; INVALID_REQUEST.
         /// > 
@@ -346,7 +343,7 @@ extension Blocktree_V1_MemberService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Asks the leader whether the calling process may abandon its damaged store, and return as a new member with a new
+        /// > Asks the leader whether the calling node may abandon its damaged store, and return as a new member with a new
         /// > store. The leader allows that to one member at a time. All other voters must be connected, must have all entries
         /// > that the leader has now, and must be a majority without the caller. The permission is durable on a majority when it
         /// > is answered, so that another leader knows it. Retries are safe.
@@ -505,25 +502,24 @@ extension Blocktree_V1_MemberService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Each member of a sector cluster serves this to the other members. Callers must be processes that the cluster admits;
+    /// > Each member of a sector cluster serves this to the other members. Callers must be nodes that the cluster admits;
     /// > others get PERMISSION_DENIED.
     public protocol ClientProtocol: Sendable {
         /// Call the "Deliver" method.
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Carries messages of consensus (Raft) in one direction, as long as both processes run. A member opens two of these
-        /// > streams to each other member, on separate connections: one for urgent messages, and one for log entries and their
-        /// > replies. So a heartbeat never waits behind bulk data. Messages on a stream arrive in order. If a stream breaks,
-        /// > messages in flight may be lost, and the sender does not know which ones arrived. The consensus protocol repeats
-        /// > them.
+        /// > Carries Raft messages in one direction, as long as both nodes run. A member opens two of these streams to each
+        /// > other member, on separate connections: one for urgent messages, and one for log entries and their replies. So a
+        /// > heartbeat never waits behind bulk data. Messages on a stream arrive in order. If a stream breaks, messages in
+        /// > flight may be lost, and the sender does not know which ones arrived. Raft repeats them.
         /// > 
         /// > Errors:
         /// > - PERMISSION_DENIED; WRONG_GENERATION; INVALID_REQUEST and TOO_LARGE for malformed requests.
         /// > - WRONG_MEMBER: the sender or receiver is another member than the header says.
         /// > - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
-        /// > - MEMBER_RUNS_TWICE: another process runs as the same member, from a copy of its store, and was started earlier.
-        /// > - NOT_SERVING: the process has no store yet, or is stopping.
+        /// > - MEMBER_RUNS_TWICE: another node runs as the same member, from a copy of its store, and was started earlier.
+        /// > - NOT_SERVING: the node has no store yet, or is stopping.
         /// > 
         /// > For nodes only; changes state.
         ///
@@ -548,7 +544,7 @@ extension Blocktree_V1_MemberService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Returns the identity of a process, before it is made a member or a stream is opened to it.
+        /// > Returns the identity of a node, before it is made a member or a stream is opened to it.
         /// > 
         /// > Errors: PERMISSION_DENIED; WRONG_GENERATION; STALE_INCARNATION as for Deliver; NOT_SERVING; INVALID_REQUEST.
         /// > 
@@ -575,7 +571,7 @@ extension Blocktree_V1_MemberService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Asks the leader whether the calling process may abandon its damaged store, and return as a new member with a new
+        /// > Asks the leader whether the calling node may abandon its damaged store, and return as a new member with a new
         /// > store. The leader allows that to one member at a time. All other voters must be connected, must have all entries
         /// > that the leader has now, and must be a majority without the caller. The permission is durable on a majority when it
         /// > is answered, so that another leader knows it. Retries are safe.
@@ -615,7 +611,7 @@ extension Blocktree_V1_MemberService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Each member of a sector cluster serves this to the other members. Callers must be processes that the cluster admits;
+    /// > Each member of a sector cluster serves this to the other members. Callers must be nodes that the cluster admits;
     /// > others get PERMISSION_DENIED.
     public struct Client<Transport>: ClientProtocol where Transport: GRPCCore.ClientTransport {
         private let client: GRPCCore.GRPCClient<Transport>
@@ -632,18 +628,17 @@ extension Blocktree_V1_MemberService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Carries messages of consensus (Raft) in one direction, as long as both processes run. A member opens two of these
-        /// > streams to each other member, on separate connections: one for urgent messages, and one for log entries and their
-        /// > replies. So a heartbeat never waits behind bulk data. Messages on a stream arrive in order. If a stream breaks,
-        /// > messages in flight may be lost, and the sender does not know which ones arrived. The consensus protocol repeats
-        /// > them.
+        /// > Carries Raft messages in one direction, as long as both nodes run. A member opens two of these streams to each
+        /// > other member, on separate connections: one for urgent messages, and one for log entries and their replies. So a
+        /// > heartbeat never waits behind bulk data. Messages on a stream arrive in order. If a stream breaks, messages in
+        /// > flight may be lost, and the sender does not know which ones arrived. Raft repeats them.
         /// > 
         /// > Errors:
         /// > - PERMISSION_DENIED; WRONG_GENERATION; INVALID_REQUEST and TOO_LARGE for malformed requests.
         /// > - WRONG_MEMBER: the sender or receiver is another member than the header says.
         /// > - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
-        /// > - MEMBER_RUNS_TWICE: another process runs as the same member, from a copy of its store, and was started earlier.
-        /// > - NOT_SERVING: the process has no store yet, or is stopping.
+        /// > - MEMBER_RUNS_TWICE: another node runs as the same member, from a copy of its store, and was started earlier.
+        /// > - NOT_SERVING: the node has no store yet, or is stopping.
         /// > 
         /// > For nodes only; changes state.
         ///
@@ -679,7 +674,7 @@ extension Blocktree_V1_MemberService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Returns the identity of a process, before it is made a member or a stream is opened to it.
+        /// > Returns the identity of a node, before it is made a member or a stream is opened to it.
         /// > 
         /// > Errors: PERMISSION_DENIED; WRONG_GENERATION; STALE_INCARNATION as for Deliver; NOT_SERVING; INVALID_REQUEST.
         /// > 
@@ -717,7 +712,7 @@ extension Blocktree_V1_MemberService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Asks the leader whether the calling process may abandon its damaged store, and return as a new member with a new
+        /// > Asks the leader whether the calling node may abandon its damaged store, and return as a new member with a new
         /// > store. The leader allows that to one member at a time. All other voters must be connected, must have all entries
         /// > that the leader has now, and must be a majority without the caller. The permission is durable on a majority when it
         /// > is answered, so that another leader knows it. Retries are safe.
@@ -768,18 +763,17 @@ extension Blocktree_V1_MemberService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Carries messages of consensus (Raft) in one direction, as long as both processes run. A member opens two of these
-    /// > streams to each other member, on separate connections: one for urgent messages, and one for log entries and their
-    /// > replies. So a heartbeat never waits behind bulk data. Messages on a stream arrive in order. If a stream breaks,
-    /// > messages in flight may be lost, and the sender does not know which ones arrived. The consensus protocol repeats
-    /// > them.
+    /// > Carries Raft messages in one direction, as long as both nodes run. A member opens two of these streams to each
+    /// > other member, on separate connections: one for urgent messages, and one for log entries and their replies. So a
+    /// > heartbeat never waits behind bulk data. Messages on a stream arrive in order. If a stream breaks, messages in
+    /// > flight may be lost, and the sender does not know which ones arrived. Raft repeats them.
     /// > 
     /// > Errors:
     /// > - PERMISSION_DENIED; WRONG_GENERATION; INVALID_REQUEST and TOO_LARGE for malformed requests.
     /// > - WRONG_MEMBER: the sender or receiver is another member than the header says.
     /// > - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
-    /// > - MEMBER_RUNS_TWICE: another process runs as the same member, from a copy of its store, and was started earlier.
-    /// > - NOT_SERVING: the process has no store yet, or is stopping.
+    /// > - MEMBER_RUNS_TWICE: another node runs as the same member, from a copy of its store, and was started earlier.
+    /// > - NOT_SERVING: the node has no store yet, or is stopping.
     /// > 
     /// > For nodes only; changes state.
     ///
@@ -810,7 +804,7 @@ extension Blocktree_V1_MemberService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Returns the identity of a process, before it is made a member or a stream is opened to it.
+    /// > Returns the identity of a node, before it is made a member or a stream is opened to it.
     /// > 
     /// > Errors: PERMISSION_DENIED; WRONG_GENERATION; STALE_INCARNATION as for Deliver; NOT_SERVING; INVALID_REQUEST.
     /// > 
@@ -843,7 +837,7 @@ extension Blocktree_V1_MemberService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Asks the leader whether the calling process may abandon its damaged store, and return as a new member with a new
+    /// > Asks the leader whether the calling node may abandon its damaged store, and return as a new member with a new
     /// > store. The leader allows that to one member at a time. All other voters must be connected, must have all entries
     /// > that the leader has now, and must be a majority without the caller. The permission is durable on a majority when it
     /// > is answered, so that another leader knows it. Retries are safe.
@@ -888,18 +882,17 @@ extension Blocktree_V1_MemberService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Carries messages of consensus (Raft) in one direction, as long as both processes run. A member opens two of these
-    /// > streams to each other member, on separate connections: one for urgent messages, and one for log entries and their
-    /// > replies. So a heartbeat never waits behind bulk data. Messages on a stream arrive in order. If a stream breaks,
-    /// > messages in flight may be lost, and the sender does not know which ones arrived. The consensus protocol repeats
-    /// > them.
+    /// > Carries Raft messages in one direction, as long as both nodes run. A member opens two of these streams to each
+    /// > other member, on separate connections: one for urgent messages, and one for log entries and their replies. So a
+    /// > heartbeat never waits behind bulk data. Messages on a stream arrive in order. If a stream breaks, messages in
+    /// > flight may be lost, and the sender does not know which ones arrived. Raft repeats them.
     /// > 
     /// > Errors:
     /// > - PERMISSION_DENIED; WRONG_GENERATION; INVALID_REQUEST and TOO_LARGE for malformed requests.
     /// > - WRONG_MEMBER: the sender or receiver is another member than the header says.
     /// > - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
-    /// > - MEMBER_RUNS_TWICE: another process runs as the same member, from a copy of its store, and was started earlier.
-    /// > - NOT_SERVING: the process has no store yet, or is stopping.
+    /// > - MEMBER_RUNS_TWICE: another node runs as the same member, from a copy of its store, and was started earlier.
+    /// > - NOT_SERVING: the node has no store yet, or is stopping.
     /// > 
     /// > For nodes only; changes state.
     ///
@@ -935,7 +928,7 @@ extension Blocktree_V1_MemberService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Returns the identity of a process, before it is made a member or a stream is opened to it.
+    /// > Returns the identity of a node, before it is made a member or a stream is opened to it.
     /// > 
     /// > Errors: PERMISSION_DENIED; WRONG_GENERATION; STALE_INCARNATION as for Deliver; NOT_SERVING; INVALID_REQUEST.
     /// > 
@@ -972,7 +965,7 @@ extension Blocktree_V1_MemberService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Asks the leader whether the calling process may abandon its damaged store, and return as a new member with a new
+    /// > Asks the leader whether the calling node may abandon its damaged store, and return as a new member with a new
     /// > store. The leader allows that to one member at a time. All other voters must be connected, must have all entries
     /// > that the leader has now, and must be a majority without the caller. The permission is durable on a majority when it
     /// > is answered, so that another leader knows it. Retries are safe.

@@ -27,16 +27,16 @@ fileprivate nonisolated struct _GeneratedWithProtocGenSwiftVersion: SwiftProtobu
   typealias Version = _2
 }
 
-/// The identity of a process in a sector cluster.
+/// The identity of a node in a sector cluster.
 public nonisolated struct Blocktree_V1_MemberIdentity: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The generation (the sector cluster) that the process stores or will store. Never 0.
+  /// The generation (the sector cluster) that the node stores or will store. Never 0.
   public var generation: UInt64 = 0
 
-  /// The member id, drawn at random when the process's store was created. 0 if it has no store yet.
+  /// The member id, drawn at random when the node's store was created. 0 if it has no store yet.
   public var member: UInt64 = 0
 
   /// The incarnation of the cluster that the store belongs to; 0 without a store. Each recovery after the loss of a
@@ -46,18 +46,17 @@ public nonisolated struct Blocktree_V1_MemberIdentity: Sendable {
   /// The index of the last log entry on disk; 0 for none.
   public var lastLogIndex: UInt64 = 0
 
-  /// The warrant that began the incarnation, signed by the root principal. Empty for the first incarnation. A process of
-  /// an earlier incarnation that gets this must give up its store. Of two warrants for the same incarnation, the later
-  /// one is valid.
+  /// The warrant that began the incarnation, signed by the root principal. Empty for the first incarnation. A node of an
+  /// earlier incarnation that gets this must give up its store. Of two warrants for the same incarnation, the later one
+  /// is valid.
   public var warrant: Data = Data()
 
-  /// Drawn when the process starts; larger for later starts, as far as clocks are right. Two processes with the same
-  /// member id and different runs use copies of one store. The one with the larger number must stop. 0 from earlier
-  /// releases.
+  /// Drawn when the node starts; larger for later starts, as far as clocks are right. Two nodes with the same member id
+  /// and different runs use copies of one store. The one with the larger number must stop. 0 from earlier releases.
   public var run: UInt64 = 0
 
-  /// The highest format level that the process supports. 0 from earlier releases, which support only level 1. A process
-  /// that does not support the level of a cluster cannot become a member.
+  /// The highest format level that the node supports. 0 from earlier releases, which support only level 1. A node that
+  /// does not support the level of a cluster cannot become a member.
   public var supportedFormatLevel: UInt32 = 0
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -71,7 +70,7 @@ public nonisolated struct Blocktree_V1_IntroduceRequest: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The identity of the calling process.
+  /// The identity of the calling node.
   public var caller: Blocktree_V1_MemberIdentity {
     get {_caller ?? Blocktree_V1_MemberIdentity()}
     set {_caller = newValue}
@@ -94,7 +93,7 @@ public nonisolated struct Blocktree_V1_IntroduceResponse: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The identity of the answering process.
+  /// The identity of the answering node.
   public var member: Blocktree_V1_MemberIdentity {
     get {_member ?? Blocktree_V1_MemberIdentity()}
     set {_member = newValue}
@@ -117,10 +116,10 @@ public nonisolated struct Blocktree_V1_ReleaseRequest: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The generation that the process stores.
+  /// The generation that the node stores.
   public var generation: UInt64 = 0
 
-  /// The member id of the damaged store. 0 if it cannot be read; the member at the path of the process is released then.
+  /// The member id of the damaged store. 0 if it cannot be read; the member at the path of the node is released then.
   public var member: UInt64 = 0
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()

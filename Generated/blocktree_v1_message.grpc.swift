@@ -1,4 +1,4 @@
-/// Messages to services that programs host. A program attaches to a process of the domain, and answers there.
+/// Messages to services that programs host. A program attaches to a node of the domain, and answers there.
 
 // DO NOT EDIT.
 // swift-format-ignore-file
@@ -150,16 +150,16 @@ extension Blocktree_V1_RelayService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Delivers messages to the programs that are attached to the answering process, and to the process's own services. A
-    /// > service has a scope, which is the directory of the process's credential, and a name. Each program also has an address
-    /// > of its own. Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
+    /// > Delivers messages to the programs that are attached to the answering node, and to the node's own services. A service
+    /// > has a scope, which is the directory of the node's credential, and a name. Each program also has an address of its
+    /// > own. Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
     /// > 
-    /// > The process's own services (filesystem, sector, discovery) accept their calls with one request and one answer as
+    /// > The node's own services (filesystem, sector, discovery) accept their calls with one request and one answer as
     /// > messages, too. The payload is the request, with the full name of its message, and the reply is the answer of the
     /// > call. Errors are those of the call.
     /// > 
     /// > A message is delivered at most once. Messages from one caller to one program over one connection are delivered in
-    /// > order. If a message was not delivered, or the process cannot know whether it was, the sender gets an error. A process
+    /// > order. If a message was not delivered, or the node cannot know whether it was, the sender gets an error. A node
     /// > stores no messages: when it stops, waiting messages are lost, and their calls fail.
     public protocol StreamingServiceProtocol: GRPCCore.RegistrableRPCService {
         /// Handle the "Call" method.
@@ -169,9 +169,9 @@ extension Blocktree_V1_RelayService {
         /// > Delivers a message to a program that hosts the service, and returns its reply. If several programs host the
         /// > service, the one with the fewest waiting messages gets it.
         /// > 
-        /// > If no such program is attached to the answering process, a member of a cluster forwards the message to a member
-        /// > that has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward
-        /// > messages nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
+        /// > If no such program is attached to the answering node, a member of a cluster forwards the message to a member that
+        /// > has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward messages
+        /// > nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
         /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
@@ -221,7 +221,7 @@ extension Blocktree_V1_RelayService {
         /// > Source IDL Documentation:
         /// >
         /// > Sends many messages over one stream, which is the fastest way. A client should put all waiting messages into one
-        /// > request. At most 256 messages and 4 MiB are in flight; the process reads further ones later. In addition, 4,096
+        /// > request. At most 256 messages and 4 MiB are in flight; the node reads further ones later. In addition, 4,096
         /// > messages without a reply can wait for the programs to receive them. Results are those of Call and Send, in the
         /// > order in which they are available. Messages to one program are delivered in order. They are never forwarded.
         /// > 
@@ -248,7 +248,7 @@ extension Blocktree_V1_RelayService {
         /// > Hosts services for as long as the stream lasts: the program gets messages, and sends replies. When the stream ends,
         /// > unanswered calls and unconfirmed messages get ACTOR_STOPPED immediately.
         /// > 
-        /// > The owner of the directory of the answering process, and the owner of the root directory, can host any service.
+        /// > The owner of the directory of the answering node, and the owner of the root directory, can host any service.
         /// > Another principal can host a service if its credential lies in that directory and has the service's name as a mark.
         /// > 
         /// > The first request registers the services, and is answered before any message comes. A program gets only as many
@@ -274,8 +274,8 @@ extension Blocktree_V1_RelayService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Reports which actors of the answering process have ended. Answers immediately if one has ended already; otherwise
-        /// > when the first one ends, or after `wait_ms`. Attached programs and open files are actors.
+        /// > Reports which actors of the answering node have ended. Answers immediately if one has ended already; otherwise when
+        /// > the first one ends, or after `wait_ms`. Attached programs and open files are actors.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
         /// > 
@@ -297,8 +297,8 @@ extension Blocktree_V1_RelayService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Lists the programs that host services in a directory now. Any process of the directory answers, after it has asked
-        /// > the other ones. To send a message to all hosts, send it to each `ServiceHost.actor`.
+        /// > Lists the programs that host services in a directory now. Any node of the directory answers, after it has asked the
+        /// > other ones. To send a message to all hosts, send it to each `ServiceHost.actor`.
         /// > 
         /// > Every principal may ask for one service by its name. The list of all services is for the callers that
         /// > `DiscoveryService.Find` answers about the directory.
@@ -324,8 +324,8 @@ extension Blocktree_V1_RelayService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Delivers a message in the name of its sender, to a program that is attached to the answering process. Only between
-        /// > members of one cluster. The message is not forwarded again, and never reaches the process's own services.
+        /// > Delivers a message in the name of its sender, to a program that is attached to the answering node. Only between
+        /// > members of one cluster. The message is not forwarded again, and never reaches the node's own services.
         /// > 
         /// > Errors: as for Call.
         /// > 
@@ -354,16 +354,16 @@ extension Blocktree_V1_RelayService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Delivers messages to the programs that are attached to the answering process, and to the process's own services. A
-    /// > service has a scope, which is the directory of the process's credential, and a name. Each program also has an address
-    /// > of its own. Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
+    /// > Delivers messages to the programs that are attached to the answering node, and to the node's own services. A service
+    /// > has a scope, which is the directory of the node's credential, and a name. Each program also has an address of its
+    /// > own. Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
     /// > 
-    /// > The process's own services (filesystem, sector, discovery) accept their calls with one request and one answer as
+    /// > The node's own services (filesystem, sector, discovery) accept their calls with one request and one answer as
     /// > messages, too. The payload is the request, with the full name of its message, and the reply is the answer of the
     /// > call. Errors are those of the call.
     /// > 
     /// > A message is delivered at most once. Messages from one caller to one program over one connection are delivered in
-    /// > order. If a message was not delivered, or the process cannot know whether it was, the sender gets an error. A process
+    /// > order. If a message was not delivered, or the node cannot know whether it was, the sender gets an error. A node
     /// > stores no messages: when it stops, waiting messages are lost, and their calls fail.
     public protocol ServiceProtocol: Blocktree_V1_RelayService.StreamingServiceProtocol {
         /// Handle the "Call" method.
@@ -373,9 +373,9 @@ extension Blocktree_V1_RelayService {
         /// > Delivers a message to a program that hosts the service, and returns its reply. If several programs host the
         /// > service, the one with the fewest waiting messages gets it.
         /// > 
-        /// > If no such program is attached to the answering process, a member of a cluster forwards the message to a member
-        /// > that has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward
-        /// > messages nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
+        /// > If no such program is attached to the answering node, a member of a cluster forwards the message to a member that
+        /// > has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward messages
+        /// > nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
         /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
@@ -425,7 +425,7 @@ extension Blocktree_V1_RelayService {
         /// > Source IDL Documentation:
         /// >
         /// > Sends many messages over one stream, which is the fastest way. A client should put all waiting messages into one
-        /// > request. At most 256 messages and 4 MiB are in flight; the process reads further ones later. In addition, 4,096
+        /// > request. At most 256 messages and 4 MiB are in flight; the node reads further ones later. In addition, 4,096
         /// > messages without a reply can wait for the programs to receive them. Results are those of Call and Send, in the
         /// > order in which they are available. Messages to one program are delivered in order. They are never forwarded.
         /// > 
@@ -452,7 +452,7 @@ extension Blocktree_V1_RelayService {
         /// > Hosts services for as long as the stream lasts: the program gets messages, and sends replies. When the stream ends,
         /// > unanswered calls and unconfirmed messages get ACTOR_STOPPED immediately.
         /// > 
-        /// > The owner of the directory of the answering process, and the owner of the root directory, can host any service.
+        /// > The owner of the directory of the answering node, and the owner of the root directory, can host any service.
         /// > Another principal can host a service if its credential lies in that directory and has the service's name as a mark.
         /// > 
         /// > The first request registers the services, and is answered before any message comes. A program gets only as many
@@ -478,8 +478,8 @@ extension Blocktree_V1_RelayService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Reports which actors of the answering process have ended. Answers immediately if one has ended already; otherwise
-        /// > when the first one ends, or after `wait_ms`. Attached programs and open files are actors.
+        /// > Reports which actors of the answering node have ended. Answers immediately if one has ended already; otherwise when
+        /// > the first one ends, or after `wait_ms`. Attached programs and open files are actors.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
         /// > 
@@ -501,8 +501,8 @@ extension Blocktree_V1_RelayService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Lists the programs that host services in a directory now. Any process of the directory answers, after it has asked
-        /// > the other ones. To send a message to all hosts, send it to each `ServiceHost.actor`.
+        /// > Lists the programs that host services in a directory now. Any node of the directory answers, after it has asked the
+        /// > other ones. To send a message to all hosts, send it to each `ServiceHost.actor`.
         /// > 
         /// > Every principal may ask for one service by its name. The list of all services is for the callers that
         /// > `DiscoveryService.Find` answers about the directory.
@@ -528,8 +528,8 @@ extension Blocktree_V1_RelayService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Delivers a message in the name of its sender, to a program that is attached to the answering process. Only between
-        /// > members of one cluster. The message is not forwarded again, and never reaches the process's own services.
+        /// > Delivers a message in the name of its sender, to a program that is attached to the answering node. Only between
+        /// > members of one cluster. The message is not forwarded again, and never reaches the node's own services.
         /// > 
         /// > Errors: as for Call.
         /// > 
@@ -556,16 +556,16 @@ extension Blocktree_V1_RelayService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Delivers messages to the programs that are attached to the answering process, and to the process's own services. A
-    /// > service has a scope, which is the directory of the process's credential, and a name. Each program also has an address
-    /// > of its own. Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
+    /// > Delivers messages to the programs that are attached to the answering node, and to the node's own services. A service
+    /// > has a scope, which is the directory of the node's credential, and a name. Each program also has an address of its
+    /// > own. Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
     /// > 
-    /// > The process's own services (filesystem, sector, discovery) accept their calls with one request and one answer as
+    /// > The node's own services (filesystem, sector, discovery) accept their calls with one request and one answer as
     /// > messages, too. The payload is the request, with the full name of its message, and the reply is the answer of the
     /// > call. Errors are those of the call.
     /// > 
     /// > A message is delivered at most once. Messages from one caller to one program over one connection are delivered in
-    /// > order. If a message was not delivered, or the process cannot know whether it was, the sender gets an error. A process
+    /// > order. If a message was not delivered, or the node cannot know whether it was, the sender gets an error. A node
     /// > stores no messages: when it stops, waiting messages are lost, and their calls fail.
     public protocol SimpleServiceProtocol: Blocktree_V1_RelayService.ServiceProtocol {
         /// Handle the "Call" method.
@@ -575,9 +575,9 @@ extension Blocktree_V1_RelayService {
         /// > Delivers a message to a program that hosts the service, and returns its reply. If several programs host the
         /// > service, the one with the fewest waiting messages gets it.
         /// > 
-        /// > If no such program is attached to the answering process, a member of a cluster forwards the message to a member
-        /// > that has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward
-        /// > messages nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
+        /// > If no such program is attached to the answering node, a member of a cluster forwards the message to a member that
+        /// > has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward messages
+        /// > nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
         /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
@@ -627,7 +627,7 @@ extension Blocktree_V1_RelayService {
         /// > Source IDL Documentation:
         /// >
         /// > Sends many messages over one stream, which is the fastest way. A client should put all waiting messages into one
-        /// > request. At most 256 messages and 4 MiB are in flight; the process reads further ones later. In addition, 4,096
+        /// > request. At most 256 messages and 4 MiB are in flight; the node reads further ones later. In addition, 4,096
         /// > messages without a reply can wait for the programs to receive them. Results are those of Call and Send, in the
         /// > order in which they are available. Messages to one program are delivered in order. They are never forwarded.
         /// > 
@@ -655,7 +655,7 @@ extension Blocktree_V1_RelayService {
         /// > Hosts services for as long as the stream lasts: the program gets messages, and sends replies. When the stream ends,
         /// > unanswered calls and unconfirmed messages get ACTOR_STOPPED immediately.
         /// > 
-        /// > The owner of the directory of the answering process, and the owner of the root directory, can host any service.
+        /// > The owner of the directory of the answering node, and the owner of the root directory, can host any service.
         /// > Another principal can host a service if its credential lies in that directory and has the service's name as a mark.
         /// > 
         /// > The first request registers the services, and is answered before any message comes. A program gets only as many
@@ -682,8 +682,8 @@ extension Blocktree_V1_RelayService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Reports which actors of the answering process have ended. Answers immediately if one has ended already; otherwise
-        /// > when the first one ends, or after `wait_ms`. Attached programs and open files are actors.
+        /// > Reports which actors of the answering node have ended. Answers immediately if one has ended already; otherwise when
+        /// > the first one ends, or after `wait_ms`. Attached programs and open files are actors.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
         /// > 
@@ -705,8 +705,8 @@ extension Blocktree_V1_RelayService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Lists the programs that host services in a directory now. Any process of the directory answers, after it has asked
-        /// > the other ones. To send a message to all hosts, send it to each `ServiceHost.actor`.
+        /// > Lists the programs that host services in a directory now. Any node of the directory answers, after it has asked the
+        /// > other ones. To send a message to all hosts, send it to each `ServiceHost.actor`.
         /// > 
         /// > Every principal may ask for one service by its name. The list of all services is for the callers that
         /// > `DiscoveryService.Find` answers about the directory.
@@ -732,8 +732,8 @@ extension Blocktree_V1_RelayService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Delivers a message in the name of its sender, to a program that is attached to the answering process. Only between
-        /// > members of one cluster. The message is not forwarded again, and never reaches the process's own services.
+        /// > Delivers a message in the name of its sender, to a program that is attached to the answering node. Only between
+        /// > members of one cluster. The message is not forwarded again, and never reaches the node's own services.
         /// > 
         /// > Errors: as for Call.
         /// > 
@@ -1010,16 +1010,16 @@ extension Blocktree_V1_RelayService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Delivers messages to the programs that are attached to the answering process, and to the process's own services. A
-    /// > service has a scope, which is the directory of the process's credential, and a name. Each program also has an address
-    /// > of its own. Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
+    /// > Delivers messages to the programs that are attached to the answering node, and to the node's own services. A service
+    /// > has a scope, which is the directory of the node's credential, and a name. Each program also has an address of its
+    /// > own. Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
     /// > 
-    /// > The process's own services (filesystem, sector, discovery) accept their calls with one request and one answer as
+    /// > The node's own services (filesystem, sector, discovery) accept their calls with one request and one answer as
     /// > messages, too. The payload is the request, with the full name of its message, and the reply is the answer of the
     /// > call. Errors are those of the call.
     /// > 
     /// > A message is delivered at most once. Messages from one caller to one program over one connection are delivered in
-    /// > order. If a message was not delivered, or the process cannot know whether it was, the sender gets an error. A process
+    /// > order. If a message was not delivered, or the node cannot know whether it was, the sender gets an error. A node
     /// > stores no messages: when it stops, waiting messages are lost, and their calls fail.
     public protocol ClientProtocol: Sendable {
         /// Call the "Call" method.
@@ -1029,9 +1029,9 @@ extension Blocktree_V1_RelayService {
         /// > Delivers a message to a program that hosts the service, and returns its reply. If several programs host the
         /// > service, the one with the fewest waiting messages gets it.
         /// > 
-        /// > If no such program is attached to the answering process, a member of a cluster forwards the message to a member
-        /// > that has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward
-        /// > messages nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
+        /// > If no such program is attached to the answering node, a member of a cluster forwards the message to a member that
+        /// > has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward messages
+        /// > nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
         /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
@@ -1091,7 +1091,7 @@ extension Blocktree_V1_RelayService {
         /// > Source IDL Documentation:
         /// >
         /// > Sends many messages over one stream, which is the fastest way. A client should put all waiting messages into one
-        /// > request. At most 256 messages and 4 MiB are in flight; the process reads further ones later. In addition, 4,096
+        /// > request. At most 256 messages and 4 MiB are in flight; the node reads further ones later. In addition, 4,096
         /// > messages without a reply can wait for the programs to receive them. Results are those of Call and Send, in the
         /// > order in which they are available. Messages to one program are delivered in order. They are never forwarded.
         /// > 
@@ -1123,7 +1123,7 @@ extension Blocktree_V1_RelayService {
         /// > Hosts services for as long as the stream lasts: the program gets messages, and sends replies. When the stream ends,
         /// > unanswered calls and unconfirmed messages get ACTOR_STOPPED immediately.
         /// > 
-        /// > The owner of the directory of the answering process, and the owner of the root directory, can host any service.
+        /// > The owner of the directory of the answering node, and the owner of the root directory, can host any service.
         /// > Another principal can host a service if its credential lies in that directory and has the service's name as a mark.
         /// > 
         /// > The first request registers the services, and is answered before any message comes. A program gets only as many
@@ -1154,8 +1154,8 @@ extension Blocktree_V1_RelayService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Reports which actors of the answering process have ended. Answers immediately if one has ended already; otherwise
-        /// > when the first one ends, or after `wait_ms`. Attached programs and open files are actors.
+        /// > Reports which actors of the answering node have ended. Answers immediately if one has ended already; otherwise when
+        /// > the first one ends, or after `wait_ms`. Attached programs and open files are actors.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
         /// > 
@@ -1182,8 +1182,8 @@ extension Blocktree_V1_RelayService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Lists the programs that host services in a directory now. Any process of the directory answers, after it has asked
-        /// > the other ones. To send a message to all hosts, send it to each `ServiceHost.actor`.
+        /// > Lists the programs that host services in a directory now. Any node of the directory answers, after it has asked the
+        /// > other ones. To send a message to all hosts, send it to each `ServiceHost.actor`.
         /// > 
         /// > Every principal may ask for one service by its name. The list of all services is for the callers that
         /// > `DiscoveryService.Find` answers about the directory.
@@ -1214,8 +1214,8 @@ extension Blocktree_V1_RelayService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Delivers a message in the name of its sender, to a program that is attached to the answering process. Only between
-        /// > members of one cluster. The message is not forwarded again, and never reaches the process's own services.
+        /// > Delivers a message in the name of its sender, to a program that is attached to the answering node. Only between
+        /// > members of one cluster. The message is not forwarded again, and never reaches the node's own services.
         /// > 
         /// > Errors: as for Call.
         /// > 
@@ -1247,16 +1247,16 @@ extension Blocktree_V1_RelayService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Delivers messages to the programs that are attached to the answering process, and to the process's own services. A
-    /// > service has a scope, which is the directory of the process's credential, and a name. Each program also has an address
-    /// > of its own. Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
+    /// > Delivers messages to the programs that are attached to the answering node, and to the node's own services. A service
+    /// > has a scope, which is the directory of the node's credential, and a name. Each program also has an address of its
+    /// > own. Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
     /// > 
-    /// > The process's own services (filesystem, sector, discovery) accept their calls with one request and one answer as
+    /// > The node's own services (filesystem, sector, discovery) accept their calls with one request and one answer as
     /// > messages, too. The payload is the request, with the full name of its message, and the reply is the answer of the
     /// > call. Errors are those of the call.
     /// > 
     /// > A message is delivered at most once. Messages from one caller to one program over one connection are delivered in
-    /// > order. If a message was not delivered, or the process cannot know whether it was, the sender gets an error. A process
+    /// > order. If a message was not delivered, or the node cannot know whether it was, the sender gets an error. A node
     /// > stores no messages: when it stops, waiting messages are lost, and their calls fail.
     public struct Client<Transport>: ClientProtocol where Transport: GRPCCore.ClientTransport {
         private let client: GRPCCore.GRPCClient<Transport>
@@ -1276,9 +1276,9 @@ extension Blocktree_V1_RelayService {
         /// > Delivers a message to a program that hosts the service, and returns its reply. If several programs host the
         /// > service, the one with the fewest waiting messages gets it.
         /// > 
-        /// > If no such program is attached to the answering process, a member of a cluster forwards the message to a member
-        /// > that has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward
-        /// > messages nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
+        /// > If no such program is attached to the answering node, a member of a cluster forwards the message to a member that
+        /// > has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward messages
+        /// > nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
         /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
@@ -1360,7 +1360,7 @@ extension Blocktree_V1_RelayService {
         /// > Source IDL Documentation:
         /// >
         /// > Sends many messages over one stream, which is the fastest way. A client should put all waiting messages into one
-        /// > request. At most 256 messages and 4 MiB are in flight; the process reads further ones later. In addition, 4,096
+        /// > request. At most 256 messages and 4 MiB are in flight; the node reads further ones later. In addition, 4,096
         /// > messages without a reply can wait for the programs to receive them. Results are those of Call and Send, in the
         /// > order in which they are available. Messages to one program are delivered in order. They are never forwarded.
         /// > 
@@ -1401,7 +1401,7 @@ extension Blocktree_V1_RelayService {
         /// > Hosts services for as long as the stream lasts: the program gets messages, and sends replies. When the stream ends,
         /// > unanswered calls and unconfirmed messages get ACTOR_STOPPED immediately.
         /// > 
-        /// > The owner of the directory of the answering process, and the owner of the root directory, can host any service.
+        /// > The owner of the directory of the answering node, and the owner of the root directory, can host any service.
         /// > Another principal can host a service if its credential lies in that directory and has the service's name as a mark.
         /// > 
         /// > The first request registers the services, and is answered before any message comes. A program gets only as many
@@ -1441,8 +1441,8 @@ extension Blocktree_V1_RelayService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Reports which actors of the answering process have ended. Answers immediately if one has ended already; otherwise
-        /// > when the first one ends, or after `wait_ms`. Attached programs and open files are actors.
+        /// > Reports which actors of the answering node have ended. Answers immediately if one has ended already; otherwise when
+        /// > the first one ends, or after `wait_ms`. Attached programs and open files are actors.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
         /// > 
@@ -1480,8 +1480,8 @@ extension Blocktree_V1_RelayService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Lists the programs that host services in a directory now. Any process of the directory answers, after it has asked
-        /// > the other ones. To send a message to all hosts, send it to each `ServiceHost.actor`.
+        /// > Lists the programs that host services in a directory now. Any node of the directory answers, after it has asked the
+        /// > other ones. To send a message to all hosts, send it to each `ServiceHost.actor`.
         /// > 
         /// > Every principal may ask for one service by its name. The list of all services is for the callers that
         /// > `DiscoveryService.Find` answers about the directory.
@@ -1523,8 +1523,8 @@ extension Blocktree_V1_RelayService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Delivers a message in the name of its sender, to a program that is attached to the answering process. Only between
-        /// > members of one cluster. The message is not forwarded again, and never reaches the process's own services.
+        /// > Delivers a message in the name of its sender, to a program that is attached to the answering node. Only between
+        /// > members of one cluster. The message is not forwarded again, and never reaches the node's own services.
         /// > 
         /// > Errors: as for Call.
         /// > 
@@ -1570,9 +1570,9 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > Delivers a message to a program that hosts the service, and returns its reply. If several programs host the
     /// > service, the one with the fewest waiting messages gets it.
     /// > 
-    /// > If no such program is attached to the answering process, a member of a cluster forwards the message to a member
-    /// > that has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward
-    /// > messages nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
+    /// > If no such program is attached to the answering node, a member of a cluster forwards the message to a member that
+    /// > has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward messages
+    /// > nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
     /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
@@ -1644,7 +1644,7 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Sends many messages over one stream, which is the fastest way. A client should put all waiting messages into one
-    /// > request. At most 256 messages and 4 MiB are in flight; the process reads further ones later. In addition, 4,096
+    /// > request. At most 256 messages and 4 MiB are in flight; the node reads further ones later. In addition, 4,096
     /// > messages without a reply can wait for the programs to receive them. Results are those of Call and Send, in the
     /// > order in which they are available. Messages to one program are delivered in order. They are never forwarded.
     /// > 
@@ -1680,7 +1680,7 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > Hosts services for as long as the stream lasts: the program gets messages, and sends replies. When the stream ends,
     /// > unanswered calls and unconfirmed messages get ACTOR_STOPPED immediately.
     /// > 
-    /// > The owner of the directory of the answering process, and the owner of the root directory, can host any service.
+    /// > The owner of the directory of the answering node, and the owner of the root directory, can host any service.
     /// > Another principal can host a service if its credential lies in that directory and has the service's name as a mark.
     /// > 
     /// > The first request registers the services, and is answered before any message comes. A program gets only as many
@@ -1715,8 +1715,8 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Reports which actors of the answering process have ended. Answers immediately if one has ended already; otherwise
-    /// > when the first one ends, or after `wait_ms`. Attached programs and open files are actors.
+    /// > Reports which actors of the answering node have ended. Answers immediately if one has ended already; otherwise when
+    /// > the first one ends, or after `wait_ms`. Attached programs and open files are actors.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
     /// > 
@@ -1749,8 +1749,8 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Lists the programs that host services in a directory now. Any process of the directory answers, after it has asked
-    /// > the other ones. To send a message to all hosts, send it to each `ServiceHost.actor`.
+    /// > Lists the programs that host services in a directory now. Any node of the directory answers, after it has asked the
+    /// > other ones. To send a message to all hosts, send it to each `ServiceHost.actor`.
     /// > 
     /// > Every principal may ask for one service by its name. The list of all services is for the callers that
     /// > `DiscoveryService.Find` answers about the directory.
@@ -1787,8 +1787,8 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Delivers a message in the name of its sender, to a program that is attached to the answering process. Only between
-    /// > members of one cluster. The message is not forwarded again, and never reaches the process's own services.
+    /// > Delivers a message in the name of its sender, to a program that is attached to the answering node. Only between
+    /// > members of one cluster. The message is not forwarded again, and never reaches the node's own services.
     /// > 
     /// > Errors: as for Call.
     /// > 
@@ -1828,9 +1828,9 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > Delivers a message to a program that hosts the service, and returns its reply. If several programs host the
     /// > service, the one with the fewest waiting messages gets it.
     /// > 
-    /// > If no such program is attached to the answering process, a member of a cluster forwards the message to a member
-    /// > that has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward
-    /// > messages nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
+    /// > If no such program is attached to the answering node, a member of a cluster forwards the message to a member that
+    /// > has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward messages
+    /// > nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
     /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
@@ -1910,7 +1910,7 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Sends many messages over one stream, which is the fastest way. A client should put all waiting messages into one
-    /// > request. At most 256 messages and 4 MiB are in flight; the process reads further ones later. In addition, 4,096
+    /// > request. At most 256 messages and 4 MiB are in flight; the node reads further ones later. In addition, 4,096
     /// > messages without a reply can wait for the programs to receive them. Results are those of Call and Send, in the
     /// > order in which they are available. Messages to one program are delivered in order. They are never forwarded.
     /// > 
@@ -1951,7 +1951,7 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > Hosts services for as long as the stream lasts: the program gets messages, and sends replies. When the stream ends,
     /// > unanswered calls and unconfirmed messages get ACTOR_STOPPED immediately.
     /// > 
-    /// > The owner of the directory of the answering process, and the owner of the root directory, can host any service.
+    /// > The owner of the directory of the answering node, and the owner of the root directory, can host any service.
     /// > Another principal can host a service if its credential lies in that directory and has the service's name as a mark.
     /// > 
     /// > The first request registers the services, and is answered before any message comes. A program gets only as many
@@ -1991,8 +1991,8 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Reports which actors of the answering process have ended. Answers immediately if one has ended already; otherwise
-    /// > when the first one ends, or after `wait_ms`. Attached programs and open files are actors.
+    /// > Reports which actors of the answering node have ended. Answers immediately if one has ended already; otherwise when
+    /// > the first one ends, or after `wait_ms`. Attached programs and open files are actors.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
     /// > 
@@ -2029,8 +2029,8 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Lists the programs that host services in a directory now. Any process of the directory answers, after it has asked
-    /// > the other ones. To send a message to all hosts, send it to each `ServiceHost.actor`.
+    /// > Lists the programs that host services in a directory now. Any node of the directory answers, after it has asked the
+    /// > other ones. To send a message to all hosts, send it to each `ServiceHost.actor`.
     /// > 
     /// > Every principal may ask for one service by its name. The list of all services is for the callers that
     /// > `DiscoveryService.Find` answers about the directory.
@@ -2071,8 +2071,8 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Delivers a message in the name of its sender, to a program that is attached to the answering process. Only between
-    /// > members of one cluster. The message is not forwarded again, and never reaches the process's own services.
+    /// > Delivers a message in the name of its sender, to a program that is attached to the answering node. Only between
+    /// > members of one cluster. The message is not forwarded again, and never reaches the node's own services.
     /// > 
     /// > Errors: as for Call.
     /// > 

@@ -8,7 +8,7 @@
 // For information on using the generated types, please see the documentation:
 //   https://github.com/apple/swift-protobuf/
 
-/// Messages to services that programs host. A program attaches to a process of the domain, and answers there.
+/// Messages to services that programs host. A program attaches to a node of the domain, and answers there.
 
 #if canImport(FoundationEssentials)
 public import FoundationEssentials
@@ -89,7 +89,7 @@ public nonisolated struct Blocktree_V1_Payload: Sendable {
   public init() {}
 }
 
-/// More about the sender, as stated by the sender. The process passes it on without verifying it.
+/// More about the sender, as stated by the sender. The node passes it on without verifying it.
 public nonisolated struct Blocktree_V1_Origin: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -114,11 +114,11 @@ public nonisolated struct Blocktree_V1_CallRequest: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The directory of the service. If it is not the directory of the answering process, the error is NO_SUCH_SERVICE.
+  /// The directory of the service. If it is not the directory of the answering node, the error is NO_SUCH_SERVICE.
   public var scope: String = String()
 
   /// The name of the service: 1 to 64 characters from "a" to "z", "0" to "9", "-", "." and "_", beginning with a letter.
-  /// Programs cannot use the names of the services that every process has: sector, filesystem, discovery and relay.
+  /// Programs cannot use the names of the services that every node has: sector, filesystem, discovery and relay.
   public var service: String = String()
 
   /// The question.
@@ -202,8 +202,8 @@ public nonisolated struct Blocktree_V1_SendRequest: Sendable {
   /// Clears the value of `payload`. Subsequent reads from it will return its default value.
   public mutating func clearPayload() {self._payload = nil}
 
-  /// How long the message is useful, in milliseconds, at most 600,000; 0 for no limit. If it waits longer at the
-  /// process, it is dropped, and the sender gets MESSAGE_EXPIRED.
+  /// How long the message is useful, in milliseconds, at most 600,000; 0 for no limit. If it waits longer at the node,
+  /// it is dropped, and the sender gets MESSAGE_EXPIRED.
   public var timeoutMs: UInt32 = 0
 
   /// As in CallRequest.
@@ -273,7 +273,7 @@ public nonisolated struct Blocktree_V1_ServiceAddress: Sendable {
   /// As in CallRequest.
   public var scope: String = String()
 
-  /// As in CallRequest. The process's own services cannot be called over a session.
+  /// As in CallRequest. The node's own services cannot be called over a session.
   public var service: String = String()
 
   /// As in CallRequest.
@@ -394,7 +394,7 @@ public nonisolated struct Blocktree_V1_MessageResult: Sendable {
   public init() {}
 }
 
-/// From an attached program to the process.
+/// From an attached program to the node.
 public nonisolated struct Blocktree_V1_AttachRequest: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -514,7 +514,7 @@ public nonisolated struct Blocktree_V1_Reply: Sendable {
     set {reply = .payload(newValue)}
   }
 
-  /// Why the program refuses to answer, for people, at most 1,024 bytes. The caller gets MESSAGE_REFUSED.
+  /// Why the program refuses to answer, for users, at most 1,024 bytes. The caller gets MESSAGE_REFUSED.
   public var refusal: String {
     get {
       if case .refusal(let v)? = reply {return v}
@@ -529,7 +529,7 @@ public nonisolated struct Blocktree_V1_Reply: Sendable {
   public nonisolated enum OneOf_Reply: Equatable, Sendable {
     /// The reply for the caller.
     case payload(Blocktree_V1_Payload)
-    /// Why the program refuses to answer, for people, at most 1,024 bytes. The caller gets MESSAGE_REFUSED.
+    /// Why the program refuses to answer, for users, at most 1,024 bytes. The caller gets MESSAGE_REFUSED.
     case refusal(String)
 
   }
@@ -537,7 +537,7 @@ public nonisolated struct Blocktree_V1_Reply: Sendable {
   public init() {}
 }
 
-/// From the process to an attached program.
+/// From the node to an attached program.
 public nonisolated struct Blocktree_V1_AttachResponse: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -612,11 +612,11 @@ public nonisolated struct Blocktree_V1_Registered: Sendable {
   /// The directory of the services, by which callers address them.
   public var scope: String = String()
 
-  /// The address of this program: the path of the process, and numbers that are never used again. Valid as long as the
+  /// The address of this program: the path of the node, and numbers that are never used again. Valid as long as the
   /// stream lasts.
   public var actor: String = String()
 
-  /// Whether the process passes confirmations on to the senders. Processes of earlier releases ignore them.
+  /// Whether the node passes confirmations on to the senders. Nodes of earlier releases ignore them.
   public var takesConfirmations: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -713,7 +713,7 @@ public nonisolated struct Blocktree_V1_ListHostsRequest: Sendable {
   /// The name of a service. Empty for all services.
   public var service: String = String()
 
-  /// Whether to list only the programs at the answering process, which then asks no other process.
+  /// Whether to list only the programs at the answering node, which then asks no other node.
   public var isLocal: Bool = false
 
   /// Whether to fill `exposed_servers`. Needs the same permission as the list of all services.
@@ -730,15 +730,15 @@ public nonisolated struct Blocktree_V1_ListHostsResponse: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// One entry for each service of each program, sorted by service, process and actor. At most 1 MiB.
+  /// One entry for each service of each program, sorted by service, node and actor. At most 1 MiB.
   public var hosts: [Blocktree_V1_ServiceHost] = []
 
-  /// The paths of the directory's processes whose programs may be missing: they did not answer within two seconds, do
-  /// not know this call, or their programs exceed the size of the list. Sorted; at most 256.
+  /// The paths of the directory's nodes whose programs may be missing: they did not answer within two seconds, do not
+  /// know this call, or their programs exceed the size of the list. Sorted; at most 256.
   public var unlistedProcesses: [String] = []
 
-  /// One entry for each exposing program at each process, even if its server takes no calls. Sorted by service, process
-  /// and principal; part of the 1 MiB. Processes that do not know this field neither fill it nor pass it on.
+  /// One entry for each exposing program at each node, even if its server takes no calls. Sorted by service, node and
+  /// principal; part of the 1 MiB. Nodes that do not know this field neither fill it nor pass it on.
   public var exposedServers: [Blocktree_V1_ExposedServer] = []
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -758,11 +758,11 @@ public nonisolated struct Blocktree_V1_ServiceHost: Sendable {
   /// How the service is called.
   public var kind: Blocktree_V1_ServiceKind = .unspecified
 
-  /// The path of the process that the program is attached to.
+  /// The path of the node that the program is attached to.
   public var process: String = String()
 
-  /// The address of the program, as in `Registered.actor`. Empty for exposed gRPC servers, which have one entry for
-  /// each service and process, while a server takes calls there.
+  /// The address of the program, as in `Registered.actor`. Empty for exposed gRPC servers, which have one entry for each
+  /// service and node, while a server takes calls there.
   public var actor: String = String()
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -770,7 +770,7 @@ public nonisolated struct Blocktree_V1_ServiceHost: Sendable {
   public init() {}
 }
 
-/// A gRPC server that a program exposes at a process.
+/// A gRPC server that a program exposes at a node.
 public nonisolated struct Blocktree_V1_ExposedServer: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -779,7 +779,7 @@ public nonisolated struct Blocktree_V1_ExposedServer: Sendable {
   /// The name of the service.
   public var service: String = String()
 
-  /// The path of the process that the program is attached to.
+  /// The path of the node that the program is attached to.
   public var process: String = String()
 
   /// The path in the program's certificate.

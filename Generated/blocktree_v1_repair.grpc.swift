@@ -66,7 +66,7 @@ extension Blocktree_V1_RepairService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Each member of a sector cluster serves this to the other members. Callers must be processes that the cluster admits;
+    /// > Each member of a sector cluster serves this to the other members. Callers must be nodes that the cluster admits;
     /// > others get PERMISSION_DENIED.
     public protocol StreamingServiceProtocol: GRPCCore.RegistrableRPCService {
         /// Handle the "FetchBlocks" method.
@@ -102,7 +102,7 @@ extension Blocktree_V1_RepairService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Each member of a sector cluster serves this to the other members. Callers must be processes that the cluster admits;
+    /// > Each member of a sector cluster serves this to the other members. Callers must be nodes that the cluster admits;
     /// > others get PERMISSION_DENIED.
     public protocol ServiceProtocol: Blocktree_V1_RepairService.StreamingServiceProtocol {
         /// Handle the "FetchBlocks" method.
@@ -136,7 +136,7 @@ extension Blocktree_V1_RepairService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Each member of a sector cluster serves this to the other members. Callers must be processes that the cluster admits;
+    /// > Each member of a sector cluster serves this to the other members. Callers must be nodes that the cluster admits;
     /// > others get PERMISSION_DENIED.
     public protocol SimpleServiceProtocol: Blocktree_V1_RepairService.ServiceProtocol {
         /// Handle the "FetchBlocks" method.
@@ -224,7 +224,7 @@ extension Blocktree_V1_RepairService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Each member of a sector cluster serves this to the other members. Callers must be processes that the cluster admits;
+    /// > Each member of a sector cluster serves this to the other members. Callers must be nodes that the cluster admits;
     /// > others get PERMISSION_DENIED.
     public protocol ClientProtocol: Sendable {
         /// Call the "FetchBlocks" method.
@@ -263,7 +263,7 @@ extension Blocktree_V1_RepairService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Each member of a sector cluster serves this to the other members. Callers must be processes that the cluster admits;
+    /// > Each member of a sector cluster serves this to the other members. Callers must be nodes that the cluster admits;
     /// > others get PERMISSION_DENIED.
     public struct Client<Transport>: ClientProtocol where Transport: GRPCCore.ClientTransport {
         private let client: GRPCCore.GRPCClient<Transport>

@@ -337,7 +337,7 @@ extension Blocktree_V1_SectorService {
     /// > on a majority of the cluster when it is answered.
     /// > 
     /// > Callers are principals of the domain. Anonymous callers get PERMISSION_DENIED. Some calls are only for filesystem
-    /// > services: processes with the service "filesystem" whose directory lies at or above the data.
+    /// > services: nodes with the service "filesystem" whose directory lies at or above the data.
     /// > 
     /// > Every call can fail with INVALID_REQUEST, TOO_LARGE, PERMISSION_DENIED, WRONG_GENERATION, NOT_SERVING, BUSY and
     /// > DATA_LOSS. Changes can also fail with NOT_LEADER, NO_SPACE and GENERATION_FROZEN. Other errors are listed with the
@@ -480,8 +480,8 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
-        /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
-        /// > when earlier ones are answered.
+        /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the node reads further ones when
+        /// > earlier ones are answered.
         /// > 
         /// > Commits in one message are performed in their order. If a commit depends on a version that an earlier one of the
         /// > same message should have created, and that one failed, it is refused with CONFLICT. Different messages have no
@@ -530,10 +530,10 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Allocates a generation, which is the number of a new sector cluster. Only the root cluster does that, and only for
-        /// > processes with the service "sector". A number is never allocated twice. A retry with the same claim returns the
-        /// > same number, even from another leader. Durable when it is answered.
+        /// > nodes with the service "sector". A number is never allocated twice. A retry with the same claim returns the same
+        /// > number, even from another leader. Durable when it is answered.
         /// > 
-        /// > Errors: WRONG_GENERATION at other clusters; LIMIT_REACHED for more than 64 generations of one process.
+        /// > Errors: WRONG_GENERATION at other clusters; LIMIT_REACHED for more than 64 generations of one node.
         /// > 
         /// > For nodes only; changes state.
         ///
@@ -555,7 +555,7 @@ extension Blocktree_V1_SectorService {
         /// >
         /// > Stops or allows changes to the stored data, while it is moved to the parent cluster. Only for filesystem services
         /// > above the directory that the cluster serves. Durable when it is answered, and in force for every commit that is
-        /// > answered later. Only the process that froze the cluster last can retire it. A retired cluster stays retired.
+        /// > answered later. Only the node that froze the cluster last can retire it. A retired cluster stays retired.
         /// > 
         /// > Errors: INVALID_REQUEST if the present state does not allow the change; BUSY for RETIRED while clients hold locks.
         /// > 
@@ -690,8 +690,8 @@ extension Blocktree_V1_SectorService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for processes with the
-        /// > service "sector". Retries are safe.
+        /// > Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for nodes with the service
+        /// > "sector". Retries are safe.
         /// > 
         /// > Errors: NOT_LEADER; SHARING_REFUSED.
         /// > 
@@ -808,7 +808,7 @@ extension Blocktree_V1_SectorService {
     /// > on a majority of the cluster when it is answered.
     /// > 
     /// > Callers are principals of the domain. Anonymous callers get PERMISSION_DENIED. Some calls are only for filesystem
-    /// > services: processes with the service "filesystem" whose directory lies at or above the data.
+    /// > services: nodes with the service "filesystem" whose directory lies at or above the data.
     /// > 
     /// > Every call can fail with INVALID_REQUEST, TOO_LARGE, PERMISSION_DENIED, WRONG_GENERATION, NOT_SERVING, BUSY and
     /// > DATA_LOSS. Changes can also fail with NOT_LEADER, NO_SPACE and GENERATION_FROZEN. Other errors are listed with the
@@ -951,8 +951,8 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
-        /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
-        /// > when earlier ones are answered.
+        /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the node reads further ones when
+        /// > earlier ones are answered.
         /// > 
         /// > Commits in one message are performed in their order. If a commit depends on a version that an earlier one of the
         /// > same message should have created, and that one failed, it is refused with CONFLICT. Different messages have no
@@ -1001,10 +1001,10 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Allocates a generation, which is the number of a new sector cluster. Only the root cluster does that, and only for
-        /// > processes with the service "sector". A number is never allocated twice. A retry with the same claim returns the
-        /// > same number, even from another leader. Durable when it is answered.
+        /// > nodes with the service "sector". A number is never allocated twice. A retry with the same claim returns the same
+        /// > number, even from another leader. Durable when it is answered.
         /// > 
-        /// > Errors: WRONG_GENERATION at other clusters; LIMIT_REACHED for more than 64 generations of one process.
+        /// > Errors: WRONG_GENERATION at other clusters; LIMIT_REACHED for more than 64 generations of one node.
         /// > 
         /// > For nodes only; changes state.
         ///
@@ -1026,7 +1026,7 @@ extension Blocktree_V1_SectorService {
         /// >
         /// > Stops or allows changes to the stored data, while it is moved to the parent cluster. Only for filesystem services
         /// > above the directory that the cluster serves. Durable when it is answered, and in force for every commit that is
-        /// > answered later. Only the process that froze the cluster last can retire it. A retired cluster stays retired.
+        /// > answered later. Only the node that froze the cluster last can retire it. A retired cluster stays retired.
         /// > 
         /// > Errors: INVALID_REQUEST if the present state does not allow the change; BUSY for RETIRED while clients hold locks.
         /// > 
@@ -1161,8 +1161,8 @@ extension Blocktree_V1_SectorService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for processes with the
-        /// > service "sector". Retries are safe.
+        /// > Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for nodes with the service
+        /// > "sector". Retries are safe.
         /// > 
         /// > Errors: NOT_LEADER; SHARING_REFUSED.
         /// > 
@@ -1277,7 +1277,7 @@ extension Blocktree_V1_SectorService {
     /// > on a majority of the cluster when it is answered.
     /// > 
     /// > Callers are principals of the domain. Anonymous callers get PERMISSION_DENIED. Some calls are only for filesystem
-    /// > services: processes with the service "filesystem" whose directory lies at or above the data.
+    /// > services: nodes with the service "filesystem" whose directory lies at or above the data.
     /// > 
     /// > Every call can fail with INVALID_REQUEST, TOO_LARGE, PERMISSION_DENIED, WRONG_GENERATION, NOT_SERVING, BUSY and
     /// > DATA_LOSS. Changes can also fail with NOT_LEADER, NO_SPACE and GENERATION_FROZEN. Other errors are listed with the
@@ -1421,8 +1421,8 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
-        /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
-        /// > when earlier ones are answered.
+        /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the node reads further ones when
+        /// > earlier ones are answered.
         /// > 
         /// > Commits in one message are performed in their order. If a commit depends on a version that an earlier one of the
         /// > same message should have created, and that one failed, it is refused with CONFLICT. Different messages have no
@@ -1472,10 +1472,10 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Allocates a generation, which is the number of a new sector cluster. Only the root cluster does that, and only for
-        /// > processes with the service "sector". A number is never allocated twice. A retry with the same claim returns the
-        /// > same number, even from another leader. Durable when it is answered.
+        /// > nodes with the service "sector". A number is never allocated twice. A retry with the same claim returns the same
+        /// > number, even from another leader. Durable when it is answered.
         /// > 
-        /// > Errors: WRONG_GENERATION at other clusters; LIMIT_REACHED for more than 64 generations of one process.
+        /// > Errors: WRONG_GENERATION at other clusters; LIMIT_REACHED for more than 64 generations of one node.
         /// > 
         /// > For nodes only; changes state.
         ///
@@ -1497,7 +1497,7 @@ extension Blocktree_V1_SectorService {
         /// >
         /// > Stops or allows changes to the stored data, while it is moved to the parent cluster. Only for filesystem services
         /// > above the directory that the cluster serves. Durable when it is answered, and in force for every commit that is
-        /// > answered later. Only the process that froze the cluster last can retire it. A retired cluster stays retired.
+        /// > answered later. Only the node that froze the cluster last can retire it. A retired cluster stays retired.
         /// > 
         /// > Errors: INVALID_REQUEST if the present state does not allow the change; BUSY for RETIRED while clients hold locks.
         /// > 
@@ -1632,8 +1632,8 @@ extension Blocktree_V1_SectorService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for processes with the
-        /// > service "sector". Retries are safe.
+        /// > Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for nodes with the service
+        /// > "sector". Retries are safe.
         /// > 
         /// > Errors: NOT_LEADER; SHARING_REFUSED.
         /// > 
@@ -2464,7 +2464,7 @@ extension Blocktree_V1_SectorService {
     /// > on a majority of the cluster when it is answered.
     /// > 
     /// > Callers are principals of the domain. Anonymous callers get PERMISSION_DENIED. Some calls are only for filesystem
-    /// > services: processes with the service "filesystem" whose directory lies at or above the data.
+    /// > services: nodes with the service "filesystem" whose directory lies at or above the data.
     /// > 
     /// > Every call can fail with INVALID_REQUEST, TOO_LARGE, PERMISSION_DENIED, WRONG_GENERATION, NOT_SERVING, BUSY and
     /// > DATA_LOSS. Changes can also fail with NOT_LEADER, NO_SPACE and GENERATION_FROZEN. Other errors are listed with the
@@ -2637,8 +2637,8 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
-        /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
-        /// > when earlier ones are answered.
+        /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the node reads further ones when
+        /// > earlier ones are answered.
         /// > 
         /// > Commits in one message are performed in their order. If a commit depends on a version that an earlier one of the
         /// > same message should have created, and that one failed, it is refused with CONFLICT. Different messages have no
@@ -2697,10 +2697,10 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Allocates a generation, which is the number of a new sector cluster. Only the root cluster does that, and only for
-        /// > processes with the service "sector". A number is never allocated twice. A retry with the same claim returns the
-        /// > same number, even from another leader. Durable when it is answered.
+        /// > nodes with the service "sector". A number is never allocated twice. A retry with the same claim returns the same
+        /// > number, even from another leader. Durable when it is answered.
         /// > 
-        /// > Errors: WRONG_GENERATION at other clusters; LIMIT_REACHED for more than 64 generations of one process.
+        /// > Errors: WRONG_GENERATION at other clusters; LIMIT_REACHED for more than 64 generations of one node.
         /// > 
         /// > For nodes only; changes state.
         ///
@@ -2727,7 +2727,7 @@ extension Blocktree_V1_SectorService {
         /// >
         /// > Stops or allows changes to the stored data, while it is moved to the parent cluster. Only for filesystem services
         /// > above the directory that the cluster serves. Durable when it is answered, and in force for every commit that is
-        /// > answered later. Only the process that froze the cluster last can retire it. A retired cluster stays retired.
+        /// > answered later. Only the node that froze the cluster last can retire it. A retired cluster stays retired.
         /// > 
         /// > Errors: INVALID_REQUEST if the present state does not allow the change; BUSY for RETIRED while clients hold locks.
         /// > 
@@ -2892,8 +2892,8 @@ extension Blocktree_V1_SectorService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for processes with the
-        /// > service "sector". Retries are safe.
+        /// > Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for nodes with the service
+        /// > "sector". Retries are safe.
         /// > 
         /// > Errors: NOT_LEADER; SHARING_REFUSED.
         /// > 
@@ -3033,7 +3033,7 @@ extension Blocktree_V1_SectorService {
     /// > on a majority of the cluster when it is answered.
     /// > 
     /// > Callers are principals of the domain. Anonymous callers get PERMISSION_DENIED. Some calls are only for filesystem
-    /// > services: processes with the service "filesystem" whose directory lies at or above the data.
+    /// > services: nodes with the service "filesystem" whose directory lies at or above the data.
     /// > 
     /// > Every call can fail with INVALID_REQUEST, TOO_LARGE, PERMISSION_DENIED, WRONG_GENERATION, NOT_SERVING, BUSY and
     /// > DATA_LOSS. Changes can also fail with NOT_LEADER, NO_SPACE and GENERATION_FROZEN. Other errors are listed with the
@@ -3280,8 +3280,8 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
-        /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
-        /// > when earlier ones are answered.
+        /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the node reads further ones when
+        /// > earlier ones are answered.
         /// > 
         /// > Commits in one message are performed in their order. If a commit depends on a version that an earlier one of the
         /// > same message should have created, and that one failed, it is refused with CONFLICT. Different messages have no
@@ -3360,10 +3360,10 @@ extension Blocktree_V1_SectorService {
         /// > Source IDL Documentation:
         /// >
         /// > Allocates a generation, which is the number of a new sector cluster. Only the root cluster does that, and only for
-        /// > processes with the service "sector". A number is never allocated twice. A retry with the same claim returns the
-        /// > same number, even from another leader. Durable when it is answered.
+        /// > nodes with the service "sector". A number is never allocated twice. A retry with the same claim returns the same
+        /// > number, even from another leader. Durable when it is answered.
         /// > 
-        /// > Errors: WRONG_GENERATION at other clusters; LIMIT_REACHED for more than 64 generations of one process.
+        /// > Errors: WRONG_GENERATION at other clusters; LIMIT_REACHED for more than 64 generations of one node.
         /// > 
         /// > For nodes only; changes state.
         ///
@@ -3401,7 +3401,7 @@ extension Blocktree_V1_SectorService {
         /// >
         /// > Stops or allows changes to the stored data, while it is moved to the parent cluster. Only for filesystem services
         /// > above the directory that the cluster serves. Durable when it is answered, and in force for every commit that is
-        /// > answered later. Only the process that froze the cluster last can retire it. A retired cluster stays retired.
+        /// > answered later. Only the node that froze the cluster last can retire it. A retired cluster stays retired.
         /// > 
         /// > Errors: INVALID_REQUEST if the present state does not allow the change; BUSY for RETIRED while clients hold locks.
         /// > 
@@ -3632,8 +3632,8 @@ extension Blocktree_V1_SectorService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for processes with the
-        /// > service "sector". Retries are safe.
+        /// > Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for nodes with the service
+        /// > "sector". Retries are safe.
         /// > 
         /// > Errors: NOT_LEADER; SHARING_REFUSED.
         /// > 
@@ -4021,8 +4021,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
-    /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
-    /// > when earlier ones are answered.
+    /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the node reads further ones when
+    /// > earlier ones are answered.
     /// > 
     /// > Commits in one message are performed in their order. If a commit depends on a version that an earlier one of the
     /// > same message should have created, and that one failed, it is refused with CONFLICT. Different messages have no
@@ -4091,10 +4091,10 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Allocates a generation, which is the number of a new sector cluster. Only the root cluster does that, and only for
-    /// > processes with the service "sector". A number is never allocated twice. A retry with the same claim returns the
-    /// > same number, even from another leader. Durable when it is answered.
+    /// > nodes with the service "sector". A number is never allocated twice. A retry with the same claim returns the same
+    /// > number, even from another leader. Durable when it is answered.
     /// > 
-    /// > Errors: WRONG_GENERATION at other clusters; LIMIT_REACHED for more than 64 generations of one process.
+    /// > Errors: WRONG_GENERATION at other clusters; LIMIT_REACHED for more than 64 generations of one node.
     /// > 
     /// > For nodes only; changes state.
     ///
@@ -4127,7 +4127,7 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// >
     /// > Stops or allows changes to the stored data, while it is moved to the parent cluster. Only for filesystem services
     /// > above the directory that the cluster serves. Durable when it is answered, and in force for every commit that is
-    /// > answered later. Only the process that froze the cluster last can retire it. A retired cluster stays retired.
+    /// > answered later. Only the node that froze the cluster last can retire it. A retired cluster stays retired.
     /// > 
     /// > Errors: INVALID_REQUEST if the present state does not allow the change; BUSY for RETIRED while clients hold locks.
     /// > 
@@ -4328,8 +4328,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for processes with the
-    /// > service "sector". Retries are safe.
+    /// > Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for nodes with the service
+    /// > "sector". Retries are safe.
     /// > 
     /// > Errors: NOT_LEADER; SHARING_REFUSED.
     /// > 
@@ -4715,8 +4715,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
-    /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
-    /// > when earlier ones are answered.
+    /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the node reads further ones when
+    /// > earlier ones are answered.
     /// > 
     /// > Commits in one message are performed in their order. If a commit depends on a version that an earlier one of the
     /// > same message should have created, and that one failed, it is refused with CONFLICT. Different messages have no
@@ -4794,10 +4794,10 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Allocates a generation, which is the number of a new sector cluster. Only the root cluster does that, and only for
-    /// > processes with the service "sector". A number is never allocated twice. A retry with the same claim returns the
-    /// > same number, even from another leader. Durable when it is answered.
+    /// > nodes with the service "sector". A number is never allocated twice. A retry with the same claim returns the same
+    /// > number, even from another leader. Durable when it is answered.
     /// > 
-    /// > Errors: WRONG_GENERATION at other clusters; LIMIT_REACHED for more than 64 generations of one process.
+    /// > Errors: WRONG_GENERATION at other clusters; LIMIT_REACHED for more than 64 generations of one node.
     /// > 
     /// > For nodes only; changes state.
     ///
@@ -4834,7 +4834,7 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     /// >
     /// > Stops or allows changes to the stored data, while it is moved to the parent cluster. Only for filesystem services
     /// > above the directory that the cluster serves. Durable when it is answered, and in force for every commit that is
-    /// > answered later. Only the process that froze the cluster last can retire it. A retired cluster stays retired.
+    /// > answered later. Only the node that froze the cluster last can retire it. A retired cluster stays retired.
     /// > 
     /// > Errors: INVALID_REQUEST if the present state does not allow the change; BUSY for RETIRED while clients hold locks.
     /// > 
@@ -5059,8 +5059,8 @@ extension Blocktree_V1_SectorService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for processes with the
-    /// > service "sector". Retries are safe.
+    /// > Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for nodes with the service
+    /// > "sector". Retries are safe.
     /// > 
     /// > Errors: NOT_LEADER; SHARING_REFUSED.
     /// > 

@@ -41,7 +41,7 @@ public nonisolated enum Blocktree_V1_FreezeState: SwiftProtobuf.Enum, Swift.Case
   /// Commits are refused with GENERATION_FROZEN. Reads are allowed.
   case frozen // = 2
 
-  /// The data was moved. As FROZEN; in addition, the filesystem services of the cluster's processes no longer serve the
+  /// The data was moved. As FROZEN; in addition, the filesystem services of the cluster's nodes no longer serve the
   /// data.
   case retired // = 3
   case UNRECOGNIZED(Int)
@@ -141,10 +141,10 @@ public nonisolated enum Blocktree_V1_SharingStep: SwiftProtobuf.Enum, Swift.Case
   /// From a cluster below: passed up to the root's cluster, which performs the other two steps.
   case enable // = 1
 
-  /// From a cluster above: checks the format levels and processes here and below. Changes nothing.
+  /// From a cluster above: checks the format levels and nodes here and below. Changes nothing.
   case check // = 2
 
-  /// From a cluster above: makes the clusters here and below refuse processes of earlier releases, and checks again.
+  /// From a cluster above: makes the clusters here and below refuse nodes of earlier releases, and checks again.
   case lockOut // = 3
   case UNRECOGNIZED(Int)
 
@@ -462,7 +462,7 @@ public nonisolated struct Blocktree_V1_AllocateGenerationRequest: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// 16 random bytes. The process must store them on its disk first, so that it can retry after a crash.
+  /// 16 random bytes. The node must store them on its disk first, so that it can retry after a crash.
   public var claim: Data = Data()
 
   /// The generation that the caller already stores, if a restore made the root's cluster forget it; otherwise 0.
@@ -1223,7 +1223,7 @@ public nonisolated struct Blocktree_V1_Failure: Sendable {
   /// The gRPC status code.
   public var code: Int32 = 0
 
-  /// The message for people.
+  /// The message for users.
   public var message: String = String()
 
   /// The reason, as in ErrorInfo; see Reason.
@@ -1244,8 +1244,8 @@ public nonisolated struct Blocktree_V1_SectorServiceStatusRequest: Sendable {
   // methods supported on all messages.
 
   /// Whether to return the limits on space that the caller takes over. A filesystem service of a cluster above gets all
-  /// limits. A process with the service "sector" whose credential this cluster stores gets the limit of its directory,
-  /// and the limits of owners. All other callers get PERMISSION_DENIED.
+  /// limits. A node with the service "sector" whose credential this cluster stores gets the limit of its directory, and
+  /// the limits of owners. All other callers get PERMISSION_DENIED.
   public var withLimits: Bool = false
 
   /// Whether to return `top_level`. Callers other than filesystem services of the whole cluster get PERMISSION_DENIED.
@@ -1330,7 +1330,7 @@ public nonisolated struct Blocktree_V1_SectorServiceStatusResponse: @unchecked S
     set {_uniqueStorage()._inodes = newValue}
   }
 
-  /// The path of the answering member's process.
+  /// The path of the answering node.
   public var member: String {
     get {_storage._member}
     set {_uniqueStorage()._member = newValue}
@@ -1368,7 +1368,7 @@ public nonisolated struct Blocktree_V1_SectorServiceStatusResponse: @unchecked S
     set {_uniqueStorage()._listsLimits = newValue}
   }
 
-  /// Whether the cluster knows that the whole domain refuses processes of releases without shared folders and devices.
+  /// Whether the cluster knows that the whole domain refuses nodes that run releases without shared folders and devices.
   public var allowsSharing: Bool {
     get {_storage._allowsSharing}
     set {_uniqueStorage()._allowsSharing = newValue}
@@ -1435,7 +1435,7 @@ public nonisolated struct Blocktree_V1_PrepareSharingRequest: Sendable {
   /// The step.
   public var step: Blocktree_V1_SharingStep = .unspecified
 
-  /// How long to wait for another process, in milliseconds. More than 8,000 counts as 8,000.
+  /// How long to wait for another node, in milliseconds. More than 8,000 counts as 8,000.
   public var timeoutMs: UInt32 = 0
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -1477,7 +1477,7 @@ public nonisolated struct Blocktree_V1_FindSharesResponse: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The folders, including those in the trash. May include a few of other people: check their records.
+  /// The folders, including those in the trash. May include a few of other users: check their records.
   public var folders: [Blocktree_V1_FileId] = []
 
   /// The delegated directories that the cluster stores below the caller's directory.

@@ -67,7 +67,7 @@ extension Blocktree_V1_SnapshotService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Each member of a sector cluster serves this to the other members. Callers must be processes that the cluster admits;
+    /// > Each member of a sector cluster serves this to the other members. Callers must be nodes that the cluster admits;
     /// > others get PERMISSION_DENIED.
     public protocol StreamingServiceProtocol: GRPCCore.RegistrableRPCService {
         /// Handle the "Install" method.
@@ -86,15 +86,15 @@ extension Blocktree_V1_SnapshotService {
         /// > Its responses then contain queries, which compare digests or ask for data. The sender answers each query with one
         /// > item, in order, and ends the stream after `queries_ended`. Such a transfer continues with any later snapshot.
         /// > 
-        /// > A process receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes
-        /// > from the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new
-        /// > streams are refused with BUSY.
+        /// > A node receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes from
+        /// > the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new streams
+        /// > are refused with BUSY.
         /// > 
         /// > Errors:
         /// > - PERMISSION_DENIED; WRONG_GENERATION; NO_SPACE; INVALID_REQUEST and TOO_LARGE for malformed requests.
         /// > - WRONG_MEMBER: the sender or receiver is another member than the header says.
         /// > - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
-        /// > - NOT_SERVING: the process is stopping, its disk has failed, or it is restarting with a new store.
+        /// > - NOT_SERVING: the node is stopping, its disk has failed, or it is restarting with a new store.
         /// > - NOT_NEEDED: the receiver has the log up to the snapshot's index already.
         /// > - DATA_LOSS: items are damaged, or together are not a valid snapshot. Metadata: "part"; and "fault", if they break
         /// >   a rule of snapshots.
@@ -124,7 +124,7 @@ extension Blocktree_V1_SnapshotService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Each member of a sector cluster serves this to the other members. Callers must be processes that the cluster admits;
+    /// > Each member of a sector cluster serves this to the other members. Callers must be nodes that the cluster admits;
     /// > others get PERMISSION_DENIED.
     public protocol ServiceProtocol: Blocktree_V1_SnapshotService.StreamingServiceProtocol {
         /// Handle the "Install" method.
@@ -143,15 +143,15 @@ extension Blocktree_V1_SnapshotService {
         /// > Its responses then contain queries, which compare digests or ask for data. The sender answers each query with one
         /// > item, in order, and ends the stream after `queries_ended`. Such a transfer continues with any later snapshot.
         /// > 
-        /// > A process receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes
-        /// > from the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new
-        /// > streams are refused with BUSY.
+        /// > A node receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes from
+        /// > the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new streams
+        /// > are refused with BUSY.
         /// > 
         /// > Errors:
         /// > - PERMISSION_DENIED; WRONG_GENERATION; NO_SPACE; INVALID_REQUEST and TOO_LARGE for malformed requests.
         /// > - WRONG_MEMBER: the sender or receiver is another member than the header says.
         /// > - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
-        /// > - NOT_SERVING: the process is stopping, its disk has failed, or it is restarting with a new store.
+        /// > - NOT_SERVING: the node is stopping, its disk has failed, or it is restarting with a new store.
         /// > - NOT_NEEDED: the receiver has the log up to the snapshot's index already.
         /// > - DATA_LOSS: items are damaged, or together are not a valid snapshot. Metadata: "part"; and "fault", if they break
         /// >   a rule of snapshots.
@@ -179,7 +179,7 @@ extension Blocktree_V1_SnapshotService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Each member of a sector cluster serves this to the other members. Callers must be processes that the cluster admits;
+    /// > Each member of a sector cluster serves this to the other members. Callers must be nodes that the cluster admits;
     /// > others get PERMISSION_DENIED.
     public protocol SimpleServiceProtocol: Blocktree_V1_SnapshotService.ServiceProtocol {
         /// Handle the "Install" method.
@@ -198,15 +198,15 @@ extension Blocktree_V1_SnapshotService {
         /// > Its responses then contain queries, which compare digests or ask for data. The sender answers each query with one
         /// > item, in order, and ends the stream after `queries_ended`. Such a transfer continues with any later snapshot.
         /// > 
-        /// > A process receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes
-        /// > from the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new
-        /// > streams are refused with BUSY.
+        /// > A node receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes from
+        /// > the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new streams
+        /// > are refused with BUSY.
         /// > 
         /// > Errors:
         /// > - PERMISSION_DENIED; WRONG_GENERATION; NO_SPACE; INVALID_REQUEST and TOO_LARGE for malformed requests.
         /// > - WRONG_MEMBER: the sender or receiver is another member than the header says.
         /// > - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
-        /// > - NOT_SERVING: the process is stopping, its disk has failed, or it is restarting with a new store.
+        /// > - NOT_SERVING: the node is stopping, its disk has failed, or it is restarting with a new store.
         /// > - NOT_NEEDED: the receiver has the log up to the snapshot's index already.
         /// > - DATA_LOSS: items are damaged, or together are not a valid snapshot. Metadata: "part"; and "fault", if they break
         /// >   a rule of snapshots.
@@ -283,7 +283,7 @@ extension Blocktree_V1_SnapshotService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Each member of a sector cluster serves this to the other members. Callers must be processes that the cluster admits;
+    /// > Each member of a sector cluster serves this to the other members. Callers must be nodes that the cluster admits;
     /// > others get PERMISSION_DENIED.
     public protocol ClientProtocol: Sendable {
         /// Call the "Install" method.
@@ -302,15 +302,15 @@ extension Blocktree_V1_SnapshotService {
         /// > Its responses then contain queries, which compare digests or ask for data. The sender answers each query with one
         /// > item, in order, and ends the stream after `queries_ended`. Such a transfer continues with any later snapshot.
         /// > 
-        /// > A process receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes
-        /// > from the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new
-        /// > streams are refused with BUSY.
+        /// > A node receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes from
+        /// > the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new streams
+        /// > are refused with BUSY.
         /// > 
         /// > Errors:
         /// > - PERMISSION_DENIED; WRONG_GENERATION; NO_SPACE; INVALID_REQUEST and TOO_LARGE for malformed requests.
         /// > - WRONG_MEMBER: the sender or receiver is another member than the header says.
         /// > - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
-        /// > - NOT_SERVING: the process is stopping, its disk has failed, or it is restarting with a new store.
+        /// > - NOT_SERVING: the node is stopping, its disk has failed, or it is restarting with a new store.
         /// > - NOT_NEEDED: the receiver has the log up to the snapshot's index already.
         /// > - DATA_LOSS: items are damaged, or together are not a valid snapshot. Metadata: "part"; and "fault", if they break
         /// >   a rule of snapshots.
@@ -343,7 +343,7 @@ extension Blocktree_V1_SnapshotService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Each member of a sector cluster serves this to the other members. Callers must be processes that the cluster admits;
+    /// > Each member of a sector cluster serves this to the other members. Callers must be nodes that the cluster admits;
     /// > others get PERMISSION_DENIED.
     public struct Client<Transport>: ClientProtocol where Transport: GRPCCore.ClientTransport {
         private let client: GRPCCore.GRPCClient<Transport>
@@ -372,15 +372,15 @@ extension Blocktree_V1_SnapshotService {
         /// > Its responses then contain queries, which compare digests or ask for data. The sender answers each query with one
         /// > item, in order, and ends the stream after `queries_ended`. Such a transfer continues with any later snapshot.
         /// > 
-        /// > A process receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes
-        /// > from the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new
-        /// > streams are refused with BUSY.
+        /// > A node receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes from
+        /// > the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new streams
+        /// > are refused with BUSY.
         /// > 
         /// > Errors:
         /// > - PERMISSION_DENIED; WRONG_GENERATION; NO_SPACE; INVALID_REQUEST and TOO_LARGE for malformed requests.
         /// > - WRONG_MEMBER: the sender or receiver is another member than the header says.
         /// > - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
-        /// > - NOT_SERVING: the process is stopping, its disk has failed, or it is restarting with a new store.
+        /// > - NOT_SERVING: the node is stopping, its disk has failed, or it is restarting with a new store.
         /// > - NOT_NEEDED: the receiver has the log up to the snapshot's index already.
         /// > - DATA_LOSS: items are damaged, or together are not a valid snapshot. Metadata: "part"; and "fault", if they break
         /// >   a rule of snapshots.
@@ -434,15 +434,15 @@ extension Blocktree_V1_SnapshotService.ClientProtocol {
     /// > Its responses then contain queries, which compare digests or ask for data. The sender answers each query with one
     /// > item, in order, and ends the stream after `queries_ended`. Such a transfer continues with any later snapshot.
     /// > 
-    /// > A process receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes
-    /// > from the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new
-    /// > streams are refused with BUSY.
+    /// > A node receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes from
+    /// > the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new streams
+    /// > are refused with BUSY.
     /// > 
     /// > Errors:
     /// > - PERMISSION_DENIED; WRONG_GENERATION; NO_SPACE; INVALID_REQUEST and TOO_LARGE for malformed requests.
     /// > - WRONG_MEMBER: the sender or receiver is another member than the header says.
     /// > - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
-    /// > - NOT_SERVING: the process is stopping, its disk has failed, or it is restarting with a new store.
+    /// > - NOT_SERVING: the node is stopping, its disk has failed, or it is restarting with a new store.
     /// > - NOT_NEEDED: the receiver has the log up to the snapshot's index already.
     /// > - DATA_LOSS: items are damaged, or together are not a valid snapshot. Metadata: "part"; and "fault", if they break
     /// >   a rule of snapshots.
@@ -490,15 +490,15 @@ extension Blocktree_V1_SnapshotService.ClientProtocol {
     /// > Its responses then contain queries, which compare digests or ask for data. The sender answers each query with one
     /// > item, in order, and ends the stream after `queries_ended`. Such a transfer continues with any later snapshot.
     /// > 
-    /// > A process receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes
-    /// > from the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new
-    /// > streams are refused with BUSY.
+    /// > A node receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes from
+    /// > the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new streams
+    /// > are refused with BUSY.
     /// > 
     /// > Errors:
     /// > - PERMISSION_DENIED; WRONG_GENERATION; NO_SPACE; INVALID_REQUEST and TOO_LARGE for malformed requests.
     /// > - WRONG_MEMBER: the sender or receiver is another member than the header says.
     /// > - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
-    /// > - NOT_SERVING: the process is stopping, its disk has failed, or it is restarting with a new store.
+    /// > - NOT_SERVING: the node is stopping, its disk has failed, or it is restarting with a new store.
     /// > - NOT_NEEDED: the receiver has the log up to the snapshot's index already.
     /// > - DATA_LOSS: items are damaged, or together are not a valid snapshot. Metadata: "part"; and "fault", if they break
     /// >   a rule of snapshots.

@@ -256,21 +256,21 @@ public nonisolated struct Blocktree_V1_AccessEntry: Sendable {
   public init() {}
 }
 
-/// The people who work in a shared folder. At and below the folder, their roles decide instead of owners, groups and
-/// modes, even if directories above are closed. Only the innermost share counts. Keys still count, and so do the access
+/// The users who work in a shared folder. At and below the folder, their roles decide instead of owners, groups and
+/// modes, even if directories above are private. Only the innermost share counts. Keys still count, and so do the access
 /// lists of files other than directories, except for the file's owner.
 public nonisolated struct Blocktree_V1_Share: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The path of the person who chooses the members, at first the share's maker. The manager may write.
+  /// The path of the user who chooses the members, at first the share's maker. The manager may write.
   public var manager: String = String()
 
-  /// The other people, at most 256.
+  /// The other users, at most 256.
   public var members: [Blocktree_V1_ShareMember] = []
 
-  /// Whether the share only keeps other people's files closed, after the folder left a share or its share was ended. It
+  /// Whether the share only keeps other users' files private, after the folder left a share or its share was ended. It
   /// has no members, and dissolves when its manager or the owner of the root directory brings it into another share.
   public var isAutomatic: Bool = false
 
@@ -283,16 +283,16 @@ public nonisolated struct Blocktree_V1_Share: Sendable {
   public init() {}
 }
 
-/// A person with access to a shared folder.
+/// A user with access to a shared folder.
 public nonisolated struct Blocktree_V1_ShareMember: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The path of the person's credential.
+  /// The path of the user's credential.
   public var person: String = String()
 
-  /// Whether the person may also write.
+  /// Whether the user may also write.
   public var mayWrite: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()

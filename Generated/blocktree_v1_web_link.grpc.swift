@@ -1,4 +1,4 @@
-/// Links with which people outside the domain read a file or folder.
+/// Links with which visitors from outside the domain read a file or folder.
 
 // DO NOT EDIT.
 // swift-format-ignore-file
@@ -111,8 +111,8 @@ extension Blocktree_V1_WebLinkService {
     /// > Stores the links that `btrpc web --listen` serves. A link gives no permission in the domain: the web server reads
     /// > with a login of the link's maker.
     /// > 
-    /// > Every member of the root cluster with the service `filesystem` answers. Its gateways answer NOT_LEADER, and the
-    /// > processes of other directories redirect. Only for people: other callers get PERMISSION_DENIED.
+    /// > Every member of the root cluster with the service `filesystem` answers. Its gateways answer NOT_LEADER, and the nodes
+    /// > of other directories redirect. Only for users: other callers get PERMISSION_DENIED.
     /// > 
     /// > A link ends when it expires, when it is withdrawn, or when the credential that made it is removed or gets other keys.
     /// > It follows saves of its file, and opens nothing after its target was removed.
@@ -123,7 +123,7 @@ extension Blocktree_V1_WebLinkService {
         /// >
         /// > Makes a link. The caller must be able to read the target without a key. Repeating the call changes nothing. Needs
         /// > format level 3. Errors: NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory
-        /// > without a symbolic link; NO_KEY in a directory that is cut off; LIMIT_REACHED at 256 links of a person, or at its
+        /// > without a symbolic link; NO_KEY in a key-isolated directory; LIMIT_REACHED at 256 links of a user, or at the user's
         /// > fair share of the domain's 2,048.
         /// > 
         /// > For applications; changes state.
@@ -217,8 +217,8 @@ extension Blocktree_V1_WebLinkService {
     /// > Stores the links that `btrpc web --listen` serves. A link gives no permission in the domain: the web server reads
     /// > with a login of the link's maker.
     /// > 
-    /// > Every member of the root cluster with the service `filesystem` answers. Its gateways answer NOT_LEADER, and the
-    /// > processes of other directories redirect. Only for people: other callers get PERMISSION_DENIED.
+    /// > Every member of the root cluster with the service `filesystem` answers. Its gateways answer NOT_LEADER, and the nodes
+    /// > of other directories redirect. Only for users: other callers get PERMISSION_DENIED.
     /// > 
     /// > A link ends when it expires, when it is withdrawn, or when the credential that made it is removed or gets other keys.
     /// > It follows saves of its file, and opens nothing after its target was removed.
@@ -229,7 +229,7 @@ extension Blocktree_V1_WebLinkService {
         /// >
         /// > Makes a link. The caller must be able to read the target without a key. Repeating the call changes nothing. Needs
         /// > format level 3. Errors: NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory
-        /// > without a symbolic link; NO_KEY in a directory that is cut off; LIMIT_REACHED at 256 links of a person, or at its
+        /// > without a symbolic link; NO_KEY in a key-isolated directory; LIMIT_REACHED at 256 links of a user, or at the user's
         /// > fair share of the domain's 2,048.
         /// > 
         /// > For applications; changes state.
@@ -321,8 +321,8 @@ extension Blocktree_V1_WebLinkService {
     /// > Stores the links that `btrpc web --listen` serves. A link gives no permission in the domain: the web server reads
     /// > with a login of the link's maker.
     /// > 
-    /// > Every member of the root cluster with the service `filesystem` answers. Its gateways answer NOT_LEADER, and the
-    /// > processes of other directories redirect. Only for people: other callers get PERMISSION_DENIED.
+    /// > Every member of the root cluster with the service `filesystem` answers. Its gateways answer NOT_LEADER, and the nodes
+    /// > of other directories redirect. Only for users: other callers get PERMISSION_DENIED.
     /// > 
     /// > A link ends when it expires, when it is withdrawn, or when the credential that made it is removed or gets other keys.
     /// > It follows saves of its file, and opens nothing after its target was removed.
@@ -333,7 +333,7 @@ extension Blocktree_V1_WebLinkService {
         /// >
         /// > Makes a link. The caller must be able to read the target without a key. Repeating the call changes nothing. Needs
         /// > format level 3. Errors: NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory
-        /// > without a symbolic link; NO_KEY in a directory that is cut off; LIMIT_REACHED at 256 links of a person, or at its
+        /// > without a symbolic link; NO_KEY in a key-isolated directory; LIMIT_REACHED at 256 links of a user, or at the user's
         /// > fair share of the domain's 2,048.
         /// > 
         /// > For applications; changes state.
@@ -584,8 +584,8 @@ extension Blocktree_V1_WebLinkService {
     /// > Stores the links that `btrpc web --listen` serves. A link gives no permission in the domain: the web server reads
     /// > with a login of the link's maker.
     /// > 
-    /// > Every member of the root cluster with the service `filesystem` answers. Its gateways answer NOT_LEADER, and the
-    /// > processes of other directories redirect. Only for people: other callers get PERMISSION_DENIED.
+    /// > Every member of the root cluster with the service `filesystem` answers. Its gateways answer NOT_LEADER, and the nodes
+    /// > of other directories redirect. Only for users: other callers get PERMISSION_DENIED.
     /// > 
     /// > A link ends when it expires, when it is withdrawn, or when the credential that made it is removed or gets other keys.
     /// > It follows saves of its file, and opens nothing after its target was removed.
@@ -596,7 +596,7 @@ extension Blocktree_V1_WebLinkService {
         /// >
         /// > Makes a link. The caller must be able to read the target without a key. Repeating the call changes nothing. Needs
         /// > format level 3. Errors: NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory
-        /// > without a symbolic link; NO_KEY in a directory that is cut off; LIMIT_REACHED at 256 links of a person, or at its
+        /// > without a symbolic link; NO_KEY in a key-isolated directory; LIMIT_REACHED at 256 links of a user, or at the user's
         /// > fair share of the domain's 2,048.
         /// > 
         /// > For applications; changes state.
@@ -708,8 +708,8 @@ extension Blocktree_V1_WebLinkService {
     /// > Stores the links that `btrpc web --listen` serves. A link gives no permission in the domain: the web server reads
     /// > with a login of the link's maker.
     /// > 
-    /// > Every member of the root cluster with the service `filesystem` answers. Its gateways answer NOT_LEADER, and the
-    /// > processes of other directories redirect. Only for people: other callers get PERMISSION_DENIED.
+    /// > Every member of the root cluster with the service `filesystem` answers. Its gateways answer NOT_LEADER, and the nodes
+    /// > of other directories redirect. Only for users: other callers get PERMISSION_DENIED.
     /// > 
     /// > A link ends when it expires, when it is withdrawn, or when the credential that made it is removed or gets other keys.
     /// > It follows saves of its file, and opens nothing after its target was removed.
@@ -730,7 +730,7 @@ extension Blocktree_V1_WebLinkService {
         /// >
         /// > Makes a link. The caller must be able to read the target without a key. Repeating the call changes nothing. Needs
         /// > format level 3. Errors: NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory
-        /// > without a symbolic link; NO_KEY in a directory that is cut off; LIMIT_REACHED at 256 links of a person, or at its
+        /// > without a symbolic link; NO_KEY in a key-isolated directory; LIMIT_REACHED at 256 links of a user, or at the user's
         /// > fair share of the domain's 2,048.
         /// > 
         /// > For applications; changes state.
@@ -885,7 +885,7 @@ extension Blocktree_V1_WebLinkService.ClientProtocol {
     /// >
     /// > Makes a link. The caller must be able to read the target without a key. Repeating the call changes nothing. Needs
     /// > format level 3. Errors: NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory
-    /// > without a symbolic link; NO_KEY in a directory that is cut off; LIMIT_REACHED at 256 links of a person, or at its
+    /// > without a symbolic link; NO_KEY in a key-isolated directory; LIMIT_REACHED at 256 links of a user, or at the user's
     /// > fair share of the domain's 2,048.
     /// > 
     /// > For applications; changes state.
@@ -1019,7 +1019,7 @@ extension Blocktree_V1_WebLinkService.ClientProtocol {
     /// >
     /// > Makes a link. The caller must be able to read the target without a key. Repeating the call changes nothing. Needs
     /// > format level 3. Errors: NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory
-    /// > without a symbolic link; NO_KEY in a directory that is cut off; LIMIT_REACHED at 256 links of a person, or at its
+    /// > without a symbolic link; NO_KEY in a key-isolated directory; LIMIT_REACHED at 256 links of a user, or at the user's
     /// > fair share of the domain's 2,048.
     /// > 
     /// > For applications; changes state.

@@ -8,7 +8,7 @@
 // For information on using the generated types, please see the documentation:
 //   https://github.com/apple/swift-protobuf/
 
-/// Links with which people outside the domain read a file or folder.
+/// Links with which visitors from outside the domain read a file or folder.
 
 #if canImport(FoundationEssentials)
 public import FoundationEssentials
@@ -42,7 +42,7 @@ public nonisolated struct Blocktree_V1_WebLink: Sendable {
   /// Whether the target is a directory.
   public var isDirectory: Bool = false
 
-  /// The path of the person who made the link.
+  /// The path of the user who made the link.
   public var maker: String = String()
 
   /// Time of creation, in nanoseconds since 1970 UTC.

@@ -156,17 +156,16 @@ type BackupHeader struct {
 	Domain []byte `protobuf:"bytes,5,opt,name=domain,proto3" json:"domain,omitempty"`
 	// Time of the beginning by the member's clock, in nanoseconds since 1970 UTC.
 	TimeNs int64 `protobuf:"varint,6,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
-	// The path of the process that made the backup.
+	// The path of the node that made the backup.
 	Process string `protobuf:"bytes,7,opt,name=process,proto3" json:"process,omitempty"`
-	// Whether the process could not catch up with a leader, so that the backup may lack acknowledged commits. Earlier
+	// Whether the node could not catch up with a leader, so that the backup may lack acknowledged commits. Earlier
 	// releases never set it.
 	MayBeStale bool `protobuf:"varint,8,opt,name=may_be_stale,json=mayBeStale,proto3" json:"may_be_stale,omitempty"`
 	// The format level of the cluster. Set only if the member compares ranges in this call.
 	FormatLevel uint32 `protobuf:"varint,9,opt,name=format_level,json=formatLevel,proto3" json:"format_level,omitempty"`
-	// The address at which the process listens, as "host:port", for a restore on a new machine. Empty from earlier
-	// releases.
+	// The address at which the node listens, as "host:port", for a restore on a new machine. Empty from earlier releases.
 	Listen string `protobuf:"bytes,10,opt,name=listen,proto3" json:"listen,omitempty"`
-	// The addresses that its operator has chosen for other machines to dial, at most 16. Empty if the process detects its
+	// The addresses that its operator has chosen for other machines to dial, at most 16. Empty if the node detects its
 	// address, or publishes `listen`.
 	Advertise []string `protobuf:"bytes,11,rep,name=advertise,proto3" json:"advertise,omitempty"`
 }
@@ -535,7 +534,7 @@ type BackupPiecesResponse struct {
 	Data []byte `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
 	// Ends the backup. In the last response only.
 	Trailer *BackupTrailer `protobuf:"bytes,4,opt,name=trailer,proto3" json:"trailer,omitempty"`
-	// Only in files that store a backup: the pieces that contain the list of its pieces. Processes never send it.
+	// Only in files that store a backup: the pieces that contain the list of its pieces. Nodes never send it.
 	Lists []*BackupPiece `protobuf:"bytes,5,rep,name=lists,proto3" json:"lists,omitempty"`
 	// The ranges of the next pieces, in order, at most 256. The member waits for an answer before it sends more.
 	Ranges []*BackupRange `protobuf:"bytes,6,rep,name=ranges,proto3" json:"ranges,omitempty"`

@@ -28,8 +28,8 @@ type BackupServiceClient interface {
 	// sealed can be read from it: file sizes, times, owners, and the shape of the tree.
 	//
 	// Only for the owner of the directory that the cluster serves, the owner of the root directory, and the cluster's own
-	// processes, as far as the member knows. The backup ends when the caller loses that permission. While it runs, the
-	// member cannot reuse the space of data that the backup contains. A process sends one backup at a time.
+	// nodes, as far as the member knows. The backup ends when the caller loses that permission. While it runs, the member
+	// cannot reuse the space of data that the backup contains. A node sends one backup at a time.
 	//
 	// The first response is a header, and the last one a trailer. Between them come items. A backup without a trailer is
 	// incomplete. After an error, begin again: a backup cannot be resumed.
@@ -150,8 +150,8 @@ type BackupServiceServer interface {
 	// sealed can be read from it: file sizes, times, owners, and the shape of the tree.
 	//
 	// Only for the owner of the directory that the cluster serves, the owner of the root directory, and the cluster's own
-	// processes, as far as the member knows. The backup ends when the caller loses that permission. While it runs, the
-	// member cannot reuse the space of data that the backup contains. A process sends one backup at a time.
+	// nodes, as far as the member knows. The backup ends when the caller loses that permission. While it runs, the member
+	// cannot reuse the space of data that the backup contains. A node sends one backup at a time.
 	//
 	// The first response is a header, and the last one a trailer. Between them come items. A backup without a trailer is
 	// incomplete. After an error, begin again: a backup cannot be resumed.

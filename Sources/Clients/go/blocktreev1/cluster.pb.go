@@ -309,7 +309,7 @@ type ClusterServiceGetStatusResponse struct {
 	Generation uint64 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
 	// The id of the answering member. Never 0.
 	Member uint64 `protobuf:"fixed64,2,opt,name=member,proto3" json:"member,omitempty"`
-	// The path of the answering member's process.
+	// The path of the answering node.
 	Process string `protobuf:"bytes,3,opt,name=process,proto3" json:"process,omitempty"`
 	// The role of the answering member in its term.
 	Role ClusterRole `protobuf:"varint,4,opt,name=role,proto3,enum=blocktree.v1.ClusterRole" json:"role,omitempty"`
@@ -335,7 +335,7 @@ type ClusterServiceGetStatusResponse struct {
 	Disk *ClusterDisk `protobuf:"bytes,14,opt,name=disk,proto3" json:"disk,omitempty"`
 	// Whether the member can write now: false while its disk is full, hangs or fails.
 	IsWritable bool `protobuf:"varint,15,opt,name=is_writable,json=isWritable,proto3" json:"is_writable,omitempty"`
-	// Why the member's store refuses all calls, for people, in at most 200 bytes. Empty while the store works.
+	// Why the member's store refuses all calls, for users, in at most 200 bytes. Empty while the store works.
 	StoreFailure string `protobuf:"bytes,16,opt,name=store_failure,json=storeFailure,proto3" json:"store_failure,omitempty"`
 	// The id of the member that leadership is being transferred to; 0 for none.
 	TransferTarget uint64 `protobuf:"fixed64,17,opt,name=transfer_target,json=transferTarget,proto3" json:"transfer_target,omitempty"`
@@ -346,7 +346,7 @@ type ClusterServiceGetStatusResponse struct {
 	LastLogTerm uint64 `protobuf:"varint,19,opt,name=last_log_term,json=lastLogTerm,proto3" json:"last_log_term,omitempty"`
 	// The results of verifying the member's data. Absent if the data is not verified.
 	Scrub *ClusterScrub `protobuf:"bytes,20,opt,name=scrub,proto3" json:"scrub,omitempty"`
-	// The names of damaged or abandoned stores in the directory of the process, at most 16. Only people delete them.
+	// The names of damaged or abandoned stores in the directory of the node, at most 16. Only an operator deletes them.
 	StoresSetAside []string `protobuf:"bytes,21,rep,name=stores_set_aside,json=storesSetAside,proto3" json:"stores_set_aside,omitempty"`
 	// The clock of the answering member, in milliseconds since 1970 UTC. 0 from earlier releases.
 	ClockMs int64 `protobuf:"varint,22,opt,name=clock_ms,json=clockMs,proto3" json:"clock_ms,omitempty"`
@@ -359,7 +359,7 @@ type ClusterServiceGetStatusResponse struct {
 	// The highest format level that the answering member supports. 0 from earlier releases, which support only level 1.
 	SupportedFormatLevel uint32 `protobuf:"varint,25,opt,name=supported_format_level,json=supportedFormatLevel,proto3" json:"supported_format_level,omitempty"`
 	// The capabilities of the answering member, as bits. Bit 0: Write has the mode REPLACE_UNCHANGED. Ignore unknown
-	// bits. Each process also announces this value when a connection opens, in the HTTP/2 setting 0xF0B7. 0 from earlier
+	// bits. Each node also announces this value when a connection opens, in the HTTP/2 setting 0xF0B7. 0 from earlier
 	// releases, which may have a capability without announcing it.
 	Capabilities uint32 `protobuf:"varint,26,opt,name=capabilities,proto3" json:"capabilities,omitempty"`
 	// Present if the answering member leads, and another one reaches a majority in half the time, and 10 ms sooner.
@@ -693,18 +693,18 @@ func (x *ClusterStrayKey) GetPath() string {
 	return ""
 }
 
-// A background job that has failed repeatedly for at least ten seconds. Waiting for a leader or for another process
-// does not count as a failure.
+// A background job that has failed repeatedly for at least ten seconds. Waiting for a leader or for another node does
+// not count as a failure.
 type ClusterFailingJob struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// The job, for people, such as "publishing the address". At most 100 bytes.
+	// The job, for users, such as "publishing the address". At most 100 bytes.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Seconds since the first failure after the last success.
 	DurationSeconds uint32 `protobuf:"varint,2,opt,name=duration_seconds,json=durationSeconds,proto3" json:"duration_seconds,omitempty"`
-	// The last error, for people, in at most 2,000 bytes. It can name paths, so it is empty unless the caller may call
+	// The last error, for users, in at most 2,000 bytes. It can name paths, so it is empty unless the caller may call
 	// Scrub.
 	LastError string `protobuf:"bytes,3,opt,name=last_error,json=lastError,proto3" json:"last_error,omitempty"`
 }
@@ -846,9 +846,9 @@ type ClusterLeader struct {
 
 	// The member id.
 	Member uint64 `protobuf:"fixed64,1,opt,name=member,proto3" json:"member,omitempty"`
-	// The path of the leader's process. Empty if unknown.
+	// The path of the leader's node. Empty if unknown.
 	Process string `protobuf:"bytes,2,opt,name=process,proto3" json:"process,omitempty"`
-	// The addresses of the process, as `host:port`. At most 16.
+	// The addresses of the node, as `host:port`. At most 16.
 	Addresses []string `protobuf:"bytes,3,rep,name=addresses,proto3" json:"addresses,omitempty"`
 }
 
@@ -913,9 +913,9 @@ type ClusterMember struct {
 
 	// The member id, drawn at random when the member's store was created.
 	Member uint64 `protobuf:"fixed64,1,opt,name=member,proto3" json:"member,omitempty"`
-	// The path of the member's process. Empty if unknown.
+	// The path of the member's node. Empty if unknown.
 	Process string `protobuf:"bytes,2,opt,name=process,proto3" json:"process,omitempty"`
-	// The addresses that the process has published, as `host:port`. At most 16.
+	// The addresses that the node has published, as `host:port`. At most 16.
 	Addresses []string `protobuf:"bytes,3,rep,name=addresses,proto3" json:"addresses,omitempty"`
 	// Whether the member votes.
 	Vote ClusterVote `protobuf:"varint,4,opt,name=vote,proto3,enum=blocktree.v1.ClusterVote" json:"vote,omitempty"`
@@ -1279,7 +1279,7 @@ type TransferLeadershipRequest struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// The path of the new leader's process. Empty for the voter with the most log entries.
+	// The path of the new leader's node. Empty for the voter with the most log entries.
 	To string `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"`
 }
 
@@ -1386,8 +1386,8 @@ type RecoverRequest struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// The warrant: domain, generation, new incarnation, path and member id of the surviving process, and time, signed by
-	// the root principal. It has an encoding of its own. At most 16 KiB.
+	// The warrant: domain, generation, new incarnation, path and member id of the surviving node, and time, signed by the
+	// root principal. It has an encoding of its own. At most 16 KiB.
 	Warrant []byte `protobuf:"bytes,1,opt,name=warrant,proto3" json:"warrant,omitempty"`
 }
 
@@ -1806,7 +1806,7 @@ type ScrubRequest struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// Bytes to verify per second, at most 2^40; 0 for the rate in the process's settings.
+	// Bytes to verify per second, at most 2^40; 0 for the rate in the node's settings.
 	Rate uint64 `protobuf:"varint,1,opt,name=rate,proto3" json:"rate,omitempty"`
 }
 
@@ -2094,7 +2094,7 @@ type ClusterDamage struct {
 	Index uint64 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
 	// Why the damage is not repaired.
 	Cause ClusterDamageCause `protobuf:"varint,5,opt,name=cause,proto3,enum=blocktree.v1.ClusterDamageCause" json:"cause,omitempty"`
-	// More about the cause, for people, in at most 200 bytes. May be empty.
+	// More about the cause, for users, in at most 200 bytes. May be empty.
 	Detail string `protobuf:"bytes,6,opt,name=detail,proto3" json:"detail,omitempty"`
 }
 

@@ -26,8 +26,8 @@ type ClusterServiceClient interface {
 	GetStatus(ctx context.Context, in *ClusterServiceGetStatusRequest, opts ...grpc.CallOption) (*ClusterServiceGetStatusResponse, error)
 	// Transfers leadership to another voter, and answers when another member is known to lead. Acknowledged changes are
 	// safe; commits in flight may need a retry. Only the leader accepts the call, from the owner of the directory that
-	// the cluster serves, the owner of the root directory, and the cluster's own processes. Retries are safe if the
-	// request names a member: if that member already leads, the call succeeds immediately.
+	// the cluster serves, the owner of the root directory, and the cluster's own nodes. Retries are safe if the request
+	// names a member: if that member already leads, the call succeeds immediately.
 	//
 	// Errors: NOT_LEADER; PERMISSION_DENIED; INVALID_REQUEST for a malformed `to`; NOT_FOUND if no member has that path;
 	// TRANSFER_FAILED with the metadata "cause":
@@ -40,7 +40,7 @@ type ClusterServiceClient interface {
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error)
 	// Makes the answering member verify all data that it stores, and repair damage from the other members. Answers when
 	// the pass has begun; GetStatus returns its progress. A pass that is already running is cancelled. Only for the owner
-	// of the directory that the cluster serves, the owner of the root directory, and the cluster's own processes.
+	// of the directory that the cluster serves, the owner of the root directory, and the cluster's own nodes.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST for a rate that is too high; NOT_SERVING.
 	//
@@ -69,8 +69,8 @@ type ClusterServiceClient interface {
 	// Retries are safe: if the cluster already has the level, nothing changes.
 	//
 	// Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; FORMAT_LEVEL_REFUSED with the metadata "cause":
-	// - TOO_OLD: the processes in "processes" do not support the level.
-	// - UNREACHABLE: the processes in "processes" do not answer, so the leader does not know which levels they support.
+	// - TOO_OLD: the nodes in "processes" do not support the level.
+	// - UNREACHABLE: the nodes in "processes" do not answer, so the leader does not know which levels they support.
 	// - CHANGING: the membership is changing.
 	//
 	// For operators; changes state.
@@ -178,8 +178,8 @@ type ClusterServiceServer interface {
 	GetStatus(context.Context, *ClusterServiceGetStatusRequest) (*ClusterServiceGetStatusResponse, error)
 	// Transfers leadership to another voter, and answers when another member is known to lead. Acknowledged changes are
 	// safe; commits in flight may need a retry. Only the leader accepts the call, from the owner of the directory that
-	// the cluster serves, the owner of the root directory, and the cluster's own processes. Retries are safe if the
-	// request names a member: if that member already leads, the call succeeds immediately.
+	// the cluster serves, the owner of the root directory, and the cluster's own nodes. Retries are safe if the request
+	// names a member: if that member already leads, the call succeeds immediately.
 	//
 	// Errors: NOT_LEADER; PERMISSION_DENIED; INVALID_REQUEST for a malformed `to`; NOT_FOUND if no member has that path;
 	// TRANSFER_FAILED with the metadata "cause":
@@ -192,7 +192,7 @@ type ClusterServiceServer interface {
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error)
 	// Makes the answering member verify all data that it stores, and repair damage from the other members. Answers when
 	// the pass has begun; GetStatus returns its progress. A pass that is already running is cancelled. Only for the owner
-	// of the directory that the cluster serves, the owner of the root directory, and the cluster's own processes.
+	// of the directory that the cluster serves, the owner of the root directory, and the cluster's own nodes.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST for a rate that is too high; NOT_SERVING.
 	//
@@ -221,8 +221,8 @@ type ClusterServiceServer interface {
 	// Retries are safe: if the cluster already has the level, nothing changes.
 	//
 	// Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; FORMAT_LEVEL_REFUSED with the metadata "cause":
-	// - TOO_OLD: the processes in "processes" do not support the level.
-	// - UNREACHABLE: the processes in "processes" do not answer, so the leader does not know which levels they support.
+	// - TOO_OLD: the nodes in "processes" do not support the level.
+	// - UNREACHABLE: the nodes in "processes" do not answer, so the leader does not know which levels they support.
 	// - CHANGING: the membership is changing.
 	//
 	// For operators; changes state.

@@ -19,7 +19,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// All information that a new process or person needs to start. `btrpc process add` prints it.
+// All information that a new node, program or user needs to start. `btrpc node add` prints it.
 type JoinPackage struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache
@@ -29,18 +29,18 @@ type JoinPackage struct {
 	RootCertificate []byte `protobuf:"bytes,1,opt,name=root_certificate,json=rootCertificate,proto3" json:"root_certificate,omitempty"`
 	// The credential file as stored in the tree, in the encoding of docs/sealed-format.md. At most 32,768 bytes.
 	Credential []byte `protobuf:"bytes,2,opt,name=credential,proto3" json:"credential,omitempty"`
-	// Processes to connect to first, with their paths and addresses.
+	// Nodes to connect to first, with their paths and addresses.
 	StartFrom []*ProcessAddress `protobuf:"bytes,3,rep,name=start_from,json=startFrom,proto3" json:"start_from,omitempty"`
-	// The keys of directories, sealed to the new process's key-agreement key.
+	// The keys of directories, sealed to the new principal's key-agreement key.
 	Readcaps []*DirectoryReadcap `protobuf:"bytes,4,rep,name=readcaps,proto3" json:"readcaps,omitempty"`
 	// The id of the directory that contains the credential file.
 	Directory *FileId `protobuf:"bytes,5,opt,name=directory,proto3" json:"directory,omitempty"`
 	// The clusters from the root cluster down to the one that stores that directory.
 	Above []*ServedDirectory `protobuf:"bytes,6,rep,name=above,proto3" json:"above,omitempty"`
-	// The domain's DNS name, by which to find processes of the root directory. Empty for none.
+	// The domain's DNS name, by which to find nodes of the root directory. Empty for none.
 	Dns string `protobuf:"bytes,7,opt,name=dns,proto3" json:"dns,omitempty"`
-	// The generation that stores new files in that directory. A process that stored another one there forgets it. 0 from
-	// processes of earlier releases: then the new process keeps the generation that it knows.
+	// The generation that stores new files in that directory. A node that stored another one there forgets it. 0 from
+	// nodes of earlier releases: then the new node keeps the generation that it knows.
 	Generation uint64 `protobuf:"varint,8,opt,name=generation,proto3" json:"generation,omitempty"`
 }
 
@@ -199,13 +199,13 @@ func (x *ServedDirectory) GetFileId() *FileId {
 	return nil
 }
 
-// The addresses of a process.
+// The addresses of a node.
 type ProcessAddress struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// The path of the process's credential file. Compute the process's TLS name from it:
+	// The path of the node's credential file. Compute the node's TLS name from it:
 	//
 	//	name of /a/b = h("/b") + "." + h("/a") + "." + domain + ".blocktree.internal"
 	//	h(text) = base32(first 10 bytes of SHA-256("blocktree/dns/v1" + domain + text))

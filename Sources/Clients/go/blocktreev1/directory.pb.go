@@ -225,7 +225,7 @@ type StoredEntry struct {
 	FileId *FileId `protobuf:"bytes,2,opt,name=file_id,json=fileId,proto3" json:"file_id,omitempty"`
 	// The type of the inode.
 	Type FileType `protobuf:"varint,3,opt,name=type,proto3,enum=blocktree.v1.FileType" json:"type,omitempty"`
-	// The key of the inode, 32 bytes. Empty if the inode is cut off or not encrypted.
+	// The key of the inode, 32 bytes. Empty if the inode is key-isolated or not encrypted.
 	Key []byte `protobuf:"bytes,4,opt,name=key,proto3" json:"key,omitempty"`
 	// The epoch of that key.
 	KeyEpoch uint32 `protobuf:"varint,5,opt,name=key_epoch,json=keyEpoch,proto3" json:"key_epoch,omitempty"`

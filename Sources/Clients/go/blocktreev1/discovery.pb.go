@@ -217,7 +217,7 @@ type FindResponse_Found struct {
 }
 
 type FindResponse_Redirect struct {
-	// Other processes can answer.
+	// Other nodes can answer.
 	Redirect *Redirect `protobuf:"bytes,2,opt,name=redirect,proto3,oneof"`
 }
 
@@ -237,8 +237,8 @@ type FoundProcesses struct {
 	Processes []*FoundProcess `protobuf:"bytes,2,rep,name=processes,proto3" json:"processes,omitempty"`
 	// How long the client may cache this answer, in milliseconds, even if there are no processes.
 	LifetimeMs uint32 `protobuf:"varint,3,opt,name=lifetime_ms,json=lifetimeMs,proto3" json:"lifetime_ms,omitempty"`
-	// Whether the answer may be outdated: it comes from a copy, and the directory's own cluster cannot be reached. Or
-	// a process did not say which programs are attached to it.
+	// Whether the answer may be outdated: it comes from a copy, and the directory's own cluster cannot be reached. Or a
+	// node did not say which programs are attached to it.
 	IsStale bool `protobuf:"varint,4,opt,name=is_stale,json=isStale,proto3" json:"is_stale,omitempty"`
 }
 
@@ -378,7 +378,7 @@ func (x *FoundProcess) GetCredentialDigest() []byte {
 	return nil
 }
 
-// Says which processes can answer.
+// Says which nodes can answer.
 type Redirect struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache
@@ -386,13 +386,13 @@ type Redirect struct {
 
 	// The path of their directory: the part of the way to the scope that is already resolved.
 	Directory string `protobuf:"bytes,1,opt,name=directory,proto3" json:"directory,omitempty"`
-	// Some of its processes, at most 16, in no particular order.
+	// Some of its nodes, at most 16, in no particular order.
 	Processes []*ProcessAddress `protobuf:"bytes,2,rep,name=processes,proto3" json:"processes,omitempty"`
 	// How long the client may cache this redirect, in milliseconds.
 	LifetimeMs uint32 `protobuf:"varint,3,opt,name=lifetime_ms,json=lifetimeMs,proto3" json:"lifetime_ms,omitempty"`
 	// For NEAREST: the result if no process further down is nearer. Absent if the caller may not know it, or the
-	// answering process does not. Present without processes if no directory at or above the scope has any, among those
-	// that the process answers for.
+	// answering node does not. Present without processes if no directory at or above the scope has any, among those that
+	// the node answers for.
 	NearestAbove *FoundProcesses `protobuf:"bytes,4,opt,name=nearest_above,json=nearestAbove,proto3" json:"nearest_above,omitempty"`
 }
 
@@ -583,7 +583,7 @@ type ReadCredentialResponse_Credential struct {
 }
 
 type ReadCredentialResponse_Redirect struct {
-	// Other processes can answer.
+	// Other nodes can answer.
 	Redirect *Redirect `protobuf:"bytes,2,opt,name=redirect,proto3,oneof"`
 }
 

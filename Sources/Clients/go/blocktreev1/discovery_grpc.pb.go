@@ -37,17 +37,16 @@ type DiscoveryServiceClient interface {
 	//
 	// For applications; only reads. Local endpoint: routed.
 	Find(ctx context.Context, in *FindRequest, opts ...grpc.CallOption) (*FindResponse, error)
-	// Reads the credential file at a path, which identifies a principal. For processes, and for people who may read the
-	// file by its path. The cluster that stores the file's directory answers; for a directory with a cluster of its own,
-	// that is the parent cluster.
+	// Reads the credential file at a path, which identifies a principal. For processes, and for users who may read the
+	// file by its path. The cluster that stores the file's directory answers; for a site, that is the parent cluster.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_PATH; NOT_SERVING; BUSY; PARENT_UNREACHABLE.
 	//
 	// For applications; only reads. Local endpoint: routed.
 	ReadCredential(ctx context.Context, in *ReadCredentialRequest, opts ...grpc.CallOption) (*ReadCredentialResponse, error)
-	// Lists the cached routes of the answering process: which processes host which service. Only for operators of the
-	// process: the owner of the directory of its credential, the owner of the root directory, and processes at or above
-	// that directory.
+	// Lists the cached routes of the answering node: which processes host which service. Only for operators of the node:
+	// the owner of the directory of its credential, the owner of the root directory, and processes at or above that
+	// directory.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST.
 	//
@@ -114,17 +113,16 @@ type DiscoveryServiceServer interface {
 	//
 	// For applications; only reads. Local endpoint: routed.
 	Find(context.Context, *FindRequest) (*FindResponse, error)
-	// Reads the credential file at a path, which identifies a principal. For processes, and for people who may read the
-	// file by its path. The cluster that stores the file's directory answers; for a directory with a cluster of its own,
-	// that is the parent cluster.
+	// Reads the credential file at a path, which identifies a principal. For processes, and for users who may read the
+	// file by its path. The cluster that stores the file's directory answers; for a site, that is the parent cluster.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_PATH; NOT_SERVING; BUSY; PARENT_UNREACHABLE.
 	//
 	// For applications; only reads. Local endpoint: routed.
 	ReadCredential(context.Context, *ReadCredentialRequest) (*ReadCredentialResponse, error)
-	// Lists the cached routes of the answering process: which processes host which service. Only for operators of the
-	// process: the owner of the directory of its credential, the owner of the root directory, and processes at or above
-	// that directory.
+	// Lists the cached routes of the answering node: which processes host which service. Only for operators of the node:
+	// the owner of the directory of its credential, the owner of the root directory, and processes at or above that
+	// directory.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST.
 	//

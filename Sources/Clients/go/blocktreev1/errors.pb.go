@@ -77,8 +77,8 @@ const (
 	// RESOURCE_EXHAUSTED: too many operations at once. Retry later. ABORTED: other clients kept changing the same files,
 	// and nothing was done. Retry. Metadata: "retry_delay_ms".
 	Reason_REASON_BUSY Reason = 22
-	// UNAVAILABLE: the process is starting or stopping, its disk has failed, or it has just stopped leading. Retry later,
-	// or at another process.
+	// UNAVAILABLE: the node is starting or stopping, its disk has failed, or it has just stopped leading. Retry later, or
+	// at another node.
 	Reason_REASON_NOT_SERVING Reason = 23
 	// UNAVAILABLE: another member leads the cluster, or none does. Nothing was done. Metadata, if known: "leader" (its
 	// path) and "addresses" (HOST:PORT, separated by commas). FilesystemService says which of its calls need the leader.
@@ -86,25 +86,25 @@ const (
 	// FAILED_PRECONDITION: a lock was lost, because its lease has expired. Metadata: "current", the newest fencing token.
 	Reason_REASON_FENCED Reason = 25
 	// FAILED_PRECONDITION: a newer release wrote the file. Metadata: "file", "format", and "limit", the newest format
-	// that the process knows.
+	// that the node knows.
 	Reason_REASON_UNSUPPORTED_VERSION Reason = 26
-	// INTERNAL: a fault of the process. Its log has the details under the number in the metadata "incident".
+	// INTERNAL: a fault of the node. Its log has the details under the number in the metadata "incident".
 	Reason_REASON_INTERNAL Reason = 27
 	// RESOURCE_EXHAUSTED: a fixed limit is reached, such as the number of entries of an access list. Metadata: "limit";
 	// if known, "field".
 	Reason_REASON_LIMIT_REACHED Reason = 28
 	// OUT_OF_RANGE: an offset or size exceeds the largest possible file. Metadata: "limit".
 	Reason_REASON_OUT_OF_RANGE Reason = 29
-	// UNAVAILABLE: another process cannot be reached. With the metadata "generation": no process of the cluster that
-	// stores the file can be reached, and nothing was done.
+	// UNAVAILABLE: another node cannot be reached. With the metadata "generation": no node of the cluster that stores the
+	// file can be reached, and nothing was done.
 	Reason_REASON_PEER_UNREACHABLE Reason = 30
-	// UNAVAILABLE: the TLS handshake with another process has failed.
+	// UNAVAILABLE: the TLS handshake with another node has failed.
 	Reason_REASON_PEER_HANDSHAKE_FAILED Reason = 31
-	// UNAVAILABLE: the certificate of another process is not valid, or belongs to another principal.
+	// UNAVAILABLE: the certificate of another node is not valid, or belongs to another principal.
 	Reason_REASON_PEER_NOT_TRUSTED Reason = 32
-	// RESOURCE_EXHAUSTED: the process accepts no more connections. Retry later, or at another process.
+	// RESOURCE_EXHAUSTED: the node accepts no more connections. Retry later, or at another node.
 	Reason_REASON_TOO_MANY_CONNECTIONS Reason = 33
-	// UNAVAILABLE: the connection or process is shutting down. Retry later, or at another process.
+	// UNAVAILABLE: the connection or node is shutting down. Retry later, or at another node.
 	Reason_REASON_SHUTTING_DOWN Reason = 34
 	// RESOURCE_EXHAUSTED: a gRPC message has too many bytes or fields. Metadata: "limit".
 	Reason_REASON_MESSAGE_TOO_LARGE Reason = 35
@@ -119,27 +119,27 @@ const (
 	// FAILED_PRECONDITION: leadership was not transferred. Metadata: "cause" (UNDER_WAY, UNFIT, TIMEOUT or
 	// LEADERSHIP_LOST; see TransferLeadership).
 	Reason_REASON_TRANSFER_FAILED Reason = 39
-	// FAILED_PRECONDITION: the caller or the answering process belongs to an earlier incarnation of the cluster, which a
+	// FAILED_PRECONDITION: the caller or the answering node belongs to an earlier incarnation of the cluster, which a
 	// recovery has ended. Metadata: "incarnation", the newest known one; between members also "warrant", which proves it,
-	// in base64. Clients should not use the answering process any more.
+	// in base64. Clients should not use the answering node any more.
 	Reason_REASON_STALE_INCARNATION Reason = 40
 	// FAILED_PRECONDITION: the cluster was not recovered. Metadata: "cause" (LEADER_KNOWN, WRONG_MEMBER or NOT_NEWER; see
 	// Recover).
 	Reason_REASON_RECOVERY_REFUSED Reason = 41
-	// FAILED_PRECONDITION: the credential belongs to the only process that stores the domain, and cannot be removed.
+	// FAILED_PRECONDITION: the credential belongs to the only node that stores the domain, and cannot be removed.
 	Reason_REASON_LAST_PROCESS Reason = 42
 	// FAILED_PRECONDITION: the credential belongs to a member that the cluster needs now, because too few of the other
 	// members are running. Retry when more of them run. Metadata: "process"; and "cause" is "relay" if the others run,
-	// but reach each other only through this process.
+	// but reach each other only through this node.
 	Reason_REASON_PROCESS_NEEDED Reason = 44
 	// FAILED_PRECONDITION: the cluster needs the member's store. Metadata: "cause" (LEADS, UNDER_WAY, CHANGING, NEEDED or
 	// LAGGING; see Release).
 	Reason_REASON_RELEASE_REFUSED Reason = 43
-	// FAILED_PRECONDITION: the processes of another directory serve this path. Nothing was done; repeat the request
-	// there. Metadata:
+	// FAILED_PRECONDITION: the nodes of another directory serve this path. Nothing was done; repeat the request there.
+	// Metadata:
 	//   - "directory": the path of the directory.
-	//   - "processes": at most 16 of its processes, as PATH=ADDRESS,ADDRESS separated by semicolons. In a path, the
-	//     characters "%", "=", ";" and "," are written as "%" and two hexadecimal digits.
+	//   - "processes": at most 16 of its nodes, as PATH=ADDRESS,ADDRESS separated by semicolons. In a path, the characters
+	//     "%", "=", ";" and "," are written as "%" and two hexadecimal digits.
 	//   - "lifetime_ms": how long the client may cache this, in milliseconds.
 	//   - "path": the path to request there. Only if symbolic links have led to another path.
 	//
@@ -149,29 +149,28 @@ const (
 	// further down still work. If another cluster stores the caller's credential file, every call fails like this while
 	// that cluster cannot confirm the credential. Metadata, if known: "directory", the directory of the parent cluster.
 	Reason_REASON_PARENT_UNREACHABLE Reason = 46
-	// FAILED_PRECONDITION: the credential belongs to the last process of a directory with its own cluster. Take the
+	// FAILED_PRECONDITION: the credential belongs to the last node of a site (a directory with its own cluster). Take the
 	// directory back first; see Drain. Metadata: "directory".
 	Reason_REASON_DELEGATED Reason = 47
-	// FAILED_PRECONDITION: the generation was not allocated, or was allocated for another process. Metadata:
-	// "generation".
+	// FAILED_PRECONDITION: the generation was not allocated, or was allocated for another node. Metadata: "generation".
 	Reason_REASON_GENERATION_UNKNOWN Reason = 48
-	// FAILED_PRECONDITION: the answering process does not have the key of the file. Metadata: "file".
+	// FAILED_PRECONDITION: the answering node does not have the key of the file. Metadata: "file".
 	Reason_REASON_NO_KEY Reason = 49
 	// UNAVAILABLE: the data is being moved to the parent cluster, and cannot be changed until that is complete. Retry in
 	// a moment. Metadata: "generation", "retry_delay_ms".
 	Reason_REASON_GENERATION_FROZEN Reason = 50
-	// FAILED_PRECONDITION: the directory cannot be taken back from its cluster, or cannot be cut off at the same time.
-	// Metadata "cause":
+	// FAILED_PRECONDITION: the directory cannot be taken back from its cluster, or cannot be key-isolated at the same
+	// time. Metadata "cause":
 	// - NOT_DELEGATED: the directory has no cluster of its own.
 	// - NESTED: a directory below it has a cluster of its own.
 	// - PROCESSES: remove the processes below it first. Metadata "processes" has up to 16 of them, separated by commas.
-	// - NO_KEY: the processes of the parent cluster cannot read it, or it is cut off, or lies in a directory that is.
+	// - NO_KEY: the nodes of the parent cluster cannot read it, or it is key-isolated, or lies in a directory that is.
 	// - SECTOR_SIZE: the clusters have different sector sizes.
 	// - UNDER_WAY: it is being taken back already.
 	// - FINISHING: the drain can only be completed.
 	Reason_REASON_DRAIN_REFUSED Reason = 51
-	// NOT_FOUND: no program at the answering process hosts the service. Other processes of the directory may host it.
-	// With the metadata "unreachable": the path of a member that could not be asked.
+	// NOT_FOUND: no program at the answering node hosts the service. Other nodes of the directory may host it. With the
+	// metadata "unreachable": the path of a member that could not be asked.
 	Reason_REASON_NO_SUCH_SERVICE Reason = 52
 	// RESOURCE_EXHAUSTED: too many messages are waiting for the program. Retry later. Metadata: "retry_delay_ms".
 	Reason_REASON_MAILBOX_FULL Reason = 53
@@ -181,16 +180,15 @@ const (
 	Reason_REASON_ACTOR_STOPPED Reason = 55
 	// FAILED_PRECONDITION: the program refuses to answer the message. Metadata, if the program gives a reason: "refusal".
 	Reason_REASON_MESSAGE_REFUSED Reason = 56
-	// PERMISSION_DENIED: a request for a connection is forged, replayed, expired or for another process. Metadata:
-	// "cause".
+	// PERMISSION_DENIED: a request for a connection is forged, replayed, expired or for another node. Metadata: "cause".
 	Reason_REASON_OFFER_REFUSED Reason = 57
-	// UNAVAILABLE: neither this process nor any other that it can ask has a connection to the process. Metadata:
+	// UNAVAILABLE: neither this node nor any other that it can ask has a connection to the target node. Metadata:
 	// "process".
 	Reason_REASON_PROCESS_NOT_CONNECTED Reason = 58
-	// UNAVAILABLE: the process got the request for a connection, but none was established. Metadata: "cause".
+	// UNAVAILABLE: the node got the request for a connection, but none was established. Metadata: "cause".
 	Reason_REASON_CONNECTION_NOT_MADE Reason = 59
-	// NOT_FOUND: the address has no living actor: it has ended, or its process was restarted. An open file is an actor,
-	// too: it was closed, possibly because its lease has expired.
+	// NOT_FOUND: the address has no living actor: it has ended, or its node or program was restarted. An open file is an
+	// actor, too: it was closed, possibly because its lease has expired.
 	Reason_REASON_NO_SUCH_ACTOR Reason = 60
 	// FAILED_PRECONDITION: another opening has a conflicting lock, or waits for one. Nothing was done. Metadata: "owner",
 	// the path of its principal.
@@ -199,11 +197,11 @@ const (
 	// mode says. Nothing was done. Metadata: "readers", at most 16 paths, separated by commas. The owner of the file can
 	// allow that with `accepts_more_readers`. Other callers can copy the file.
 	Reason_REASON_MORE_READERS Reason = 62
-	// FAILED_PRECONDITION: this path belonged to a removed person, whose files and permissions a new person would
-	// inherit. Nothing was done. Metadata: "removed_ns", the time of the removal.
+	// FAILED_PRECONDITION: this path belonged to a removed user, whose files and permissions a new user would inherit.
+	// Nothing was done. Metadata: "removed_ns", the time of the removal.
 	Reason_REASON_FORMER_PRINCIPAL Reason = 63
-	// FAILED_PRECONDITION: another process runs as the same member of the cluster, from a copy of its store, and was
-	// started earlier. The caller must stop.
+	// FAILED_PRECONDITION: another node runs as the same member of the cluster, from a copy of its store, and was started
+	// earlier. The caller must stop.
 	Reason_REASON_MEMBER_RUNS_TWICE Reason = 64
 	// FAILED_PRECONDITION: a commit with `spares_open` would remove files that are open, or may be. Nothing was done.
 	// Metadata: "files", at most 64, separated by commas. Only filesystem services get this error.
@@ -223,9 +221,9 @@ const (
 	Reason_REASON_OPERATION_REUSED Reason = 70
 	// INVALID_ARGUMENT: a write ended without `total_byte_count`, or had another size. See `WriteHeader.ends_explicitly`.
 	Reason_REASON_UPLOAD_INCOMPLETE Reason = 71
-	// UNAVAILABLE: no running server is exposed under this name at the answering process, or the scope has no processes.
-	// Also if all servers refused the call, or the process cannot confirm the caller or find the scope at present.
-	// No server has begun the call. See ExposureService.
+	// UNAVAILABLE: no running server is exposed under this name at the answering node, or the scope has no nodes. Also if
+	// all servers refused the call, or the node cannot confirm the caller or find the scope at present. No server has
+	// begun the call. See ExposureService.
 	Reason_REASON_NOT_EXPOSED Reason = 72
 	// UNAVAILABLE: an exposed server has ended, or lost its connection, before it sent a status. It may have handled the
 	// call.
@@ -236,7 +234,7 @@ const (
 	// - CONSENT: another owner's file would enter a share. Metadata "owner", if the caller may see the file.
 	// - SHARED_FOLDER: only a share's manager may move this shared folder into it, or out of it.
 	// - OTHER_NAMES: only a share's manager may give a file names both inside and outside the share.
-	// - UNCHECKED: the folder contains credentials, or a directory that is delegated or cut off.
+	// - UNCHECKED: the folder contains credentials, a site, or a key-isolated directory.
 	// - SIZE: the folder contains too many files or directories to check them.
 	// - NOT_A_PERSON: the path in the metadata "person" is unknown, or belongs to a process or a device.
 	// - MANAGER: the manager cannot be made a reader, and only the owner of the root directory can replace the manager.
@@ -246,14 +244,14 @@ const (
 	Reason_REASON_SHARE_REFUSED Reason = 74
 	// FAILED_PRECONDITION: the domain cannot have shared folders or devices yet, because an earlier release could serve
 	// them. Metadata: "cause", which is FORMAT_LEVEL, TOO_OLD or UNREACHABLE; "processes", at most 16 paths, separated by
-	// commas; "directory", the directory of these processes.
+	// commas; "directory", the directory of these nodes.
 	Reason_REASON_SHARING_REFUSED Reason = 80
 	// FAILED_PRECONDITION: the token cannot continue an upload. The pieces have expired, were cancelled, or were deleted
 	// to make room; the directory or the credential has another key; the cluster was restored; or the data differs from
 	// the stored bytes. Cancel the upload, and begin again without a token, with the same operation id.
 	Reason_REASON_UPLOAD_GONE Reason = 81
-	// FAILED_PRECONDITION: no person would own the root directory. Its owner's credential cannot be removed or become a
-	// process, and a new owner must be a person who has not expired.
+	// FAILED_PRECONDITION: no user would own the root directory. Its owner's credential cannot be removed or become a
+	// process, and a new owner must be a user who has not expired.
 	Reason_REASON_LAST_OWNER Reason = 90
 )
 

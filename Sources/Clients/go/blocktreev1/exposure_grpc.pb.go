@@ -17,13 +17,13 @@ const _ = grpc.SupportPackageIsVersion7
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 type ExposureServiceClient interface {
-	// Exposes a server at the answering process for as long as the stream lasts. Running calls have two more seconds
-	// after its end, or up to 30 if it is cancelled. The right to do this is that of `RelayService.Attach`; if it is
-	// lost, all calls end within seconds.
+	// Exposes a server at the answering node for as long as the stream lasts. Running calls have two more seconds after
+	// its end, or up to 30 if it is cancelled. The right to do this is that of `RelayService.Attach`; if it is lost, all
+	// calls end within seconds.
 	//
 	// The program first opens a reverse connection: it connects with its certificate and the ALPN name
-	// "blocktree-reverse". Within TLS, the process sends 41 bytes, of which the last 32 are a token. Then the process is
-	// the client of HTTP/2, and sends the calls.
+	// "blocktree-reverse". Within TLS, the node sends 41 bytes, of which the last 32 are a token. Then the node is the
+	// client of HTTP/2, and sends the calls.
 	//
 	// Each request is answered when it has taken effect. The stream ends when the reverse connection closes.
 	//
@@ -31,7 +31,7 @@ type ExposureServiceClient interface {
 	//
 	// For applications; changes state.
 	Expose(ctx context.Context, opts ...grpc.CallOption) (ExposureService_ExposeClient, error)
-	// Succeeds if the answering process would now pass a call of this caller on. The server gets no call.
+	// Succeeds if the answering node would now pass a call of this caller on. The server gets no call.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; REDIRECTED; NOT_EXPOSED; LIMIT_REACHED.
 	//
@@ -91,13 +91,13 @@ func (c *exposureServiceClient) CheckExposed(ctx context.Context, in *CheckExpos
 // All implementations must embed UnimplementedExposureServiceServer
 // for forward compatibility
 type ExposureServiceServer interface {
-	// Exposes a server at the answering process for as long as the stream lasts. Running calls have two more seconds
-	// after its end, or up to 30 if it is cancelled. The right to do this is that of `RelayService.Attach`; if it is
-	// lost, all calls end within seconds.
+	// Exposes a server at the answering node for as long as the stream lasts. Running calls have two more seconds after
+	// its end, or up to 30 if it is cancelled. The right to do this is that of `RelayService.Attach`; if it is lost, all
+	// calls end within seconds.
 	//
 	// The program first opens a reverse connection: it connects with its certificate and the ALPN name
-	// "blocktree-reverse". Within TLS, the process sends 41 bytes, of which the last 32 are a token. Then the process is
-	// the client of HTTP/2, and sends the calls.
+	// "blocktree-reverse". Within TLS, the node sends 41 bytes, of which the last 32 are a token. Then the node is the
+	// client of HTTP/2, and sends the calls.
 	//
 	// Each request is answered when it has taken effect. The stream ends when the reverse connection closes.
 	//
@@ -105,7 +105,7 @@ type ExposureServiceServer interface {
 	//
 	// For applications; changes state.
 	Expose(ExposureService_ExposeServer) error
-	// Succeeds if the answering process would now pass a call of this caller on. The server gets no call.
+	// Succeeds if the answering node would now pass a call of this caller on. The server gets no call.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; REDIRECTED; NOT_EXPOSED; LIMIT_REACHED.
 	//

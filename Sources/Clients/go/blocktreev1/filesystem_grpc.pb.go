@@ -55,8 +55,8 @@ type FilesystemServiceClient interface {
 	// Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
 	// version, even if the file changes meanwhile.
 	//
-	// Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the process does
-	// not store the file, and the file changes during a read of more than 1 MiB. Read it again then.
+	// Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the node does not
+	// store the file, and the file changes during a read of more than 1 MiB. Read it again then.
 	//
 	// For applications; only reads. Local endpoint: routed.
 	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (FilesystemService_ReadClient, error)
@@ -69,7 +69,7 @@ type FilesystemServiceClient interface {
 	// For applications; changes state. Local endpoint: routed.
 	Write(ctx context.Context, opts ...grpc.CallOption) (FilesystemService_WriteClient, error)
 	// Writes a whole file as Write does, and keeps the stored pieces if the call breaks. A new call continues with the
-	// last `resume_token`, at any process of the cluster. The client must read responses while it sends.
+	// last `resume_token`, at any node of the cluster. The client must read responses while it sends.
 	//
 	// The pieces wait for up to an hour, and count towards limits on space. If space is short, waiting uploads are
 	// deleted before any trash. Permissions and conditions are checked by each call, and by the commit that gives the
@@ -119,22 +119,22 @@ type FilesystemServiceClient interface {
 	// Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; for credential files LAST_PROCESS, PROCESS_NEEDED and
 	// DELEGATED.
 	//
-	// People can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
+	// Users can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
 	//
 	// For applications; changes state. Local endpoint: routed.
 	Remove(ctx context.Context, in *RemoveRequest, opts ...grpc.CallOption) (*RemoveResponse, error)
-	// Opens a file at the answering process. Stat, Read, Write, Truncate, SetAttributes and the calls for locks and
-	// extended attributes accept its address instead of a path. They then mean this very file, even after it was renamed
-	// or has lost its last name.
+	// Opens a file at the answering node. Stat, Read, Write, Truncate, SetAttributes and the calls for locks and extended
+	// attributes accept its address instead of a path. They then mean this very file, even after it was renamed or has
+	// lost its last name.
 	//
 	// Permissions are checked now, as in POSIX: later changes of permissions do not matter, and the caller that creates a
 	// file may read and write it regardless of its mode.
 	//
-	// The process closes the file, and releases its locks, when the owner has ended, when the lease has expired, or when
-	// the caller's credential was removed. It also closes a file with locks when the caller has lost all permissions for
-	// the file. A file without a name is deleted when no opening is left.
+	// The node closes the file, and releases its locks, when the owner has ended, when the lease has expired, or when the
+	// caller's credential was removed. It also closes a file with locks when the caller has lost all permissions for the
+	// file. A file without a name is deleted when no opening is left.
 	//
-	// A principal can have 8,192 files open at a process, and all principals together 16,384.
+	// A principal can have 8,192 files open at a node, and all principals together 16,384.
 	//
 	// Errors: as for Read and Write; LIMIT_REACHED; ALREADY_EXISTS. Anonymous callers get PERMISSION_DENIED.
 	//
@@ -145,8 +145,8 @@ type FilesystemServiceClient interface {
 	//
 	// For applications; changes state. Local endpoint: by handle.
 	KeepFiles(ctx context.Context, in *KeepFilesRequest, opts ...grpc.CallOption) (*KeepFilesResponse, error)
-	// Locks or unlocks a range of an open file. Locks are advisory: they exclude conflicting locks at all processes, but
-	// not reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
+	// Locks or unlocks a range of an open file. Locks are advisory: they exclude conflicting locks at all nodes, but not
+	// reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
 	//
 	// Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED.
 	//
@@ -184,17 +184,16 @@ type FilesystemServiceClient interface {
 	//
 	// For applications; changes state. Local endpoint: routed.
 	ChangeExtendedAttribute(ctx context.Context, in *ChangeExtendedAttributeRequest, opts ...grpc.CallOption) (*ChangeExtendedAttributeResponse, error)
-	// Returns how much disk space the cluster of the answering process has and uses. The caller must be allowed to pass
-	// all directories above the path.
+	// Returns how much disk space the cluster of the answering node has and uses. The caller must be allowed to pass all
+	// directories above the path.
 	//
 	// For applications; only reads. Local endpoint: routed.
 	StatFilesystem(ctx context.Context, in *StatFilesystemRequest, opts ...grpc.CallOption) (*StatFilesystemResponse, error)
-	// Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The process sends
+	// Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The node sends
 	// the first message when the watch has begun: all later changes are reported. Each message has a position. After a
-	// lost connection, the caller can continue at any process that serves the path: it sends the last position that it
-	// got.
+	// lost connection, the caller can continue at any node that serves the path: it sends the last position that it got.
 	//
-	// The caller must be permitted to list the directory, or to call Stat for the file. The process checks this again for
+	// The caller must be permitted to list the directory, or to call Stat for the file. The node checks this again for
 	// each change. It does not report changes in subdirectories that the caller may not list. If the caller loses the
 	// permission for the path itself, the call ends with PERMISSION_DENIED. If a watched directory is removed or renamed,
 	// the call ends without an error. A watch of a file continues, and reports when a file gets this path again.
@@ -202,8 +201,8 @@ type FilesystemServiceClient interface {
 	// Every member of a cluster accepts this call. The leader reports changes some milliseconds earlier than the others.
 	// A gateway answers NOT_LEADER, and names a member to call instead.
 	//
-	// Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the process already watches too many
-	// for other calls. PERMISSION_DENIED for anonymous callers.
+	// Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the node already watches too many for
+	// other calls. PERMISSION_DENIED for anonymous callers.
 	//
 	// For applications; only reads. Local endpoint: routed.
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (FilesystemService_WatchClient, error)
@@ -214,7 +213,7 @@ type FilesystemServiceClient interface {
 	//
 	// A holder must follow these rules:
 	//   - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
-	//   - Handle the messages of the process in order. Before confirming a recall, forget the data that it names.
+	//   - Handle the messages of the node in order. Before confirming a recall, forget the data that it names.
 	//   - Do not cache that data from an answer that was requested before the recall arrived.
 	//   - When the stream ends, forget everything, and open another stream with the same `holder`. Otherwise changes wait
 	//     until the leases have expired.
@@ -246,15 +245,15 @@ type FilesystemServiceClient interface {
 	// For applications; changes state. Local endpoint: one node.
 	CancelOperation(ctx context.Context, in *CancelOperationRequest, opts ...grpc.CallOption) (*CancelOperationResponse, error)
 	// Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
-	// order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
-	// when earlier ones are answered. Only the leader of the cluster performs changes here: other processes answer them
-	// with NOT_LEADER.
+	// order in which operations finish. At most 256 operations and 4 MiB are in flight; the node reads further ones when
+	// earlier ones are answered. Only the leader of the cluster performs changes here: other nodes answer them with
+	// NOT_LEADER.
 	//
 	// For applications; changes state. Local endpoint: one node.
 	Session(ctx context.Context, opts ...grpc.CallOption) (FilesystemService_SessionClient, error)
 	// Gives a principal or group permissions for a file or directory and, on request, gives a principal its key. With the
 	// key, the principal can decrypt the file, and everything below a directory, even if it gets the sectors from an
-	// untrusted process. Only for the file's owner and the owner of the root directory, who alone can share the key of a
+	// untrusted node. Only for the file's owner and the owner of the root directory, who alone can share the key of a
 	// directory.
 	//
 	// Errors: NOT_FOUND, also when the principal has no credential file; WRONG_TYPE for a credential file; LIMIT_REACHED
@@ -275,9 +274,10 @@ type FilesystemServiceClient interface {
 	//
 	// For applications; changes state. Local endpoint: routed.
 	Rekey(ctx context.Context, in *RekeyRequest, opts ...grpc.CallOption) (*RekeyResponse, error)
-	// Cuts a directory off: gives it a new key, and does not store that in the directory above. From then on, only
-	// principals with a readcap can read the directory. Processes that serve the directories above cannot. The former key
-	// still opens older data until a Rekey of the directory has finished. Can also undo the cut. Callers as for Grant.
+	// Makes a directory key-isolated: gives it a new key, and does not store that in the directory above. From then on,
+	// only principals with a readcap can read the directory. Nodes that serve the directories above cannot. The former
+	// key still opens older data until a Rekey of the directory has finished. Can also undo the isolation. Callers as for
+	// Grant.
 	//
 	// Errors: DRAIN_REFUSED while the directory, or one below it, is being taken back from its cluster.
 	//
@@ -290,10 +290,10 @@ type FilesystemServiceClient interface {
 	//
 	// For applications; changes state. Local endpoint: routed.
 	ChangeShare(ctx context.Context, in *ChangeShareRequest, opts ...grpc.CallOption) (*ChangeShareResponse, error)
-	// Takes a directory back from its own cluster. A background task moves its contents to the cluster that stores the
-	// directory itself, while they are in use; see ListTasks. After that, the processes of the directory can be removed.
-	// Only for the owner of the directory and the owner of the root directory. Only the leader of the parent cluster
-	// accepts the call.
+	// Drains a site: takes a directory back from its own cluster. A background task moves its contents to the cluster
+	// that stores the directory itself, while they are in use; see ListTasks. After that, the nodes of the directory can
+	// be removed. Only for the owner of the directory and the owner of the root directory. Only the leader of the parent
+	// cluster accepts the call.
 	//
 	// Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks, or when the contents do not fit within a limit
 	// on space; NOT_FOUND when there is no drain to cancel.
@@ -880,8 +880,8 @@ type FilesystemServiceServer interface {
 	// Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
 	// version, even if the file changes meanwhile.
 	//
-	// Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the process does
-	// not store the file, and the file changes during a read of more than 1 MiB. Read it again then.
+	// Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the node does not
+	// store the file, and the file changes during a read of more than 1 MiB. Read it again then.
 	//
 	// For applications; only reads. Local endpoint: routed.
 	Read(*ReadRequest, FilesystemService_ReadServer) error
@@ -894,7 +894,7 @@ type FilesystemServiceServer interface {
 	// For applications; changes state. Local endpoint: routed.
 	Write(FilesystemService_WriteServer) error
 	// Writes a whole file as Write does, and keeps the stored pieces if the call breaks. A new call continues with the
-	// last `resume_token`, at any process of the cluster. The client must read responses while it sends.
+	// last `resume_token`, at any node of the cluster. The client must read responses while it sends.
 	//
 	// The pieces wait for up to an hour, and count towards limits on space. If space is short, waiting uploads are
 	// deleted before any trash. Permissions and conditions are checked by each call, and by the commit that gives the
@@ -944,22 +944,22 @@ type FilesystemServiceServer interface {
 	// Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; for credential files LAST_PROCESS, PROCESS_NEEDED and
 	// DELEGATED.
 	//
-	// People can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
+	// Users can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
 	//
 	// For applications; changes state. Local endpoint: routed.
 	Remove(context.Context, *RemoveRequest) (*RemoveResponse, error)
-	// Opens a file at the answering process. Stat, Read, Write, Truncate, SetAttributes and the calls for locks and
-	// extended attributes accept its address instead of a path. They then mean this very file, even after it was renamed
-	// or has lost its last name.
+	// Opens a file at the answering node. Stat, Read, Write, Truncate, SetAttributes and the calls for locks and extended
+	// attributes accept its address instead of a path. They then mean this very file, even after it was renamed or has
+	// lost its last name.
 	//
 	// Permissions are checked now, as in POSIX: later changes of permissions do not matter, and the caller that creates a
 	// file may read and write it regardless of its mode.
 	//
-	// The process closes the file, and releases its locks, when the owner has ended, when the lease has expired, or when
-	// the caller's credential was removed. It also closes a file with locks when the caller has lost all permissions for
-	// the file. A file without a name is deleted when no opening is left.
+	// The node closes the file, and releases its locks, when the owner has ended, when the lease has expired, or when the
+	// caller's credential was removed. It also closes a file with locks when the caller has lost all permissions for the
+	// file. A file without a name is deleted when no opening is left.
 	//
-	// A principal can have 8,192 files open at a process, and all principals together 16,384.
+	// A principal can have 8,192 files open at a node, and all principals together 16,384.
 	//
 	// Errors: as for Read and Write; LIMIT_REACHED; ALREADY_EXISTS. Anonymous callers get PERMISSION_DENIED.
 	//
@@ -970,8 +970,8 @@ type FilesystemServiceServer interface {
 	//
 	// For applications; changes state. Local endpoint: by handle.
 	KeepFiles(context.Context, *KeepFilesRequest) (*KeepFilesResponse, error)
-	// Locks or unlocks a range of an open file. Locks are advisory: they exclude conflicting locks at all processes, but
-	// not reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
+	// Locks or unlocks a range of an open file. Locks are advisory: they exclude conflicting locks at all nodes, but not
+	// reads and writes without a lock. If an open file has locks and loses one of them, its writes fail with FENCED.
 	//
 	// Errors: NO_SUCH_ACTOR; LOCKED; FENCED; LIMIT_REACHED.
 	//
@@ -1009,17 +1009,16 @@ type FilesystemServiceServer interface {
 	//
 	// For applications; changes state. Local endpoint: routed.
 	ChangeExtendedAttribute(context.Context, *ChangeExtendedAttributeRequest) (*ChangeExtendedAttributeResponse, error)
-	// Returns how much disk space the cluster of the answering process has and uses. The caller must be allowed to pass
-	// all directories above the path.
+	// Returns how much disk space the cluster of the answering node has and uses. The caller must be allowed to pass all
+	// directories above the path.
 	//
 	// For applications; only reads. Local endpoint: routed.
 	StatFilesystem(context.Context, *StatFilesystemRequest) (*StatFilesystemResponse, error)
-	// Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The process sends
+	// Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The node sends
 	// the first message when the watch has begun: all later changes are reported. Each message has a position. After a
-	// lost connection, the caller can continue at any process that serves the path: it sends the last position that it
-	// got.
+	// lost connection, the caller can continue at any node that serves the path: it sends the last position that it got.
 	//
-	// The caller must be permitted to list the directory, or to call Stat for the file. The process checks this again for
+	// The caller must be permitted to list the directory, or to call Stat for the file. The node checks this again for
 	// each change. It does not report changes in subdirectories that the caller may not list. If the caller loses the
 	// permission for the path itself, the call ends with PERMISSION_DENIED. If a watched directory is removed or renamed,
 	// the call ends without an error. A watch of a file continues, and reports when a file gets this path again.
@@ -1027,8 +1026,8 @@ type FilesystemServiceServer interface {
 	// Every member of a cluster accepts this call. The leader reports changes some milliseconds earlier than the others.
 	// A gateway answers NOT_LEADER, and names a member to call instead.
 	//
-	// Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the process already watches too many
-	// for other calls. PERMISSION_DENIED for anonymous callers.
+	// Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the node already watches too many for
+	// other calls. PERMISSION_DENIED for anonymous callers.
 	//
 	// For applications; only reads. Local endpoint: routed.
 	Watch(*WatchRequest, FilesystemService_WatchServer) error
@@ -1039,7 +1038,7 @@ type FilesystemServiceServer interface {
 	//
 	// A holder must follow these rules:
 	//   - Use the cache only until `lease_ms` after it has sent the last renewal that was answered.
-	//   - Handle the messages of the process in order. Before confirming a recall, forget the data that it names.
+	//   - Handle the messages of the node in order. Before confirming a recall, forget the data that it names.
 	//   - Do not cache that data from an answer that was requested before the recall arrived.
 	//   - When the stream ends, forget everything, and open another stream with the same `holder`. Otherwise changes wait
 	//     until the leases have expired.
@@ -1071,15 +1070,15 @@ type FilesystemServiceServer interface {
 	// For applications; changes state. Local endpoint: one node.
 	CancelOperation(context.Context, *CancelOperationRequest) (*CancelOperationResponse, error)
 	// Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
-	// order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
-	// when earlier ones are answered. Only the leader of the cluster performs changes here: other processes answer them
-	// with NOT_LEADER.
+	// order in which operations finish. At most 256 operations and 4 MiB are in flight; the node reads further ones when
+	// earlier ones are answered. Only the leader of the cluster performs changes here: other nodes answer them with
+	// NOT_LEADER.
 	//
 	// For applications; changes state. Local endpoint: one node.
 	Session(FilesystemService_SessionServer) error
 	// Gives a principal or group permissions for a file or directory and, on request, gives a principal its key. With the
 	// key, the principal can decrypt the file, and everything below a directory, even if it gets the sectors from an
-	// untrusted process. Only for the file's owner and the owner of the root directory, who alone can share the key of a
+	// untrusted node. Only for the file's owner and the owner of the root directory, who alone can share the key of a
 	// directory.
 	//
 	// Errors: NOT_FOUND, also when the principal has no credential file; WRONG_TYPE for a credential file; LIMIT_REACHED
@@ -1100,9 +1099,10 @@ type FilesystemServiceServer interface {
 	//
 	// For applications; changes state. Local endpoint: routed.
 	Rekey(context.Context, *RekeyRequest) (*RekeyResponse, error)
-	// Cuts a directory off: gives it a new key, and does not store that in the directory above. From then on, only
-	// principals with a readcap can read the directory. Processes that serve the directories above cannot. The former key
-	// still opens older data until a Rekey of the directory has finished. Can also undo the cut. Callers as for Grant.
+	// Makes a directory key-isolated: gives it a new key, and does not store that in the directory above. From then on,
+	// only principals with a readcap can read the directory. Nodes that serve the directories above cannot. The former
+	// key still opens older data until a Rekey of the directory has finished. Can also undo the isolation. Callers as for
+	// Grant.
 	//
 	// Errors: DRAIN_REFUSED while the directory, or one below it, is being taken back from its cluster.
 	//
@@ -1115,10 +1115,10 @@ type FilesystemServiceServer interface {
 	//
 	// For applications; changes state. Local endpoint: routed.
 	ChangeShare(context.Context, *ChangeShareRequest) (*ChangeShareResponse, error)
-	// Takes a directory back from its own cluster. A background task moves its contents to the cluster that stores the
-	// directory itself, while they are in use; see ListTasks. After that, the processes of the directory can be removed.
-	// Only for the owner of the directory and the owner of the root directory. Only the leader of the parent cluster
-	// accepts the call.
+	// Drains a site: takes a directory back from its own cluster. A background task moves its contents to the cluster
+	// that stores the directory itself, while they are in use; see ListTasks. After that, the nodes of the directory can
+	// be removed. Only for the owner of the directory and the owner of the root directory. Only the leader of the parent
+	// cluster accepts the call.
 	//
 	// Errors: DRAIN_REFUSED; NOT_LEADER; LIMIT_REACHED for too many tasks, or when the contents do not fit within a limit
 	// on space; NOT_FOUND when there is no drain to cancel.

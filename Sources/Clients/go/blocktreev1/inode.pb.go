@@ -576,7 +576,7 @@ type AttributesPart struct {
 	ActingFor string `protobuf:"bytes,14,opt,name=acting_for,json=actingFor,proto3" json:"acting_for,omitempty"`
 	// For a directory with a cluster of its own: the generation that this cluster stores. 0 for other directories.
 	ServedByGeneration uint64 `protobuf:"varint,15,opt,name=served_by_generation,json=servedByGeneration,proto3" json:"served_by_generation,omitempty"`
-	// Whether the inode is cut off: no directory entry contains its key, only readcaps do.
+	// Whether the inode is key-isolated: no directory entry contains its key, only readcaps do.
 	CutOff bool `protobuf:"varint,16,opt,name=cut_off,json=cutOff,proto3" json:"cut_off,omitempty"`
 	// The extended attributes: a serialized ExtendedAttributes message, sealed with the file's key as nonce (12 bytes),
 	// tag (16) and ciphertext. At most 16 KiB. Empty for none.
@@ -586,7 +586,7 @@ type AttributesPart struct {
 	Accessed *FileTime `protobuf:"bytes,18,opt,name=accessed,proto3" json:"accessed,omitempty"`
 	// Replaces `modified_ns`, as in ContentPart.
 	Modified *FileTime `protobuf:"bytes,19,opt,name=modified,proto3" json:"modified,omitempty"`
-	// For a shared folder, from format level 3: its people. Only a filesystem service may set or change it.
+	// For a shared folder, from format level 3: its users. Only a filesystem service may set or change it.
 	Share *Share `protobuf:"bytes,20,opt,name=share,proto3" json:"share,omitempty"`
 	// For the root directory, after the recovery of its owner: the key id of the only authority, besides the root key,
 	// whose new credentials are accepted. 32 bytes; empty to accept all. Earlier releases ignore it, and may drop it.
@@ -1015,8 +1015,8 @@ type TrashRule struct {
 	// How many seconds to keep a removed file in the trash, at most 315,360,000 (ten years). 0 to delete it immediately.
 	// Absent to use the rule of the directory above.
 	KeptSeconds *uint32 `protobuf:"varint,1,opt,name=kept_seconds,json=keptSeconds,proto3,oneof" json:"kept_seconds,omitempty"`
-	// Whether this is a copy of the rule above, which the parent cluster maintains for the processes of a delegated
-	// directory. These processes cannot read the directories above. Ignored in requests.
+	// Whether this is a copy of the rule above, which the parent cluster maintains for the nodes of a site. These nodes
+	// cannot read the directories above. Ignored in requests.
 	IsInherited bool `protobuf:"varint,2,opt,name=is_inherited,json=isInherited,proto3" json:"is_inherited,omitempty"`
 }
 

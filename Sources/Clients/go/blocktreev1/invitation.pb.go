@@ -19,7 +19,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// From the inviter to the process.
+// From the inviter to the node.
 type InviteRequest struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache
@@ -221,7 +221,7 @@ func (x *InvitationReply) GetMessage() *InvitationMessage {
 	return nil
 }
 
-// From the process to the inviter.
+// From the node to the inviter.
 type InviteResponse struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache
@@ -313,9 +313,9 @@ type InvitationOpened struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// The path of the process.
+	// The path of the node.
 	Process string `protobuf:"bytes,1,opt,name=process,proto3" json:"process,omitempty"`
-	// The addresses of the process for other machines, as "host:port". At most 16.
+	// The addresses of the node for other machines, as "host:port". At most 16.
 	Addresses []string `protobuf:"bytes,2,rep,name=addresses,proto3" json:"addresses,omitempty"`
 }
 
@@ -690,8 +690,8 @@ func (*JoinerStatement_Application) isJoinerStatement_Statement() {}
 
 func (*JoinerStatement_Receipt) isJoinerStatement_Statement() {}
 
-// Asks who the inviter is. The joiner does not trust the process yet. The answer proves the domain; the joiner then
-// continues over a connection to a process that has proved to belong to it.
+// Asks who the inviter is. The joiner does not trust the node yet. The answer proves the domain; the joiner then
+// continues over a connection to a node that has proved to belong to it.
 type InvitationGreeting struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache
@@ -973,9 +973,9 @@ type InvitationIntroduction struct {
 	RootCertificate []byte `protobuf:"bytes,1,opt,name=root_certificate,json=rootCertificate,proto3" json:"root_certificate,omitempty"`
 	// The path of the credential that will be issued.
 	Path string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
-	// Whether the credential is for a process. Otherwise it is for a person or a client program.
+	// Whether the credential is for a node. Otherwise it is for a user or a client program.
 	IsProcess bool `protobuf:"varint,3,opt,name=is_process,json=isProcess,proto3" json:"is_process,omitempty"`
-	// The path of the process that passes these messages on.
+	// The path of the node that passes these messages on.
 	MeetingPoint string `protobuf:"bytes,4,opt,name=meeting_point,json=meetingPoint,proto3" json:"meeting_point,omitempty"`
 }
 
@@ -1084,7 +1084,7 @@ type InvitationRefusal struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// The reason, for people.
+	// The reason, for users.
 	Message string `protobuf:"bytes,1,opt,name=message,proto3" json:"message,omitempty"`
 }
 

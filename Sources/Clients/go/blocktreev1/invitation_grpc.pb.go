@@ -18,12 +18,12 @@ const _ = grpc.SupportPackageIsVersion7
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 type InvitationServiceClient interface {
 	// Opens an invitation, and waits for the joiner. The first message opens the invitation; the others answer the
-	// joiner. The invitation ends with the stream, after its lifetime, and when the process stops.
+	// joiner. The invitation ends with the stream, after its lifetime, and when the node stops.
 	//
-	// Only for principals of the domain. A process has at most 64 open invitations, and 16 of one principal.
+	// Only for principals of the domain. A node has at most 64 open invitations, and 16 of one principal.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED; MESSAGE_EXPIRED at the end of the lifetime;
-	// ACTOR_STOPPED when the process stops.
+	// ACTOR_STOPPED when the node stops.
 	//
 	// For operators; changes state.
 	Invite(ctx context.Context, opts ...grpc.CallOption) (InvitationService_InviteClient, error)
@@ -92,12 +92,12 @@ func (c *invitationServiceClient) Join(ctx context.Context, in *JoinRequest, opt
 // for forward compatibility
 type InvitationServiceServer interface {
 	// Opens an invitation, and waits for the joiner. The first message opens the invitation; the others answer the
-	// joiner. The invitation ends with the stream, after its lifetime, and when the process stops.
+	// joiner. The invitation ends with the stream, after its lifetime, and when the node stops.
 	//
-	// Only for principals of the domain. A process has at most 64 open invitations, and 16 of one principal.
+	// Only for principals of the domain. A node has at most 64 open invitations, and 16 of one principal.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; LIMIT_REACHED; MESSAGE_EXPIRED at the end of the lifetime;
-	// ACTOR_STOPPED when the process stops.
+	// ACTOR_STOPPED when the node stops.
 	//
 	// For operators; changes state.
 	Invite(InvitationService_InviteServer) error

@@ -17,12 +17,12 @@ const _ = grpc.SupportPackageIsVersion7
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 type LinkServiceClient interface {
-	// Asks for a connection to a process at or below the directory of the answering process. The answering process
-	// forwards the request over existing connections. The target then dials the caller, if the caller has an address that
-	// can be dialled. Otherwise it dials the answering process, which relays the bytes between the two.
+	// Asks for a connection to a node at or below the directory of the answering node. The answering node forwards the
+	// request over existing connections. The target then dials the caller, if the caller has an address that can be
+	// dialled. Otherwise it dials the answering node, which relays the bytes between the two.
 	//
-	// A process below the directory of the answering process may ask for any process of the domain. If the target cannot
-	// be made to dial, the answering process connects to it, and relays.
+	// A process below the directory of the answering node may ask for any node of the domain. If the target cannot
+	// be made to dial, the answering node connects to it, and relays.
 	//
 	// Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
 	//
@@ -31,16 +31,16 @@ type LinkServiceClient interface {
 	//
 	// For applications; changes state.
 	Connect(ctx context.Context, in *ConnectRequest, opts ...grpc.CallOption) (*ConnectResponse, error)
-	// Lists the open connections of the answering process. Only for the owner of the directory of its credential, and the
+	// Lists the open connections of the answering node. Only for the owner of the directory of its credential, and the
 	// owner of the root directory.
 	//
 	// Errors: PERMISSION_DENIED.
 	//
 	// For operators; only reads.
 	ListLinks(ctx context.Context, in *ListLinksRequest, opts ...grpc.CallOption) (*ListLinksResponse, error)
-	// Says that the calling process is about to stop relaying. The answering process takes no new calls on the
-	// connections that it has made through the caller, and answers when they have closed. Only for processes of its own
-	// directory, and of those above.
+	// Says that the calling node is about to stop relaying. The answering node takes no new calls on the connections that
+	// it has made through the caller, and answers when they have closed. Only for processes of its own directory, and of
+	// those above.
 	//
 	// Errors: PERMISSION_DENIED.
 	//
@@ -87,12 +87,12 @@ func (c *linkServiceClient) DrainTunnels(ctx context.Context, in *DrainTunnelsRe
 // All implementations must embed UnimplementedLinkServiceServer
 // for forward compatibility
 type LinkServiceServer interface {
-	// Asks for a connection to a process at or below the directory of the answering process. The answering process
-	// forwards the request over existing connections. The target then dials the caller, if the caller has an address that
-	// can be dialled. Otherwise it dials the answering process, which relays the bytes between the two.
+	// Asks for a connection to a node at or below the directory of the answering node. The answering node forwards the
+	// request over existing connections. The target then dials the caller, if the caller has an address that can be
+	// dialled. Otherwise it dials the answering node, which relays the bytes between the two.
 	//
-	// A process below the directory of the answering process may ask for any process of the domain. If the target cannot
-	// be made to dial, the answering process connects to it, and relays.
+	// A process below the directory of the answering node may ask for any node of the domain. If the target cannot
+	// be made to dial, the answering node connects to it, and relays.
 	//
 	// Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
 	//
@@ -101,16 +101,16 @@ type LinkServiceServer interface {
 	//
 	// For applications; changes state.
 	Connect(context.Context, *ConnectRequest) (*ConnectResponse, error)
-	// Lists the open connections of the answering process. Only for the owner of the directory of its credential, and the
+	// Lists the open connections of the answering node. Only for the owner of the directory of its credential, and the
 	// owner of the root directory.
 	//
 	// Errors: PERMISSION_DENIED.
 	//
 	// For operators; only reads.
 	ListLinks(context.Context, *ListLinksRequest) (*ListLinksResponse, error)
-	// Says that the calling process is about to stop relaying. The answering process takes no new calls on the
-	// connections that it has made through the caller, and answers when they have closed. Only for processes of its own
-	// directory, and of those above.
+	// Says that the calling node is about to stop relaying. The answering node takes no new calls on the connections that
+	// it has made through the caller, and answers when they have closed. Only for processes of its own directory, and of
+	// those above.
 	//
 	// Errors: PERMISSION_DENIED.
 	//

@@ -19,31 +19,30 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// The identity of a process in a sector cluster.
+// The identity of a node in a sector cluster.
 type MemberIdentity struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// The generation (the sector cluster) that the process stores or will store. Never 0.
+	// The generation (the sector cluster) that the node stores or will store. Never 0.
 	Generation uint64 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
-	// The member id, drawn at random when the process's store was created. 0 if it has no store yet.
+	// The member id, drawn at random when the node's store was created. 0 if it has no store yet.
 	Member uint64 `protobuf:"fixed64,2,opt,name=member,proto3" json:"member,omitempty"`
 	// The incarnation of the cluster that the store belongs to; 0 without a store. Each recovery after the loss of a
 	// majority increases it.
 	Incarnation uint64 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// The index of the last log entry on disk; 0 for none.
 	LastLogIndex uint64 `protobuf:"varint,4,opt,name=last_log_index,json=lastLogIndex,proto3" json:"last_log_index,omitempty"`
-	// The warrant that began the incarnation, signed by the root principal. Empty for the first incarnation. A process of
-	// an earlier incarnation that gets this must give up its store. Of two warrants for the same incarnation, the later
-	// one is valid.
+	// The warrant that began the incarnation, signed by the root principal. Empty for the first incarnation. A node of an
+	// earlier incarnation that gets this must give up its store. Of two warrants for the same incarnation, the later one
+	// is valid.
 	Warrant []byte `protobuf:"bytes,5,opt,name=warrant,proto3" json:"warrant,omitempty"`
-	// Drawn when the process starts; larger for later starts, as far as clocks are right. Two processes with the same
-	// member id and different runs use copies of one store. The one with the larger number must stop. 0 from earlier
-	// releases.
+	// Drawn when the node starts; larger for later starts, as far as clocks are right. Two nodes with the same member id
+	// and different runs use copies of one store. The one with the larger number must stop. 0 from earlier releases.
 	Run uint64 `protobuf:"fixed64,6,opt,name=run,proto3" json:"run,omitempty"`
-	// The highest format level that the process supports. 0 from earlier releases, which support only level 1. A process
-	// that does not support the level of a cluster cannot become a member.
+	// The highest format level that the node supports. 0 from earlier releases, which support only level 1. A node that
+	// does not support the level of a cluster cannot become a member.
 	SupportedFormatLevel uint32 `protobuf:"varint,7,opt,name=supported_format_level,json=supportedFormatLevel,proto3" json:"supported_format_level,omitempty"`
 }
 
@@ -134,7 +133,7 @@ type IntroduceRequest struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// The identity of the calling process.
+	// The identity of the calling node.
 	Caller *MemberIdentity `protobuf:"bytes,1,opt,name=caller,proto3" json:"caller,omitempty"`
 }
 
@@ -183,7 +182,7 @@ type IntroduceResponse struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// The identity of the answering process.
+	// The identity of the answering node.
 	Member *MemberIdentity `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
 }
 
@@ -232,9 +231,9 @@ type ReleaseRequest struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// The generation that the process stores.
+	// The generation that the node stores.
 	Generation uint64 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
-	// The member id of the damaged store. 0 if it cannot be read; the member at the path of the process is released then.
+	// The member id of the damaged store. 0 if it cannot be read; the member at the path of the node is released then.
 	Member uint64 `protobuf:"fixed64,2,opt,name=member,proto3" json:"member,omitempty"`
 }
 

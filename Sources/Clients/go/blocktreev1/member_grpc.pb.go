@@ -17,28 +17,27 @@ const _ = grpc.SupportPackageIsVersion7
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 type MemberServiceClient interface {
-	// Carries messages of consensus (Raft) in one direction, as long as both processes run. A member opens two of these
-	// streams to each other member, on separate connections: one for urgent messages, and one for log entries and their
-	// replies. So a heartbeat never waits behind bulk data. Messages on a stream arrive in order. If a stream breaks,
-	// messages in flight may be lost, and the sender does not know which ones arrived. The consensus protocol repeats
-	// them.
+	// Carries Raft messages in one direction, as long as both nodes run. A member opens two of these streams to each
+	// other member, on separate connections: one for urgent messages, and one for log entries and their replies. So a
+	// heartbeat never waits behind bulk data. Messages on a stream arrive in order. If a stream breaks, messages in
+	// flight may be lost, and the sender does not know which ones arrived. Raft repeats them.
 	//
 	// Errors:
 	// - PERMISSION_DENIED; WRONG_GENERATION; INVALID_REQUEST and TOO_LARGE for malformed requests.
 	// - WRONG_MEMBER: the sender or receiver is another member than the header says.
 	// - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
-	// - MEMBER_RUNS_TWICE: another process runs as the same member, from a copy of its store, and was started earlier.
-	// - NOT_SERVING: the process has no store yet, or is stopping.
+	// - MEMBER_RUNS_TWICE: another node runs as the same member, from a copy of its store, and was started earlier.
+	// - NOT_SERVING: the node has no store yet, or is stopping.
 	//
 	// For nodes only; changes state.
 	Deliver(ctx context.Context, opts ...grpc.CallOption) (MemberService_DeliverClient, error)
-	// Returns the identity of a process, before it is made a member or a stream is opened to it.
+	// Returns the identity of a node, before it is made a member or a stream is opened to it.
 	//
 	// Errors: PERMISSION_DENIED; WRONG_GENERATION; STALE_INCARNATION as for Deliver; NOT_SERVING; INVALID_REQUEST.
 	//
 	// For nodes only; changes state.
 	Introduce(ctx context.Context, in *IntroduceRequest, opts ...grpc.CallOption) (*IntroduceResponse, error)
-	// Asks the leader whether the calling process may abandon its damaged store, and return as a new member with a new
+	// Asks the leader whether the calling node may abandon its damaged store, and return as a new member with a new
 	// store. The leader allows that to one member at a time. All other voters must be connected, must have all entries
 	// that the leader has now, and must be a majority without the caller. The permission is durable on a majority when it
 	// is answered, so that another leader knows it. Retries are safe.
@@ -118,28 +117,27 @@ func (c *memberServiceClient) Release(ctx context.Context, in *ReleaseRequest, o
 // All implementations must embed UnimplementedMemberServiceServer
 // for forward compatibility
 type MemberServiceServer interface {
-	// Carries messages of consensus (Raft) in one direction, as long as both processes run. A member opens two of these
-	// streams to each other member, on separate connections: one for urgent messages, and one for log entries and their
-	// replies. So a heartbeat never waits behind bulk data. Messages on a stream arrive in order. If a stream breaks,
-	// messages in flight may be lost, and the sender does not know which ones arrived. The consensus protocol repeats
-	// them.
+	// Carries Raft messages in one direction, as long as both nodes run. A member opens two of these streams to each
+	// other member, on separate connections: one for urgent messages, and one for log entries and their replies. So a
+	// heartbeat never waits behind bulk data. Messages on a stream arrive in order. If a stream breaks, messages in
+	// flight may be lost, and the sender does not know which ones arrived. Raft repeats them.
 	//
 	// Errors:
 	// - PERMISSION_DENIED; WRONG_GENERATION; INVALID_REQUEST and TOO_LARGE for malformed requests.
 	// - WRONG_MEMBER: the sender or receiver is another member than the header says.
 	// - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
-	// - MEMBER_RUNS_TWICE: another process runs as the same member, from a copy of its store, and was started earlier.
-	// - NOT_SERVING: the process has no store yet, or is stopping.
+	// - MEMBER_RUNS_TWICE: another node runs as the same member, from a copy of its store, and was started earlier.
+	// - NOT_SERVING: the node has no store yet, or is stopping.
 	//
 	// For nodes only; changes state.
 	Deliver(MemberService_DeliverServer) error
-	// Returns the identity of a process, before it is made a member or a stream is opened to it.
+	// Returns the identity of a node, before it is made a member or a stream is opened to it.
 	//
 	// Errors: PERMISSION_DENIED; WRONG_GENERATION; STALE_INCARNATION as for Deliver; NOT_SERVING; INVALID_REQUEST.
 	//
 	// For nodes only; changes state.
 	Introduce(context.Context, *IntroduceRequest) (*IntroduceResponse, error)
-	// Asks the leader whether the calling process may abandon its damaged store, and return as a new member with a new
+	// Asks the leader whether the calling node may abandon its damaged store, and return as a new member with a new
 	// store. The leader allows that to one member at a time. All other voters must be connected, must have all entries
 	// that the leader has now, and must be a majority without the caller. The permission is durable on a majority when it
 	// is answered, so that another leader knows it. Retries are safe.

@@ -20,9 +20,9 @@ type RelayServiceClient interface {
 	// Delivers a message to a program that hosts the service, and returns its reply. If several programs host the
 	// service, the one with the fewest waiting messages gets it.
 	//
-	// If no such program is attached to the answering process, a member of a cluster forwards the message to a member
-	// that has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward
-	// messages nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
+	// If no such program is attached to the answering node, a member of a cluster forwards the message to a member that
+	// has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward messages
+	// nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
 	// MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
@@ -40,7 +40,7 @@ type RelayServiceClient interface {
 	// For applications; changes state. Local endpoint: routed.
 	Send(ctx context.Context, in *SendRequest, opts ...grpc.CallOption) (*SendResponse, error)
 	// Sends many messages over one stream, which is the fastest way. A client should put all waiting messages into one
-	// request. At most 256 messages and 4 MiB are in flight; the process reads further ones later. In addition, 4,096
+	// request. At most 256 messages and 4 MiB are in flight; the node reads further ones later. In addition, 4,096
 	// messages without a reply can wait for the programs to receive them. Results are those of Call and Send, in the
 	// order in which they are available. Messages to one program are delivered in order. They are never forwarded.
 	//
@@ -51,7 +51,7 @@ type RelayServiceClient interface {
 	// Hosts services for as long as the stream lasts: the program gets messages, and sends replies. When the stream ends,
 	// unanswered calls and unconfirmed messages get ACTOR_STOPPED immediately.
 	//
-	// The owner of the directory of the answering process, and the owner of the root directory, can host any service.
+	// The owner of the directory of the answering node, and the owner of the root directory, can host any service.
 	// Another principal can host a service if its credential lies in that directory and has the service's name as a mark.
 	//
 	// The first request registers the services, and is answered before any message comes. A program gets only as many
@@ -61,15 +61,15 @@ type RelayServiceClient interface {
 	//
 	// For applications; changes state. Local endpoint: one node.
 	Attach(ctx context.Context, opts ...grpc.CallOption) (RelayService_AttachClient, error)
-	// Reports which actors of the answering process have ended. Answers immediately if one has ended already; otherwise
-	// when the first one ends, or after `wait_ms`. Attached programs and open files are actors.
+	// Reports which actors of the answering node have ended. Answers immediately if one has ended already; otherwise when
+	// the first one ends, or after `wait_ms`. Attached programs and open files are actors.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
 	//
 	// For applications; only reads. Local endpoint: by handle.
 	WatchActors(ctx context.Context, in *WatchActorsRequest, opts ...grpc.CallOption) (*WatchActorsResponse, error)
-	// Lists the programs that host services in a directory now. Any process of the directory answers, after it has asked
-	// the other ones. To send a message to all hosts, send it to each `ServiceHost.actor`.
+	// Lists the programs that host services in a directory now. Any node of the directory answers, after it has asked the
+	// other ones. To send a message to all hosts, send it to each `ServiceHost.actor`.
 	//
 	// Every principal may ask for one service by its name. The list of all services is for the callers that
 	// `DiscoveryService.Find` answers about the directory.
@@ -79,8 +79,8 @@ type RelayServiceClient interface {
 	//
 	// For applications; only reads. Local endpoint: routed.
 	ListHosts(ctx context.Context, in *ListHostsRequest, opts ...grpc.CallOption) (*ListHostsResponse, error)
-	// Delivers a message in the name of its sender, to a program that is attached to the answering process. Only between
-	// members of one cluster. The message is not forwarded again, and never reaches the process's own services.
+	// Delivers a message in the name of its sender, to a program that is attached to the answering node. Only between
+	// members of one cluster. The message is not forwarded again, and never reaches the node's own services.
 	//
 	// Errors: as for Call.
 	//
@@ -210,9 +210,9 @@ type RelayServiceServer interface {
 	// Delivers a message to a program that hosts the service, and returns its reply. If several programs host the
 	// service, the one with the fewest waiting messages gets it.
 	//
-	// If no such program is attached to the answering process, a member of a cluster forwards the message to a member
-	// that has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward
-	// messages nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
+	// If no such program is attached to the answering node, a member of a cluster forwards the message to a member that
+	// has one. If the connection between the two breaks, the error is ACTOR_STOPPED. Gateways neither forward messages
+	// nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
 	// MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
@@ -230,7 +230,7 @@ type RelayServiceServer interface {
 	// For applications; changes state. Local endpoint: routed.
 	Send(context.Context, *SendRequest) (*SendResponse, error)
 	// Sends many messages over one stream, which is the fastest way. A client should put all waiting messages into one
-	// request. At most 256 messages and 4 MiB are in flight; the process reads further ones later. In addition, 4,096
+	// request. At most 256 messages and 4 MiB are in flight; the node reads further ones later. In addition, 4,096
 	// messages without a reply can wait for the programs to receive them. Results are those of Call and Send, in the
 	// order in which they are available. Messages to one program are delivered in order. They are never forwarded.
 	//
@@ -241,7 +241,7 @@ type RelayServiceServer interface {
 	// Hosts services for as long as the stream lasts: the program gets messages, and sends replies. When the stream ends,
 	// unanswered calls and unconfirmed messages get ACTOR_STOPPED immediately.
 	//
-	// The owner of the directory of the answering process, and the owner of the root directory, can host any service.
+	// The owner of the directory of the answering node, and the owner of the root directory, can host any service.
 	// Another principal can host a service if its credential lies in that directory and has the service's name as a mark.
 	//
 	// The first request registers the services, and is answered before any message comes. A program gets only as many
@@ -251,15 +251,15 @@ type RelayServiceServer interface {
 	//
 	// For applications; changes state. Local endpoint: one node.
 	Attach(RelayService_AttachServer) error
-	// Reports which actors of the answering process have ended. Answers immediately if one has ended already; otherwise
-	// when the first one ends, or after `wait_ms`. Attached programs and open files are actors.
+	// Reports which actors of the answering node have ended. Answers immediately if one has ended already; otherwise when
+	// the first one ends, or after `wait_ms`. Attached programs and open files are actors.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
 	//
 	// For applications; only reads. Local endpoint: by handle.
 	WatchActors(context.Context, *WatchActorsRequest) (*WatchActorsResponse, error)
-	// Lists the programs that host services in a directory now. Any process of the directory answers, after it has asked
-	// the other ones. To send a message to all hosts, send it to each `ServiceHost.actor`.
+	// Lists the programs that host services in a directory now. Any node of the directory answers, after it has asked the
+	// other ones. To send a message to all hosts, send it to each `ServiceHost.actor`.
 	//
 	// Every principal may ask for one service by its name. The list of all services is for the callers that
 	// `DiscoveryService.Find` answers about the directory.
@@ -269,8 +269,8 @@ type RelayServiceServer interface {
 	//
 	// For applications; only reads. Local endpoint: routed.
 	ListHosts(context.Context, *ListHostsRequest) (*ListHostsResponse, error)
-	// Delivers a message in the name of its sender, to a program that is attached to the answering process. Only between
-	// members of one cluster. The message is not forwarded again, and never reaches the process's own services.
+	// Delivers a message in the name of its sender, to a program that is attached to the answering node. Only between
+	// members of one cluster. The message is not forwarded again, and never reaches the node's own services.
 	//
 	// Errors: as for Call.
 	//

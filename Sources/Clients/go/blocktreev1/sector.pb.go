@@ -30,7 +30,7 @@ const (
 	FreezeState_FREEZE_STATE_OPEN FreezeState = 1
 	// Commits are refused with GENERATION_FROZEN. Reads are allowed.
 	FreezeState_FREEZE_STATE_FROZEN FreezeState = 2
-	// The data was moved. As FROZEN; in addition, the filesystem services of the cluster's processes no longer serve the
+	// The data was moved. As FROZEN; in addition, the filesystem services of the cluster's nodes no longer serve the
 	// data.
 	FreezeState_FREEZE_STATE_RETIRED FreezeState = 3
 )
@@ -143,9 +143,9 @@ const (
 	SharingStep_SHARING_STEP_UNSPECIFIED SharingStep = 0
 	// From a cluster below: passed up to the root's cluster, which performs the other two steps.
 	SharingStep_SHARING_STEP_ENABLE SharingStep = 1
-	// From a cluster above: checks the format levels and processes here and below. Changes nothing.
+	// From a cluster above: checks the format levels and nodes here and below. Changes nothing.
 	SharingStep_SHARING_STEP_CHECK SharingStep = 2
-	// From a cluster above: makes the clusters here and below refuse processes of earlier releases, and checks again.
+	// From a cluster above: makes the clusters here and below refuse nodes of earlier releases, and checks again.
 	SharingStep_SHARING_STEP_LOCK_OUT SharingStep = 3
 )
 
@@ -1063,7 +1063,7 @@ type AllocateGenerationRequest struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// 16 random bytes. The process must store them on its disk first, so that it can retry after a crash.
+	// 16 random bytes. The node must store them on its disk first, so that it can retry after a crash.
 	Claim []byte `protobuf:"bytes,1,opt,name=claim,proto3" json:"claim,omitempty"`
 	// The generation that the caller already stores, if a restore made the root's cluster forget it; otherwise 0.
 	// GENERATION_UNKNOWN if it belongs to another directory. Earlier releases ignore it.
@@ -2966,7 +2966,7 @@ type Failure struct {
 
 	// The gRPC status code.
 	Code int32 `protobuf:"varint,1,opt,name=code,proto3" json:"code,omitempty"`
-	// The message for people.
+	// The message for users.
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	// The reason, as in ErrorInfo; see Reason.
 	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -3041,8 +3041,8 @@ type SectorServiceStatusRequest struct {
 	unknownFields protoimpl.UnknownFields
 
 	// Whether to return the limits on space that the caller takes over. A filesystem service of a cluster above gets all
-	// limits. A process with the service "sector" whose credential this cluster stores gets the limit of its directory,
-	// and the limits of owners. All other callers get PERMISSION_DENIED.
+	// limits. A node with the service "sector" whose credential this cluster stores gets the limit of its directory, and
+	// the limits of owners. All other callers get PERMISSION_DENIED.
 	WithLimits bool `protobuf:"varint,1,opt,name=with_limits,json=withLimits,proto3" json:"with_limits,omitempty"`
 	// Whether to return `top_level`. Callers other than filesystem services of the whole cluster get PERMISSION_DENIED.
 	WithTopLevel bool `protobuf:"varint,2,opt,name=with_top_level,json=withTopLevel,proto3" json:"with_top_level,omitempty"`
@@ -3135,7 +3135,7 @@ type SectorServiceStatusResponse struct {
 	DiskBytesFree uint64 `protobuf:"varint,7,opt,name=disk_bytes_free,json=diskBytesFree,proto3" json:"disk_bytes_free,omitempty"`
 	// Number of allocated inode numbers. Most of them are in use.
 	Inodes uint64 `protobuf:"varint,8,opt,name=inodes,proto3" json:"inodes,omitempty"`
-	// The path of the answering member's process.
+	// The path of the answering node.
 	Member string `protobuf:"bytes,9,opt,name=member,proto3" json:"member,omitempty"`
 	// "leader" or "follower".
 	Role string `protobuf:"bytes,10,opt,name=role,proto3" json:"role,omitempty"`
@@ -3149,7 +3149,7 @@ type SectorServiceStatusResponse struct {
 	Limits []*SpaceLimit `protobuf:"bytes,13,rep,name=limits,proto3" json:"limits,omitempty"`
 	// Whether `limits` is set. False from earlier releases, which ignore `with_limits`.
 	ListsLimits bool `protobuf:"varint,14,opt,name=lists_limits,json=listsLimits,proto3" json:"lists_limits,omitempty"`
-	// Whether the cluster knows that the whole domain refuses processes of releases without shared folders and devices.
+	// Whether the cluster knows that the whole domain refuses nodes that run releases without shared folders and devices.
 	AllowsSharing bool `protobuf:"varint,15,opt,name=allows_sharing,json=allowsSharing,proto3" json:"allows_sharing,omitempty"`
 	// The cluster's incarnation: 1 at first, and higher after each recovery or restore. 0 from earlier releases.
 	Incarnation uint64 `protobuf:"varint,16,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
@@ -3334,7 +3334,7 @@ type PrepareSharingRequest struct {
 
 	// The step.
 	Step SharingStep `protobuf:"varint,1,opt,name=step,proto3,enum=blocktree.v1.SharingStep" json:"step,omitempty"`
-	// How long to wait for another process, in milliseconds. More than 8,000 counts as 8,000.
+	// How long to wait for another node, in milliseconds. More than 8,000 counts as 8,000.
 	TimeoutMs uint32 `protobuf:"varint,2,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
 }
 
@@ -3487,7 +3487,7 @@ type FindSharesResponse struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// The folders, including those in the trash. May include a few of other people: check their records.
+	// The folders, including those in the trash. May include a few of other users: check their records.
 	Folders []*FileId `protobuf:"bytes,1,rep,name=folders,proto3" json:"folders,omitempty"`
 	// The delegated directories that the cluster stores below the caller's directory.
 	Children []*FindSharesResponse_Child `protobuf:"bytes,3,rep,name=children,proto3" json:"children,omitempty"`

@@ -54,8 +54,8 @@ type SectorServiceClient interface {
 	// For applications; changes state. Local endpoint: one node.
 	Commit(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error)
 	// Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
-	// order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
-	// when earlier ones are answered.
+	// order in which operations finish. At most 256 operations and 4 MiB are in flight; the node reads further ones when
+	// earlier ones are answered.
 	//
 	// Commits in one message are performed in their order. If a commit depends on a version that an earlier one of the
 	// same message should have created, and that one failed, it is refused with CONFLICT. Different messages have no
@@ -72,16 +72,16 @@ type SectorServiceClient interface {
 	// For applications; only reads. Local endpoint: one node.
 	FindOperation(ctx context.Context, in *FindOperationRequest, opts ...grpc.CallOption) (*FindOperationResponse, error)
 	// Allocates a generation, which is the number of a new sector cluster. Only the root cluster does that, and only for
-	// processes with the service "sector". A number is never allocated twice. A retry with the same claim returns the
-	// same number, even from another leader. Durable when it is answered.
+	// nodes with the service "sector". A number is never allocated twice. A retry with the same claim returns the same
+	// number, even from another leader. Durable when it is answered.
 	//
-	// Errors: WRONG_GENERATION at other clusters; LIMIT_REACHED for more than 64 generations of one process.
+	// Errors: WRONG_GENERATION at other clusters; LIMIT_REACHED for more than 64 generations of one node.
 	//
 	// For nodes only; changes state.
 	AllocateGeneration(ctx context.Context, in *AllocateGenerationRequest, opts ...grpc.CallOption) (*AllocateGenerationResponse, error)
 	// Stops or allows changes to the stored data, while it is moved to the parent cluster. Only for filesystem services
 	// above the directory that the cluster serves. Durable when it is answered, and in force for every commit that is
-	// answered later. Only the process that froze the cluster last can retire it. A retired cluster stays retired.
+	// answered later. Only the node that froze the cluster last can retire it. A retired cluster stays retired.
 	//
 	// Errors: INVALID_REQUEST if the present state does not allow the change; BUSY for RETIRED while clients hold locks.
 	//
@@ -120,8 +120,8 @@ type SectorServiceClient interface {
 	//
 	// For nodes only; changes state.
 	SetTask(ctx context.Context, in *SetTaskRequest, opts ...grpc.CallOption) (*SetTaskResponse, error)
-	// Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for processes with the
-	// service "sector". Retries are safe.
+	// Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for nodes with the service
+	// "sector". Retries are safe.
 	//
 	// Errors: NOT_LEADER; SHARING_REFUSED.
 	//
@@ -423,8 +423,8 @@ type SectorServiceServer interface {
 	// For applications; changes state. Local endpoint: one node.
 	Commit(context.Context, *CommitRequest) (*CommitResponse, error)
 	// Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
-	// order in which operations finish. At most 256 operations and 4 MiB are in flight; the process reads further ones
-	// when earlier ones are answered.
+	// order in which operations finish. At most 256 operations and 4 MiB are in flight; the node reads further ones when
+	// earlier ones are answered.
 	//
 	// Commits in one message are performed in their order. If a commit depends on a version that an earlier one of the
 	// same message should have created, and that one failed, it is refused with CONFLICT. Different messages have no
@@ -441,16 +441,16 @@ type SectorServiceServer interface {
 	// For applications; only reads. Local endpoint: one node.
 	FindOperation(context.Context, *FindOperationRequest) (*FindOperationResponse, error)
 	// Allocates a generation, which is the number of a new sector cluster. Only the root cluster does that, and only for
-	// processes with the service "sector". A number is never allocated twice. A retry with the same claim returns the
-	// same number, even from another leader. Durable when it is answered.
+	// nodes with the service "sector". A number is never allocated twice. A retry with the same claim returns the same
+	// number, even from another leader. Durable when it is answered.
 	//
-	// Errors: WRONG_GENERATION at other clusters; LIMIT_REACHED for more than 64 generations of one process.
+	// Errors: WRONG_GENERATION at other clusters; LIMIT_REACHED for more than 64 generations of one node.
 	//
 	// For nodes only; changes state.
 	AllocateGeneration(context.Context, *AllocateGenerationRequest) (*AllocateGenerationResponse, error)
 	// Stops or allows changes to the stored data, while it is moved to the parent cluster. Only for filesystem services
 	// above the directory that the cluster serves. Durable when it is answered, and in force for every commit that is
-	// answered later. Only the process that froze the cluster last can retire it. A retired cluster stays retired.
+	// answered later. Only the node that froze the cluster last can retire it. A retired cluster stays retired.
 	//
 	// Errors: INVALID_REQUEST if the present state does not allow the change; BUSY for RETIRED while clients hold locks.
 	//
@@ -489,8 +489,8 @@ type SectorServiceServer interface {
 	//
 	// For nodes only; changes state.
 	SetTask(context.Context, *SetTaskRequest) (*SetTaskResponse, error)
-	// Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for processes with the
-	// service "sector". Retries are safe.
+	// Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for nodes with the service
+	// "sector". Retries are safe.
 	//
 	// Errors: NOT_LEADER; SHARING_REFUSED.
 	//

@@ -29,15 +29,15 @@ type SnapshotServiceClient interface {
 	// Its responses then contain queries, which compare digests or ask for data. The sender answers each query with one
 	// item, in order, and ends the stream after `queries_ended`. Such a transfer continues with any later snapshot.
 	//
-	// A process receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes
-	// from the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new
-	// streams are refused with BUSY.
+	// A node receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes from
+	// the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new streams
+	// are refused with BUSY.
 	//
 	// Errors:
 	//   - PERMISSION_DENIED; WRONG_GENERATION; NO_SPACE; INVALID_REQUEST and TOO_LARGE for malformed requests.
 	//   - WRONG_MEMBER: the sender or receiver is another member than the header says.
 	//   - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
-	//   - NOT_SERVING: the process is stopping, its disk has failed, or it is restarting with a new store.
+	//   - NOT_SERVING: the node is stopping, its disk has failed, or it is restarting with a new store.
 	//   - NOT_NEEDED: the receiver has the log up to the snapshot's index already.
 	//   - DATA_LOSS: items are damaged, or together are not a valid snapshot. Metadata: "part"; and "fault", if they break
 	//     a rule of snapshots.
@@ -101,15 +101,15 @@ type SnapshotServiceServer interface {
 	// Its responses then contain queries, which compare digests or ask for data. The sender answers each query with one
 	// item, in order, and ends the stream after `queries_ended`. Such a transfer continues with any later snapshot.
 	//
-	// A process receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes
-	// from the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new
-	// streams are refused with BUSY.
+	// A node receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes from
+	// the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new streams
+	// are refused with BUSY.
 	//
 	// Errors:
 	//   - PERMISSION_DENIED; WRONG_GENERATION; NO_SPACE; INVALID_REQUEST and TOO_LARGE for malformed requests.
 	//   - WRONG_MEMBER: the sender or receiver is another member than the header says.
 	//   - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
-	//   - NOT_SERVING: the process is stopping, its disk has failed, or it is restarting with a new store.
+	//   - NOT_SERVING: the node is stopping, its disk has failed, or it is restarting with a new store.
 	//   - NOT_NEEDED: the receiver has the log up to the snapshot's index already.
 	//   - DATA_LOSS: items are damaged, or together are not a valid snapshot. Metadata: "part"; and "fault", if they break
 	//     a rule of snapshots.

@@ -542,19 +542,19 @@ func (x *AccessEntry) GetPermission() uint32 {
 	return 0
 }
 
-// The people who work in a shared folder. At and below the folder, their roles decide instead of owners, groups and
-// modes, even if directories above are closed. Only the innermost share counts. Keys still count, and so do the access
+// The users who work in a shared folder. At and below the folder, their roles decide instead of owners, groups and
+// modes, even if directories above are private. Only the innermost share counts. Keys still count, and so do the access
 // lists of files other than directories, except for the file's owner.
 type Share struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// The path of the person who chooses the members, at first the share's maker. The manager may write.
+	// The path of the user who chooses the members, at first the share's maker. The manager may write.
 	Manager string `protobuf:"bytes,1,opt,name=manager,proto3" json:"manager,omitempty"`
-	// The other people, at most 256.
+	// The other users, at most 256.
 	Members []*ShareMember `protobuf:"bytes,2,rep,name=members,proto3" json:"members,omitempty"`
-	// Whether the share only keeps other people's files closed, after the folder left a share or its share was ended. It
+	// Whether the share only keeps other users' files private, after the folder left a share or its share was ended. It
 	// has no members, and dissolves when its manager or the owner of the root directory brings it into another share.
 	IsAutomatic bool `protobuf:"varint,3,opt,name=is_automatic,json=isAutomatic,proto3" json:"is_automatic,omitempty"`
 	// For an automatic share: whether a task is still giving other users' files to the manager. Earlier releases do not
@@ -622,15 +622,15 @@ func (x *Share) GetIsHandingOver() bool {
 	return false
 }
 
-// A person with access to a shared folder.
+// A user with access to a shared folder.
 type ShareMember struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// The path of the person's credential.
+	// The path of the user's credential.
 	Person string `protobuf:"bytes,1,opt,name=person,proto3" json:"person,omitempty"`
-	// Whether the person may also write.
+	// Whether the user may also write.
 	MayWrite bool `protobuf:"varint,2,opt,name=may_write,json=mayWrite,proto3" json:"may_write,omitempty"`
 }
 

@@ -19,7 +19,7 @@ const _ = grpc.SupportPackageIsVersion7
 type WebLinkServiceClient interface {
 	// Makes a link. The caller must be able to read the target without a key. Repeating the call changes nothing. Needs
 	// format level 3. Errors: NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory
-	// without a symbolic link; NO_KEY in a directory that is cut off; LIMIT_REACHED at 256 links of a person, or at its
+	// without a symbolic link; NO_KEY in a key-isolated directory; LIMIT_REACHED at 256 links of a user, or at the user's
 	// fair share of the domain's 2,048.
 	//
 	// For applications; changes state.
@@ -91,7 +91,7 @@ func (c *webLinkServiceClient) OpenWebLink(ctx context.Context, in *OpenWebLinkR
 type WebLinkServiceServer interface {
 	// Makes a link. The caller must be able to read the target without a key. Repeating the call changes nothing. Needs
 	// format level 3. Errors: NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory
-	// without a symbolic link; NO_KEY in a directory that is cut off; LIMIT_REACHED at 256 links of a person, or at its
+	// without a symbolic link; NO_KEY in a key-isolated directory; LIMIT_REACHED at 256 links of a user, or at the user's
 	// fair share of the domain's 2,048.
 	//
 	// For applications; changes state.
