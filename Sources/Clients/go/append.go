@@ -51,7 +51,7 @@ func appendStep(ctx context.Context, a *attempt, data []byte) error {
 	answer, err := stream.Recv()
 	switch {
 	case err == io.EOF:
-		return &Error{Code: codes.Unavailable, Message: "the process stopped before it answered"}
+		return &Error{Code: codes.Unavailable, Message: "the node stopped before it answered"}
 	case err != nil:
 		return err
 	case len(answer.Results) != 1:

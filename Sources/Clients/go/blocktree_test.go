@@ -382,7 +382,7 @@ func TestUnreachableProcesses(t *testing.T) {
 		text    string
 	}{
 		{Process{Path: "/site/nas1", Addresses: []string{closed}}, "btrpc forward /site/nas1"},
-		{Process{Path: "/other", Addresses: known.processes[0].Addresses}, "another process or domain answers at"},
+		{Process{Path: "/other", Addresses: known.processes[0].Addresses}, "another node or domain answers at"},
 	} {
 		client := domain.client()
 		client.Processes = []Process{expected.process}

@@ -89,7 +89,7 @@ func (c *Client) begin() error {
 		}
 	}
 	if len(starting) == 0 && c.finder == nil {
-		return newProfileError(folder, errors.New("profile.json names no process"))
+		return newProfileError(folder, errors.New("profile.json names no node"))
 	}
 	c.profile, c.home, c.isClosed = profile, nil, false
 	c.background, c.stop = context.WithCancel(context.Background())

@@ -134,7 +134,7 @@ func (c *Client) processOf(ctx context.Context, message proto.Message) (*process
 		// An address is the path of the process, "@" and numbers. Any process can refuse a malformed one.
 		if end := strings.LastIndex(address, "@"); end > 0 && isClean(address[:end]) {
 			if name != "" && name != address[:end] {
-				return nil, newInvalidError("the files are open at different processes: make one call for each process")
+				return nil, newInvalidError("the files are open at different nodes: make one call for each node")
 			}
 			name = address[:end]
 		}

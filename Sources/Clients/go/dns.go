@@ -82,7 +82,7 @@ func (f *dnsFinder) identify(ctx context.Context, address string) (process strin
 	verify := func(state tls.ConnectionState) error {
 		leaf := state.PeerCertificates[0]
 		if len(leaf.URIs) != 1 || !isClean(leaf.URIs[0].Path) || path.Dir(leaf.URIs[0].Path) != "/" {
-			return errors.New("not a process of the root directory")
+			return errors.New("not a node of the root directory")
 		}
 		process = leaf.URIs[0].Path
 		options := x509.VerifyOptions{

@@ -121,7 +121,7 @@ func (e *Editor) Rename(ctx context.Context, from string, to string) error {
 func (e *Editor) expectedFile() (*blocktreev1.FileInfo, error) {
 	if e.token != nil {
 		if *e.token == "" {
-			return nil, newInvalidError("the content token is empty: upgrade the process, or use IfUnchanged")
+			return nil, newInvalidError("the content token is empty: upgrade the node, or use IfUnchanged")
 		}
 		return &blocktreev1.FileInfo{ContentToken: *e.token}, nil
 	}

@@ -200,7 +200,7 @@ func (l *lockLease) keep(ctx context.Context) *Error {
 	}
 	// A process without contact to the leader still answers, but its lease runs out.
 	if time.Duration(kept.LeaseMs)*time.Millisecond < leaseMargin+leaseCallTimeout+renewalInterval {
-		return &Error{Code: codes.Unavailable, Message: "the process no longer renews the lock"}
+		return &Error{Code: codes.Unavailable, Message: "the node no longer renews the lock"}
 	}
 	if len(kept.Proof) > 0 {
 		file.Proof = kept.Proof

@@ -169,7 +169,7 @@ func (p *process) dialAddress(ctx context.Context, address string) dialResult {
 	}
 	if errors.As(result.err, &x509.HostnameError{}) {
 		result.err = errors.New(
-			"another process or domain answers at " + address + "; correct the address, or use the profile of that domain")
+			"another node or domain answers at " + address + "; correct the address, or use the profile of that domain")
 	}
 	if ctx.Err() != context.Canceled {
 		p.memory.noteUnreachable(address, time.Since(start))

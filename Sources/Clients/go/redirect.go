@@ -72,7 +72,7 @@ func redirectedAnswer(others *blocktreev1.Redirect) error {
 		result.processes = append(result.processes, Process{Path: process.Path, Addresses: process.Addresses})
 	}
 	return &Error{
-		Code: codes.FailedPrecondition, Reason: reasonRedirected, Message: "the processes of " + others.Directory + " answer",
+		Code: codes.FailedPrecondition, Reason: reasonRedirected, Message: "the nodes of " + others.Directory + " answer",
 		redirect: result,
 	}
 }
@@ -86,7 +86,7 @@ func lifetime(milliseconds uint64) time.Duration {
 
 func malformed(field string) *Error {
 	return &Error{
-		Code: codes.Internal, Reason: "MALFORMED_ANSWER", Message: "a process gave an answer that breaks the schema",
+		Code: codes.Internal, Reason: "MALFORMED_ANSWER", Message: "a node gave an answer that breaks the schema",
 		Metadata: map[string]string{"field": field},
 	}
 }

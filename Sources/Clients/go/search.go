@@ -224,7 +224,7 @@ func (s *search) next(ctx context.Context) (*process, error) {
 	}
 	if s.last == nil {
 		s.last = &Error{
-			Code: codes.Unavailable, Reason: reasonPeerUnreachable, Message: "no process of " + s.cluster.directory + " is known",
+			Code: codes.Unavailable, Reason: reasonPeerUnreachable, Message: "no node of " + s.cluster.directory + " is known",
 		}
 	}
 	if s.last.isLasting() {

@@ -69,7 +69,7 @@ func (c *Client) Serve(ctx context.Context, directory string, service string, ha
 	for {
 		processes, err := c.members(ctx, directory)
 		if err == nil && len(processes) == 0 {
-			err = &Error{Code: codes.NotFound, Reason: reasonPeerUnreachable, Message: "there is no process in " + directory}
+			err = &Error{Code: codes.NotFound, Reason: reasonPeerUnreachable, Message: "there is no node in " + directory}
 		}
 		rand.Shuffle(len(processes), func(i, j int) { processes[i], processes[j] = processes[j], processes[i] })
 		for i := range processes {

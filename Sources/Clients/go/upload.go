@@ -97,7 +97,7 @@ func (u *upload) attempt(ctx context.Context, a *attempt) error {
 	}
 	if u.progress.stored > 0 && (u.skipCount < skipCountMax || source.seeker == nil) {
 		u.skipCount++
-		return &Error{Code: codes.Unavailable, Reason: reasonBusy, Message: "the process cannot resume uploads: upgrade it"}
+		return &Error{Code: codes.Unavailable, Reason: reasonBusy, Message: "the node cannot resume uploads: upgrade it"}
 	}
 	u.free(outageFreeWaitMax)
 	return u.call(ctx, a, false)

@@ -1,4 +1,4 @@
-# Alerts for the metrics of Blocktree processes, for `rule_files` of Prometheus. None fires for a process that just
+# Alerts for the metrics of Blocktree nodes, for `rule_files` of Prometheus. None fires for a node that just
 # starts again. `manual` names the page that helps, and `btrpc doctor` says what to do now.
 #
 # The job that reads the metrics is called "blocktree". Alerts for backups need what `btrpc backup run --metrics`
@@ -20,7 +20,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The store of {{ $labels.instance }} has failed, and the process refuses all calls."
+          summary: "The store of {{ $labels.instance }} has failed, and the node refuses all calls."
           manual: docs/recovery.md#one-disk-is-lost
       - alert: BlocktreeDataDamaged
         expr: blocktree_scrub_damaged > 0
@@ -50,7 +50,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The certificate of {{ $labels.instance }} expires within a week. Other processes and clients will then refuse it."
+          summary: "The certificate of {{ $labels.instance }} expires within a week. Other nodes and clients will then refuse it."
           manual: docs/operating.md#renew-certificates
       - alert: BlocktreeBackupDamaged
         expr: blocktree_backup_damaged == 1
@@ -180,7 +180,7 @@ groups:
         labels:
           severity: info
         annotations:
-          summary: "Processes of {{ $labels.domain }} have {{ $value }} different releases."
+          summary: "Nodes of {{ $labels.domain }} have {{ $value }} different releases."
           manual: docs/operating.md#upgrade-and-go-back
       - alert: BlocktreeNotVerified
         expr: time() - (blocktree_scrub_last_end_time_seconds > 0) > 30 * 86400

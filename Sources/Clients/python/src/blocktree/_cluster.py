@@ -174,7 +174,7 @@ class Cluster:
                     if not asked.issuperset(self._processes):
                         continue
                 if error is None:
-                    error = make_error(f"no process of {self.directory} is known", grpc.StatusCode.UNAVAILABLE)
+                    error = make_error(f"no node of {self.directory} is known", grpc.StatusCode.UNAVAILABLE)
                     error._is_unreachable = True
                     raise error
                 if refusing == {process.path for process in asked}:
@@ -276,7 +276,7 @@ class Cluster:
 
     def _refusal(self) -> Error:
         return make_error(
-            f"the processes of {self.directory} refuse the certificate in {self._profile.directory}: "
+            f"the nodes of {self.directory} refuse the certificate in {self._profile.directory}: "
             "it was removed or replaced, or is of another domain",
             grpc.StatusCode.UNAUTHENTICATED,
             "CREDENTIAL_REFUSED",

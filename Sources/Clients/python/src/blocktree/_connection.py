@@ -131,7 +131,7 @@ class Connection:
             for reference in self._running.copy().values():
                 if (call := reference()) is not None:
                     # The public `cancel` takes no status.
-                    call._call.cancel(grpc.StatusCode.UNAVAILABLE.value[0], "the process has stopped answering")
+                    call._call.cancel(grpc.StatusCode.UNAVAILABLE.value[0], "the node has stopped answering")
 
     def call(self, method: Method) -> Callable[..., Any]:
         """The function that a generated stub would have."""
@@ -222,7 +222,7 @@ class Stream:
         finally:
             timer.cancel()
             if is_late.is_set():
-                raise make_error("the process did not answer in time", grpc.StatusCode.DEADLINE_EXCEEDED) from None
+                raise make_error("the node did not answer in time", grpc.StatusCode.DEADLINE_EXCEEDED) from None
 
     def cancel(self) -> None:
         if not self._connection.is_inherited:

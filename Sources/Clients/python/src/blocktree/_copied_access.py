@@ -49,7 +49,7 @@ def require_no_more_members(domain: Domain, source: str, original: fs.FileInfo, 
     around: Share = found.info.share if found.info.HasField("share") else found.access.audience.share
     if around.manager and people(around) - people(original.share) - {domain.profile.path}:
         message: str = (
-            f"{source} is a shared folder, and other people could read its copy; copy the files themselves, by name"
+            f"{source} is a shared folder, and other users could read its copy; copy the files themselves, by name"
         )
         raise make_error(message, grpc.StatusCode.FAILED_PRECONDITION, "SHARE_REFUSED")
 

@@ -80,7 +80,7 @@ def append_step(
         request = fs.FilesystemServiceSessionRequest(operations=[step])
         response = next(connection.call(SESSION)(iter([request]), timeout=left + len(data) / RATE_MIN), None)
         if response is None:
-            raise make_error("the process ended before it answered", grpc.StatusCode.UNAVAILABLE, "SHUTTING_DOWN")
+            raise make_error("the node ended before it answered", grpc.StatusCode.UNAVAILABLE, "SHUTTING_DOWN")
         result = response.results[0]
         if result.HasField("failure"):
             raise from_message(result.failure)
@@ -202,7 +202,7 @@ class Download(io.RawIOBase):
         return bool(self._rest)
 
     def _truncated(self) -> Error:
-        return make_error(f"{self._path}: the process sent less than the file has", grpc.StatusCode.INTERNAL)
+        return make_error(f"{self._path}: the node sent less than the file has", grpc.StatusCode.INTERNAL)
 
     def readable(self) -> bool:
         return True

@@ -181,7 +181,7 @@ class LockLease:
         def send(connection: Connection, path: str, operation: types.OperationId | None, left: float) -> Opening:
             if connection is avoided:
                 # Makes the router try other processes first, and this one over a new connection.
-                raise make_error("the process has not renewed the lock", grpc.StatusCode.UNAVAILABLE)
+                raise make_error("the node has not renewed the lock", grpc.StatusCode.UNAVAILABLE)
             message = fs.OpenFileRequest(path=path, operation=operation)
             message.MergeFrom(request)
             return Opening(connection, ask(connection, "OpenFile", message, left))

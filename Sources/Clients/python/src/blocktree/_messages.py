@@ -256,7 +256,7 @@ class Services:
                 try:
                     processes = self.find(directory)
                     if not processes and not was_hosted:
-                        message = f"{directory} has no process; host the service in a directory that has one"
+                        message = f"{directory} has no node; host the service in a directory that has one"
                         raise make_error(message, grpc.StatusCode.NOT_FOUND, "PEER_UNREACHABLE")
                     for process in in_dial_order(processes, self._timeout):
                         if self._attach(process, services, mailbox, is_hosted):

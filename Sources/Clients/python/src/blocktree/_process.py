@@ -123,10 +123,10 @@ def unanswered(directory: str, processes: Sequence[Process], error: Error) -> Er
     places = ", ".join(dict.fromkeys(f"{process.path} at {process.address}" for process in processes[:4]))
     advice = ""
     if "CERTIFICATE_VERIFY_FAILED" in error.args[0]:
-        advice = "; check the address, which another process has, and that the profile is of the same domain"
+        advice = "; check the address, which another node has, and that the profile is of the same domain"
     elif was_not_sent(error) and all(process.address != RELAYED for process in processes):
         advice = "; start one, or use 'btrpc forward' if it is behind a router"
-    named = make_error(f"no process of {directory} answers ({places}){advice}: {error.args[0]}", error.code)
+    named = make_error(f"no node of {directory} answers ({places}){advice}: {error.args[0]}", error.code)
     named.may_be_done, named._is_unreachable = error.may_be_done, not error.may_be_done
     return named
 

@@ -46,7 +46,7 @@ def dial_through_relay(profile: Profile, target: str, known: Iterable[Process]) 
         for relay in in_dial_order(relays[:RELAY_COUNT_MAX], STEP_TIMEOUT):
             with contextlib.suppress(grpc.RpcError, OSError, ValueError):
                 return _meet_at(relay, _signed_offer(profile, target))
-    raise ConnectionError(f"no process relays to {target}")
+    raise ConnectionError(f"no node relays to {target}")
 
 
 def _meet_at(relay: Process, request: ConnectRequest) -> socket.socket:

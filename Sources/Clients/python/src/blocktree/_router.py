@@ -96,7 +96,7 @@ class Router:
             if path != process:
                 self._permanent(parent(path)).learn(path, addresses)
         if not self._clusters:
-            self._fail("the profile names no process: pass the path and the address of one")
+            self._fail("the profile names no node: pass the path and the address of one")
         #: The cluster for calls without a path.
         self.home = next(iter(self._clusters.values()))[0]
 
@@ -248,7 +248,7 @@ class Router:
                     # Otherwise, processes of one directory could make the caller change files elsewhere.
                     if common is not None or changes and not is_within(redirect.path, cluster.directory):
                         raise make_error(
-                            f"symbolic links lead to {redirect.path}, which other processes serve; name that path",
+                            f"symbolic links lead to {redirect.path}, which other nodes serve; name that path",
                             error.code,
                             error.reason,
                             error.metadata,
@@ -281,7 +281,7 @@ class Router:
                 "CROSS_GENERATION",
             )
         raise make_error(
-            f"the processes of {origin} redirect to {goal or 'nowhere'}, which does not lead to {path}",
+            f"the nodes of {origin} redirect to {goal or 'nowhere'}, which does not lead to {path}",
             grpc.StatusCode.FAILED_PRECONDITION,
             "REDIRECTED",
         )

@@ -129,7 +129,7 @@ class Upload:
                     raise
         if self._stored and (self._skip_count < SKIP_COUNT_MAX or not self._reader.is_repeatable):
             self._skip_count += 1
-            raise make_error("the process cannot resume uploads; upgrade it", grpc.StatusCode.UNAVAILABLE, "BUSY")
+            raise make_error("the node cannot resume uploads; upgrade it", grpc.StatusCode.UNAVAILABLE, "BUSY")
         self._free(OUTAGE_CANCEL_TIMEOUT)
         return self._call(connection, WRITE, operation)
 
@@ -182,7 +182,7 @@ class Upload:
                 self._note(response)
                 answered.set()
         if info is None:
-            raise make_error("the process ended the upload without a result", grpc.StatusCode.INTERNAL)
+            raise make_error("the node ended the upload without a result", grpc.StatusCode.INTERNAL)
         return info
 
     def _note(self, progress: fs.UploadResponse) -> None:

@@ -40,7 +40,7 @@ def test_a_share_gets_no_further_readers() -> None:
     target.access.audience.share.manager = "/ann"
     require_no_more_members(domain, "/pay", original, "/copy")
     target.access.audience.share.members.add(person="/bob")
-    with pytest.raises(blocktree.Error, match="other people could read"):
+    with pytest.raises(blocktree.Error, match="other users could read"):
         require_no_more_members(domain, "/pay", original, "/copy")
 
 
