@@ -88,7 +88,7 @@ package struct RecordVerifier: Sendable {
         }
         // Only the processes whose credentials are in a cluster's directory can be its members.
         if use == .acceptance, let directory, signer.credential.kind != .process || path.parent != directory {
-          fail("its signer \(path) is not a process of \(directory)")
+          fail("its signer \(path) is not a node of \(directory)")
         }
       }
     }

@@ -38,7 +38,7 @@ extension BlocktreeError {
     if error.isOwnCertificateRejected {
       self.init(
         code: .unauthenticated, reason: .credentialRefused,
-        message: "The process refuses the caller's credential: it has been replaced or removed, or has expired.")
+        message: "The node refuses the caller's credential: it has been replaced or removed, or has expired.")
       return
     }
     let details = StatusDetails(RPCError(error))
@@ -57,8 +57,8 @@ extension BlocktreeError {
       case .backingOff(_, let cause): ReadableErrorText.of(cause)
       case .handshakeFailed(let reason): reason
       case .untrustedPeer(let error) where [.expired, .notYetValid].contains(error):
-        "the certificate of the process is not valid by the clock of this machine: \(error.sentence)"
-      case .untrustedPeer(let error): "the certificate of the process cannot be trusted: \(error.sentence)"
+        "the certificate of the node is not valid by the clock of this machine: \(error.sentence)"
+      case .untrustedPeer(let error): "the certificate of the node cannot be trusted: \(error.sentence)"
       default: "\(error)"
       }
     self.init(

@@ -177,7 +177,7 @@ public struct BlocktreeError: Error, Hashable, Sendable, CustomStringConvertible
 extension BlocktreeError {
   package static func malformedAnswer(_ field: String) -> BlocktreeError {
     BlocktreeError(
-      code: .internalError, reason: .malformedAnswer, message: "The process gave an answer that breaks the schema.",
+      code: .internalError, reason: .malformedAnswer, message: "The node gave an answer that breaks the schema.",
       metadata: ["field": field])
   }
 

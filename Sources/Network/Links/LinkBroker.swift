@@ -191,7 +191,7 @@ package final class LinkBroker: ConnectionBroker {
           do { return try await self.requestChannel(connection, at: address, signed) } catch is TargetDialledBack {
             // The other task receives this connection, which is on its way or has arrived.
             try await Task.sleep(for: self.limits.helperAnswerTimeout)
-            throw LinkError.notMade("the process reported a connection, but none arrived")
+            throw LinkError.notMade("the node reported a connection, but none arrived")
           }
         }
         guard let channel = try await group.next() else { throw CancellationError() }

@@ -25,7 +25,7 @@ extension ResolverError: CustomStringConvertible {
     switch self {
     case .malformedName(let text): "\"\(text)\" is no DNS name"
     case .malformedServer(let text): "\"\(text)\" is no DNS server: it takes the form address:port"
-    case .notFound(let name): "DNS has no processes and no addresses for \(name)"
+    case .notFound(let name): "DNS has no nodes and no addresses for \(name)"
     case .notOffered(let name): "DNS says that \(name) does not offer the service"
     case .noAnswer(let name): "no DNS server answered in time when asked for \(name)"
     case .failed(let name, let reason): "DNS did not say where \(name) is: \(reason)"

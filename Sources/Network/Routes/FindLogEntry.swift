@@ -29,17 +29,17 @@ package enum FindLogEntry: Hashable, Sendable, CustomStringConvertible {
     case .asked(let process, let query, let hop):
       "hop \(hop): asked \(process.path) (\(process.addresses.map(\.description).joined(separator: ", "))): \(query)"
     case .found(let found): "found: \(Self.text(found))"
-    case .redirected(let directory, let count): "redirected to \(directory), \(count) processes"
+    case .redirected(let directory, let count): "redirected to \(directory), \(count) nodes"
     case .ledNowhere(let from, let to): "led nowhere: from \(from) to \(to)"
     case .unreachable(let process): "\(process) cannot be reached"
     case .unable(let process, let reason): "\(process) cannot answer: \(reason)"
     case .denied(let process): "\(process) says: permission denied"
-    case .wentUp(let query): "no process is nearer; continues in the parent cluster: \(query)"
+    case .wentUp(let query): "no node is nearer; continues in the parent cluster: \(query)"
     }
   }
 
   private static func text(_ found: MatchingProcesses) -> String {
-    guard let directory = found.directory else { return "no process" }
+    guard let directory = found.directory else { return "no node" }
     return "\(found.processes.count) in \(directory)\(found.mayBeStale ? ", perhaps out of date" : "")"
   }
 }

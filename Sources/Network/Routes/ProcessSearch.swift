@@ -287,7 +287,7 @@ package struct ProcessSearch: Sendable {
   ) -> Step {
     let isDescending = self.askedDirectory.isSameOrAncestor(of: self.queryWithRaisedScope.scope)
     if let process, !self.isCredibleResult(found, isDescending: isDescending) {
-      self.note(.unable(process.path, "it names processes that are not on the way"))
+      self.note(.unable(process.path, "it names nodes that are not on the way"))
       return self.skip(over: process, &routeTable, now, here)
     }
     self.note(.found(found))

@@ -24,7 +24,7 @@ struct BTNode: AsyncParsableCommand {
 
       DETAILS:
       You can also do the steps of 'btnode setup' by hand. 'btnode init' creates a domain and its first node. To add a \
-      node, run 'btnode request' on its machine, issue its credential with 'btrpc process add', and install the \
+      node, run 'btnode request' on its machine, issue its credential with 'btrpc node add', and install the \
       credential with 'btnode join'.
       """,
     version: "btnode \(Release.name)",

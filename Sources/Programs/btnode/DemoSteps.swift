@@ -91,16 +91,16 @@ struct DemoSteps: Sendable {
   // MARK: Steps
 
   private func makeDomain() async throws -> DomainCreation.Result {
-    self.title(1, "Make a domain: a root principal, this machine's process, and an owner")
+    self.title(1, "Make a domain: a root principal, this machine's node, and an owner")
     let node = "\(self.scratchDirectory)/node1"
     let made = try await DomainCreation(listen: ListenAddress(host: "127.0.0.1", port: 0)).run(at: NodeDirectory(node))
     self.result("domain \(made.domain)")
-    self.result("process \(made.process) at \(made.address), person \(made.user)")
+    self.result("node \(made.process) at \(made.address), user \(made.user)")
     return made
   }
 
   private func startFirstProcess(_ made: DomainCreation.Result) async throws -> Member {
-    self.title(2, "Start the process, and have two more join it")
+    self.title(2, "Start the node, and have two more join it")
     let directory = "\(self.scratchDirectory)/node1"
     let process = try self.launch(directory, log: self.log("node1"))
     let member = Member(path: made.process.description, directory: directory, log: self.log("node1"), process: process)
@@ -119,7 +119,7 @@ struct DemoSteps: Sendable {
 
   private func awaitReady(_ member: Member) async throws {
     guard let line = try await member.process.line(within: Self.stepTimeout), line.hasPrefix("ready ") else {
-      throw DemoFailure("the process \(member.path) did not become ready")
+      throw DemoFailure("the node \(member.path) did not become ready")
     }
     self.result(line)
   }
@@ -153,7 +153,7 @@ struct DemoSteps: Sendable {
         for voter in voters { self.result("\(voter.process)  \(voter.process == leader ? "leader" : "follower")") }
         return
       }
-      guard ContinuousClock.now < end else { throw DemoFailure("the processes did not form a cluster") }
+      guard ContinuousClock.now < end else { throw DemoFailure("the nodes did not form a cluster") }
       try await Task.sleep(for: .milliseconds(50))
     }
   }
@@ -263,7 +263,7 @@ struct DemoSteps: Sendable {
       try await Task.sleep(for: .milliseconds(400))
       victim.process.signal(9)
       guard try await victim.process.end(within: Self.stepTimeout) != nil else {
-        throw DemoFailure("the process did not end")
+        throw DemoFailure("the node did not end")
       }
       try await group.waitForAll()
     }
@@ -299,7 +299,7 @@ struct DemoSteps: Sendable {
       }
     }
     try await self.dialFromOtherDomain(made)
-    self.result("refused: the process did not accept the certificate in the TLS handshake")
+    self.result("refused: the node did not accept the certificate in the TLS handshake")
   }
 
   private func expectRefusal(_ code: BlocktreeError.Code, _ body: () async throws -> Void) async throws {
@@ -333,7 +333,7 @@ struct DemoSteps: Sendable {
   /// Gives a directory to a new process. Files made there from then on are stored by that process, and found through
   /// the others.
   private func delegateDirectory(_ members: [Member]) async throws -> Member {
-    self.title(9, "Give a directory a process of its own")
+    self.title(9, "Give a directory a node of its own")
     let (old, new) = ("\(Self.delegatedDirectory)/before.txt", "\(Self.delegatedDirectory)/after.txt")
     try await self.withOwnerClient { client in
       try await client.makeDirectory(Self.delegatedDirectory)
@@ -360,7 +360,7 @@ struct DemoSteps: Sendable {
   /// Restarts a process as if it were behind a firewall: it announces an address without a listener, so the other
   /// processes must relay.
   private func restartUnreachable(_ site: Member, _ members: [Member]) async throws -> Member {
-    self.title(10, "Block all connections to that process, and still reach it")
+    self.title(10, "Block all connections to that node, and still reach it")
     try await self.end(site)
     let process = try self.launch(site.directory, log: site.log, advertise: Self.unreachableAddress)
     let hidden = Member(path: site.path, directory: site.directory, log: site.log, process: process)
@@ -456,7 +456,7 @@ struct DemoSteps: Sendable {
   }
 
   private func shutDownAll(_ members: [Member]) async throws {
-    self.title(12, "Stop the processes")
+    self.title(12, "Stop the nodes")
     for member in members { try await self.end(member) }
     self.result("each handed over its leadership, wrote a checkpoint, and ended with status 0")
   }
@@ -464,7 +464,7 @@ struct DemoSteps: Sendable {
   private func end(_ member: Member) async throws {
     member.process.signal(15)
     guard try await member.process.end(within: Self.stepTimeout) == .exited(0) else {
-      throw DemoFailure("the process \(member.path) did not shut down cleanly")
+      throw DemoFailure("the node \(member.path) did not shut down cleanly")
     }
   }
 

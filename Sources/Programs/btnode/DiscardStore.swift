@@ -28,6 +28,6 @@ struct DiscardStore: AsyncParsableCommand {
   func run() async throws {
     let path = try await StoreDiscard.run(
       in: NodeDirectory(self.directoryOption.directory), acceptsLoss: self.acceptLoss, report: Output.error)
-    Output.line("deleted \(path); start the process, and it copies the data from the leader")
+    Output.line("deleted \(path); start the node, and it copies the data from the leader")
   }
 }

@@ -98,7 +98,7 @@ struct Init: AsyncParsableCommand {
 
       \(self.rootKey.handOver(besides: directory))
 
-      Start the process:   btnode run --dir \(directory.path)
+      Start the node:      btnode run --dir \(directory.path)
       Look around:         btrpc --profile \(directory.profile) ls /
       """)
   }

@@ -12,7 +12,7 @@ struct Join: AsyncParsableCommand {
       EXAMPLES:
         btnode join --dir node2 --credential node2.join
 
-      This is the last step of adding a node by hand, after 'btnode request' and 'btrpc process add'. The command \
+      This is the last step of adding a node by hand, after 'btnode request' and 'btrpc node add'. The command \
       verifies the whole credential before it installs it. With --credential -, it reads standard input. Afterwards, \
       start the node with 'btnode run'.
       """)
@@ -20,7 +20,7 @@ struct Join: AsyncParsableCommand {
   @OptionGroup var directoryOption: DirectoryOption
 
   @Option(
-    name: .customLong("credential"), help: ArgumentHelp("The output of 'btrpc process add'.", valueName: "file"),
+    name: .customLong("credential"), help: ArgumentHelp("The output of 'btrpc node add'.", valueName: "file"),
     completion: .file())
   var joinPackageFile: String
 

@@ -21,7 +21,7 @@ struct Reattach: AsyncParsableCommand {
 
         btrpc mkdir -p /site && btrpc chmod 0700 /site
         btnode request --dir nas1 > req
-        btrpc process add /site/nas1 --services sector,filesystem --request req > ok
+        btrpc node add /site/nas1 --services sector,filesystem --request req > ok
         btnode join --dir nas1 --credential ok
         btnode reattach --dir nas1 --root-key root-key.pem
 
@@ -41,6 +41,6 @@ struct Reattach: AsyncParsableCommand {
       Output.line("warning: \(warning)")
     }
     Output.line("the site's permissions are lost, so its files appear only after 'btrpc chmod 0700' on its directory")
-    Output.line("the process is the only one of its cluster now; start it, and set permissions when the files appear")
+    Output.line("the node is the only one of its cluster now; start it, and set permissions when the files appear")
   }
 }

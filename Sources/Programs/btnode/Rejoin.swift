@@ -28,7 +28,7 @@ struct Rejoin: ParsableCommand {
   func run() throws {
     let (store, otherMemberCount): (String?, Int) = try Rejoining.prepare(NodeDirectory(self.directoryOption.directory))
     if let store { Output.line("the store is now in \(store)") }
-    Output.line("start the process, and it copies the data from the leader")
+    Output.line("start the node, and it copies the data from the leader")
     if otherMemberCount == 1 {
       Output.line("if the cluster has only one other member, that has no quorum: run 'btrpc cluster recover' there")
     }

@@ -20,7 +20,7 @@ struct Renew: AsyncParsableCommand {
       certificates within a minute.
 
       DETAILS:
-      If this machine has neither such a profile nor the root key, run 'btnode request' here. Then run 'btrpc process \
+      If this machine has neither such a profile nor the root key, run 'btnode request' here. Then run 'btrpc node \
       add' with --replace on a machine that has the intermediate CA, and 'btnode join' here.
       """)
 

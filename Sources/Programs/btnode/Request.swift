@@ -14,12 +14,12 @@ struct Request: AsyncParsableCommand {
         btnode request --dir node2 --listen 10.0.0.2:7777 > node2.request
 
       This is the first step of adding a node without an invitation code. Send the request, which is not secret, to \
-      the domain's owner or another user with an intermediate CA. That user runs 'btrpc process add' and sends the \
+      the domain's owner or another user with an intermediate CA. That user runs 'btrpc node add' and sends the \
       output back. Install the output with 'btnode join'.
 
       DETAILS:
       If the directory already has a node, the request is for its current keys. Use this to renew a credential when \
-      the intermediate CA is on another machine. There, run 'btrpc process add' with --replace.
+      the intermediate CA is on another machine. There, run 'btrpc node add' with --replace.
       """)
 
   @OptionGroup var directoryOption: DirectoryOption

@@ -134,7 +134,7 @@ struct Restore: AsyncParsableCommand {
     func paths(_ texts: [String]) throws -> [TreePath] {
       try texts.map { text in
         guard let path = try? TreePath(parsing: text), !path.isRoot else {
-          throw ValidationError("This is not the path of a person or process: \(text)")
+          throw ValidationError("This is not the path of a user, node or program: \(text)")
         }
         return path
       }

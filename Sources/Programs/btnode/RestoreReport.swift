@@ -20,7 +20,7 @@ struct RestoreReport {
       "restored \(result.process) from log entry \(backup.index): \(backup.recordCount) records; "
         + "it is the only process of its cluster now"
         + (result.incarnation.map { ", in incarnation \($0)" }
-          ?? "; make sure that no other process runs with its old store"))
+          ?? "; make sure that no other node runs with its old store"))
     let hours: Int64 = max(Timestamp.now.seconds - Timestamp(nanoseconds: backup.nanoseconds).seconds, 0) / 3_600
     let age: String = hours < 1 ? "within the last hour" : hours < 48 ? "\(hours) h ago" : "\(hours / 24) days ago"
     let event: String = result.source.isStore ? "was last changed" : "was made"
@@ -28,12 +28,12 @@ struct RestoreReport {
     if let path = result.storeSetAside { Output.line("the former store is in \(path); delete it when all is well") }
     if backup.mayBeStale {
       Output.line(
-        "warning: the backup may be stale: its process could not catch up with a leader, so an earlier backup may have "
+        "warning: the backup may be stale: its node could not catch up with a leader, so an earlier backup may have "
           + "more recent changes")
     }
     for member in result.answeringMembers {
       Output.line(
-        "warning: \(member) still answers, and may accept changes that the restored process lacks; stop it, and run "
+        "warning: \(member) still answers, and may accept changes that the restored node lacks; stop it, and run "
           + "'btnode rejoin' for it")
     }
     for warning in result.warnings + result.storeWarnings { Output.line("warning: \(warning)") }
@@ -41,7 +41,7 @@ struct RestoreReport {
       // Their paths are encrypted in the backup.
       let more: String = backup.omittedDamagedFileCount > 0 ? ", and \(backup.omittedDamagedFileCount) more" : ""
       Output.line(
-        "the backup lacks data of these files, which no process had any more: "
+        "the backup lacks data of these files, which no node had any more: "
           + backup.damagedFiles.map { "\($0)" }.joined(separator: ", ") + more
           + "; an earlier backup may have them")
     }
@@ -117,7 +117,7 @@ struct RestoreReport {
     }
     Output.line(
       "If one of them was removed since then, restore again with --set-aside, --except PATH and --profile for "
-        + "your profile, or use 'btrpc user remove' or 'btrpc process remove' as soon as the node runs.")
+        + "your profile, or use 'btrpc user remove' or 'btrpc node remove' as soon as the node runs.")
   }
 
   /// Prints a line for each principal, and the number of those that are left out.
@@ -143,7 +143,7 @@ struct RestoreReport {
       Output.line(
         owner.hasFormerKeys
           ? "\(profile.path) is the profile of \(owner.path), with its old keys."
-          : "\(profile.path) is a new profile of \(owner.path). Old profiles of that person are refused from now on.")
+          : "\(profile.path) is a new profile of \(owner.path). Old profiles of that user are refused from now on.")
       if let advice = profile.advice { Output.line(advice) }
     }
     let start: [String] =
@@ -152,16 +152,16 @@ struct RestoreReport {
     Output.line(
       """
 
-      Start the process:   \(start.map(ShellWord.quoted).joined(separator: " "))
+      Start the node:      \(start.map(ShellWord.quoted).joined(separator: " "))
       Look around:         \(btrpc) ls /
       Resume backups:      \(btrpc) backup schedule FOLDER\(profile == nil ? ", unless your profile still has the schedule" : "")
       Back up now:         \(btrpc) backup create FOLDER
-      Lost for good:       \(btrpc) process remove PATH, for each other process
+      Lost for good:       \(btrpc) node remove PATH, for each other node
       """)
     guard let made = self.result.recreatedProcess else { return }
     Output.line(
       """
-      Other people:        btrpc --address \(made.address) ls /, or that address in their profile.json
+      Other users:         btrpc --address \(made.address) ls /, or that address in their profile.json
       In others' hands:    \(btrpc) rekey /, if a stranger may have the lost machine
       """)
   }

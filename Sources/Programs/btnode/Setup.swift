@@ -18,7 +18,7 @@ struct Setup: AsyncParsableCommand {
         btnode setup --code K7QM-4XRP-9WTN-2HVCT@10.0.0.2 --dir node2
 
       The command asks for an invitation code. On your first machine, press Enter to create a new domain. To join an \
-      existing domain, enter the code that 'btrpc process invite' shows on the owner's machine. With --new or --code, \
+      existing domain, enter the code that 'btrpc node invite' shows on the owner's machine. With --new or --code, \
       the command asks nothing.
 
       If you are root, and systemd and the Blocktree package are installed, the node starts now and at every boot. \
@@ -26,7 +26,7 @@ struct Setup: AsyncParsableCommand {
       """)
 
   @Option(
-    help: "The code that 'btrpc process invite' shows, or '-' to read it from standard input (default: ask for it).")
+    help: "The code that 'btrpc node invite' shows, or '-' to read it from standard input (default: ask for it).")
   var code: String?
 
   @Flag(help: "Create a new domain.")
@@ -100,7 +100,7 @@ struct Setup: AsyncParsableCommand {
     }
     if self.directory == nil, SystemdUnit.isInstalled, !SystemdUnit.isAvailable {
       Output.line(
-        "Without root, you must start the process yourself. With 'sudo btnode setup', it starts with the machine.\n")
+        "Without root, you must start the node yourself. With 'sudo btnode setup', it starts with the machine.\n")
     }
     while true {
       Output.text("The code of an invitation, or Enter for a new domain: ")
@@ -138,8 +138,8 @@ struct Setup: AsyncParsableCommand {
     let names = (self.name.map { ["--name", $0] } ?? []) + (self.user.map { ["--user", $0] } ?? [])
     Output.line(
       """
-      Add a machine:       btrpc process invite /node2
-      Add a person:        btrpc user invite /ann
+      Add a machine:       btrpc node invite /node2
+      Add a user:          btrpc user invite /ann
       Use a browser:       btrpc web    (for phones, see 'btrpc help login')
       Restore a file:      btrpc versions PATH    (kept for \(NodeSetup.trashDays) days; see 'btrpc help trash')
       Share a folder:      btrpc share add FOLDER /ann    (for outsiders, see 'btrpc help share link')
@@ -159,7 +159,7 @@ struct Setup: AsyncParsableCommand {
     Output.line(
       """
       By hand, this was:   \(Self.command(request)) > new.request
-       where you invited:  \(Self.command(["btrpc", "process", "add", package.path, "--services", services])) \
+       where you invited:  \(Self.command(["btrpc", "node", "add", package.path, "--services", services])) \
       --request new.request > new.join
        and here again:     \(Self.command(["btnode", "join", "--dir", directory.path])) --credential new.join
       Use it here, too:    btrpc setup    (get the code with 'btrpc user invite /NAME', where you invited)
@@ -170,13 +170,13 @@ struct Setup: AsyncParsableCommand {
 
   private func startOrPrintCommand(_ directory: NodeDirectory) async throws {
     guard SystemdUnit.isAvailable, let unit = SystemdUnit(of: directory.path) else {
-      return Output.line("Start the process:   \(Self.command(["btnode", "run", "--dir", directory.path]))")
+      return Output.line("Start the node:      \(Self.command(["btnode", "run", "--dir", directory.path]))")
     }
     if self.noStart {
-      return Output.line("Start the process:   \(Self.command(OwnerProfileInstaller.startCommand(unit)))")
+      return Output.line("Start the node:      \(Self.command(OwnerProfileInstaller.startCommand(unit)))")
     }
     try await unit.start()
-    Output.line("The process runs:    systemctl status \(unit)")
+    Output.line("The node runs:       systemctl status \(unit)")
   }
 
   private static func command(_ words: [String]) -> String { words.map(ShellWord.quoted).joined(separator: " ") }

@@ -44,14 +44,14 @@ extension DiscoveryError: StatusConvertible {
       .init(.invalidArgument, "A field is malformed.", reason: "INVALID_REQUEST", ["field": field])
     case .permissionDenied: .init(.permissionDenied, "You may not do this.", reason: "PERMISSION_DENIED")
     case .notServing:
-      .init(.unavailable, "This process cannot answer now.", reason: "NOT_SERVING")
+      .init(.unavailable, "This node cannot answer now.", reason: "NOT_SERVING")
     case .parentUnreachable(let directory):
       .init(
         .unavailable, "The parent cluster cannot be reached.", reason: "PARENT_UNREACHABLE",
         directory.map { ["directory": "\($0)"] } ?? [:], retryAfter: .seconds(1))
     case .busy:
       .init(
-        .resourceExhausted, "This process is busy.", reason: "BUSY", ["retry_delay_ms": "100"],
+        .resourceExhausted, "This node is busy.", reason: "BUSY", ["retry_delay_ms": "100"],
         retryAfter: .milliseconds(100))
     case .filesystem(let error): error.status
     }

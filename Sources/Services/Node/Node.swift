@@ -74,7 +74,7 @@ package struct Node: Sendable {
               self.systemdNotifier?.notify(.stopping)
               continue
             }
-            self.logger.notice("ignored SIGHUP, as settings are only read when the process starts")
+            self.logger.notice("ignored SIGHUP, as settings are only read when the node starts")
           }
         }
       }
@@ -172,7 +172,7 @@ package struct Node: Sendable {
       if end.reason == .storeRolledBack {
         throw NodeError.inconsistent(
           "\(place.path) is older than the recovery that began with it, so its disk was rolled back; the other "
-            + "processes of the cluster have newer data: run 'btnode rejoin', and start the process again")
+            + "nodes of the cluster have newer data: run 'btnode rejoin', and start the node again")
       }
       if end.mustNotReuseContext || Task.isCancelled { break }
     }

@@ -118,13 +118,13 @@ extension NodeError: CustomStringConvertible {
     case .servesNothing(let path):
       "the credential of \(path) names neither the service 'sector' nor 'filesystem', so there is nothing to serve"
     case .noKey(let directory):
-      "this process does not have the key of \(directory), which it must serve; certify it again with 'btrpc process "
+      "this node does not have the key of \(directory), which it must serve; certify it again with 'btrpc node "
         + "add --replace'"
     case .restoreFailed(let why), .renewalFailed(let why): why
     case .runsTwice(let path, let address):
-      "another process runs as \(path)\(address.map { " at \($0)" } ?? ""), and this directory and its directory are "
-        + "copies; stop one of the two, and remove its directory; a second process needs its own keys ('btnode "
-        + "request', 'btrpc process add', 'btnode join')"
+      "another node runs as \(path)\(address.map { " at \($0)" } ?? ""), and this directory and its directory are "
+        + "copies; stop one of the two, and remove its directory; a second node needs its own keys ('btnode "
+        + "request', 'btrpc node add', 'btnode join')"
     case .cannotListen(let address, let why): "cannot listen on \(address): \(why)"
     case .unitNotStarted(let unit): "\(unit) did not start; for the reason, see 'systemctl status \(unit)'"
     case .system(let call, let path, _, let text): "\(path): \(call): \(text)"

@@ -49,7 +49,7 @@ extension MessageError: StatusConvertible {
         ["unreachable": "\(member)"])
     case .unreachable(let process):
       .init(
-        .unavailable, "The message cannot be forwarded to the program's process.", reason: "PEER_UNREACHABLE",
+        .unavailable, "The message cannot be forwarded to the program's node.", reason: "PEER_UNREACHABLE",
         ["path": "\(process)"])
     case .noSuchActor:
       .init(.notFound, "The actor does not exist any more.", reason: "NO_SUCH_ACTOR")

@@ -10,7 +10,7 @@ package enum CommandSuggestion {
   /// Words that users know from other programs, and the commands that do the same here.
   private static let synonyms: [String: [String]] = [
     "ls": ["list"], "list": ["ls"], "rm": ["remove"], "remove": ["rm"], "delete": ["rm", "remove"],
-    "copy": ["cp"], "move": ["mv"], "upload": ["put"], "download": ["get"], "node": ["process"], "start": ["run"],
+    "copy": ["cp"], "move": ["mv"], "upload": ["put"], "download": ["get"], "start": ["run"],
   ]
 
   /// A line such as `Did you mean 'btrpc backup list'?`. Nil if all commands in the arguments exist, or if no command

@@ -156,7 +156,7 @@ package struct DomainMount: Sendable {
     } catch let error as BlocktreeError where error.reason == .permissionDenied {
       throw FUSEMountError.refused("\(path) does not belong to the profile's principal, who does everything there.")
     }
-    throw FUSEMountError.refused("A process of the domain is of an earlier release, which cannot store local users.")
+    throw FUSEMountError.refused("A node of the domain is of an earlier release, which cannot store local users.")
   }
 
   private func serve(

@@ -161,7 +161,7 @@ struct CommandLineTests {
 
   @Test("Completion scripts work in the shells", arguments: [CompletionShell.bash, .zsh, .fish])
   func completions(shell: CompletionShell) {
-    #expect(Btrpc.completionScript(for: shell).contains("process"))
+    #expect(Btrpc.completionScript(for: shell).contains("node"))
   }
 }
 

@@ -246,7 +246,7 @@ struct DiagnosisTests {
     ])
     #expect(
       diagnosis.lines == [
-        "1. /node3 does not answer: nothing listens at 10.0.0.3:7777; / stops if it loses another process",
+        "1. /node3 does not answer: nothing listens at 10.0.0.3:7777; / stops if it loses another node",
         "   start it on its machine: btnode run --dir DIR", "   see docs/clusters.md#lose-one",
       ])
     #expect(!diagnosis.isWell && diagnosis.findings.first?.severity == .warning)
@@ -264,8 +264,8 @@ struct DiagnosisTests {
     let diagnosis = Self.diagnosis([Self.silent(1, .refused), Self.process(left), Self.silent(3, .refused)])
     #expect(
       diagnosis.lines == [
-        "1. / can be neither read nor changed: 1 of its 3 processes answer, and it needs 2",
-        "   start the others; only if they are lost for good, see which process can continue alone: "
+        "1. / can be neither read nor changed: 1 of its 3 nodes answer, and it needs 2",
+        "   start the others; only if they are lost for good, see which node can continue alone: "
           + "btrpc --address 10.0.0.2:7777 cluster recover", "   see docs/recovery.md#most-processes-are-lost",
         "2. /node1 and /node3 do not answer: nothing listens at 10.0.0.1:7777 and 10.0.0.3:7777",
         "   start each on its machine: btnode run --dir DIR", "   see docs/clusters.md#lose-one",
@@ -273,7 +273,7 @@ struct DiagnosisTests {
     // All members are running but cannot elect a leader.
     let candidates = Self.members { _, status in (status.role, status.leader) = (.candidate, .init()) }
     self.expect(
-      Self.diagnosis(candidates), [(.critical, "the cluster of / has no leader, though 3 of its 3 processes answer")])
+      Self.diagnosis(candidates), [(.critical, "the cluster of / has no leader, though 3 of its 3 nodes answer")])
     // Only the other members can reach the leader.
     self.expect(
       Self.diagnosis([Self.silent(1, .timedOut), Self.process(Self.status(2)), Self.process(Self.status(3))]),
@@ -305,8 +305,8 @@ struct DiagnosisTests {
       (.expired, "the certificate has expired", "btnode renew --dir DIR --profile PROFILE"),
       (.notYetValid, "the certificate is not valid yet", "timedatectl set-ntp true"),
       (.callerRefused, "refuses your credential", "btrpc profile request 'my profile'"),
-      (.otherProcess("/node9"), "/node9 is at 10.0.0.1:7777", "btrpc process remove /node1"),
-      (.notInDomain, "is not a process of this domain", nil),
+      (.otherProcess("/node9"), "/node9 is at 10.0.0.1:7777", "btrpc node remove /node1"),
+      (.notInDomain, "is not a node of this domain", nil),
       (.noAddress, "no address is known", "btnode run --dir DIR"),
       (.other("it is odd"), "it is odd", "btnode restore --dir DIR --from BACKUPS --root-key FILE"),
     ]
@@ -317,8 +317,8 @@ struct DiagnosisTests {
       #expect(diagnosis.findings.first?.problem.contains(problem) == true, "\(diagnosis.lines)")
       #expect(diagnosis.findings.first?.command == command, "\(diagnosis.lines)")
     }
-    let named = Self.diagnosis([]) { $0.dnsProblem = "no process is known" }
-    self.expect(named, [(.critical, "no process is found by DNS: no process is known")])
+    let named = Self.diagnosis([]) { $0.dnsProblem = "no node is known" }
+    self.expect(named, [(.critical, "no node is found by DNS: no node is known")])
   }
 
   @Test("The diagnosis does not suggest removing a process whose relay may be down")
@@ -474,7 +474,7 @@ struct DiagnosisTests {
         (
           .warning,
           "/node3 does not answer: nothing listens at 10.0.0.3:7777, and has not for 3 days; "
-            + "/ stops if it loses another process"
+            + "/ stops if it loses another node"
         )
       ])
   }
@@ -578,12 +578,12 @@ struct DiagnosisTests {
     #expect(
       one.lines == [
         "All is well: 1 process in 1 cluster",
-        "- /my site is stored by only one process, and would be lost with its disk",
-        "  add two processes, or keep backups: btrpc backup schedule --path '/my site' FOLDER",
+        "- /my site is stored by only one node, and would be lost with its disk",
+        "  add two nodes, or keep backups: btrpc backup schedule --path '/my site' FOLDER",
       ])
     self.expect(
       Self.diagnosis([Self.process(Self.status(1, of: 2)), Self.process(Self.status(2, of: 2))]),
-      [(.info, "/ is stored by only two processes, and stops when either of them stops")])
+      [(.info, "/ is stored by only two nodes, and stops when either of them stops")])
   }
 
   @Test("Processes of other releases are listed, including earlier ones that do not report theirs")
@@ -594,12 +594,12 @@ struct DiagnosisTests {
       [
         (
           .warning,
-          "processes are of different releases: /node1 of 2.0.0; /node2 of 1.0.0; /node3 of an earlier one"
+          "nodes are of different releases: /node1 of 2.0.0; /node2 of 1.0.0; /node3 of an earlier one"
         )
       ])
     self.expect(
       Self.diagnosis(Self.members { $1.release = "" }),
-      [(.info, "btrpc has release 1.0.0, but the processes have an earlier one")])
+      [(.info, "btrpc has release 1.0.0, but the nodes have an earlier one")])
   }
 
   @Test("A handover that waits names the space that it needs")
@@ -636,7 +636,7 @@ struct DiagnosisTests {
       ])
     #expect(
       diagnosis.findings.map(\.command) == [
-        "btrpc tasks '/a b'", "btrpc process drain '/a b'", "btrpc tasks '/a b'",
+        "btrpc tasks '/a b'", "btrpc node drain '/a b'", "btrpc tasks '/a b'",
       ])
   }
 
@@ -702,7 +702,7 @@ struct DiagnosisTests {
         Self.diagnosis([Self.process(Self.status(1, of: 1)), Self.process(site)]) {
           $0.backups = [backup]
           $0.backups?[0].path = path
-        }, [(.info, "/ is stored by only one process, and would be lost with its disk")])
+        }, [(.info, "/ is stored by only one node, and would be lost with its disk")])
     }
   }
 

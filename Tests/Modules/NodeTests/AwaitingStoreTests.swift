@@ -41,7 +41,7 @@ struct AwaitingStoreTests {
     let address = try NetworkAddress(parsing: #require(package.newProcess?.addresses.first))
     try await first.stop()
     let process = try second.launch(["run", "--dir", second.directory])
-    try await eventually { second.logText.contains("this process has no store yet") }
+    try await eventually { second.logText.contains("this node has no store yet") }
     return Situation(only: node, waiting: second, process: process, address: address, backup: backup)
   }
 

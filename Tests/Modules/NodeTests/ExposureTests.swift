@@ -32,7 +32,7 @@ struct ExposureTests {
         }
         #expect(denied?.code == .permissionDenied)
         let empty = await #expect(throws: BlocktreeError.self) { try await first.expose(owner, in: "/sales") }
-        #expect(empty?.message.hasPrefix("this directory has no processes") == true)
+        #expect(empty?.message.hasPrefix("this directory has no nodes") == true)
         #expect(await Self.ask(as: ann) == "NOT_EXPOSED")
 
         _ = try await owner.cluster.raiseFormatLevel()

@@ -68,7 +68,7 @@ struct ProcessRenewalTests {
     _ = try enrollment.join(package)
     try await first.stop()
     let process = try second.launch(["run", "--dir", second.directory])
-    let text = "this process has no store yet"
+    let text = "this node has no store yet"
     try await eventually { second.logText.contains(text) }
     _ = try enrollment.issueRenewedCredential(with: .profile("\(node.directory)/profile"))
     try await eventually { second.logText.components(separatedBy: text).count == 3 }

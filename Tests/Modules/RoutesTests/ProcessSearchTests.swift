@@ -120,7 +120,7 @@ struct ProcessSearchTests {
       search.finder.explanation.map(\.description) == [
         "begins in /, as given",
         "hop 0: asked /n1 (10.0.0.1:7777): filesystem contained in /a/b",
-        "redirected to /a, 2 processes",
+        "redirected to /a, 2 nodes",
         "hop 1: asked /a/n1 (10.0.0.1:7777): filesystem contained in /a/b",
         "found: 2 in /a/b",
       ])

@@ -18,7 +18,7 @@ struct StatusSizeLimitTests {
     let directory = "/" + String(repeating: "d", count: 250) + "/" + String(repeating: "e", count: 250)
     let processes = (0..<16).map { self.process($0, in: directory) }
     let status = GoogleRPCStatus(
-      .failedPrecondition, "Other processes answer for this path.", reason: "REDIRECTED",
+      .failedPrecondition, "Other nodes answer for this path.", reason: "REDIRECTED",
       ["directory": directory, "processes": processes.joined(separator: ";"), "lifetime_ms": "30000"])
     #expect(status.headerByteCount < 7 << 10)
     let metadata = status.readMetadata

@@ -210,7 +210,7 @@ struct ClusterRecoveryTests {
         atPath: "\(cluster.directory(copy))/generation-1", toPath: "\(directory)/generation-1")
       _ = try? await cluster.start(survivor)
       try await eventually("it refuses to start") { !cluster.isRunning(survivor) }
-      #expect(cluster.logText(survivor).contains("the cluster has no other process"), "\(cluster.logText(survivor))")
+      #expect(cluster.logText(survivor).contains("the cluster has no other node"), "\(cluster.logText(survivor))")
 
       let file = URL(filePath: "\(directory)/node.json")
       var state = try #require(try JSONSerialization.jsonObject(with: Data(contentsOf: file)) as? [String: Any])

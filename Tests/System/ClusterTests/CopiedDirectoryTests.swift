@@ -14,7 +14,7 @@ struct CopiedDirectoryTests {
       // On a busy machine, the copy may notice the original only after it has begun to serve.
       _ = try? await cluster.startElsewhere(copy)
       try await eventually("the copy ends") { !cluster.isRunning(copy) }
-      #expect(cluster.logText(copy).contains("another process runs as /node3"), "\(cluster.logText(copy))")
+      #expect(cluster.logText(copy).contains("another node runs as /node3"), "\(cluster.logText(copy))")
       #expect(cluster.isRunning(2))
 
       try await cluster.stop(2)
@@ -38,7 +38,7 @@ struct CopiedDirectoryTests {
       _ = try await cluster.startElsewhere(copy)
       _ = try? await cluster.start(1)
       try await eventually("the original ends") { !cluster.isRunning(1) }
-      #expect(cluster.logText(1).contains("another process runs as /node2"), "\(cluster.logText(1))")
+      #expect(cluster.logText(1).contains("another node runs as /node2"), "\(cluster.logText(1))")
       #expect(cluster.isRunning(copy))
     }
   }
@@ -52,7 +52,7 @@ struct CopiedDirectoryTests {
       try await eventually("the copy ends") {
         _ = try? await cluster.startElsewhere(copy)
         if cluster.isRunning(copy) { try await cluster.stop(copy) }
-        return cluster.logText(copy).contains("another process runs as /node2")
+        return cluster.logText(copy).contains("another node runs as /node2")
       }
       #expect(cluster.isRunning(1))
     }

@@ -105,8 +105,8 @@ struct DoctorTests {
         cluster, status: 0,
         [
           "All is well: 4 processes in 2 clusters",
-          "- /site is stored by only one process, and would be lost with its disk",
-          "  add two processes, or keep backups: btrpc backup schedule --path /site FOLDER",
+          "- /site is stored by only one node, and would be lost with its disk",
+          "  add two nodes, or keep backups: btrpc backup schedule --path /site FOLDER",
         ])
 
       // Lose a whole cluster, which the processes above still know.
@@ -130,7 +130,7 @@ struct DoctorTests {
         [
           "1. \(lost)", "   \(start)", "   \(page)",
           "2. \(DaemonCluster.path(first)) does not answer: nothing listens at \(firstAddress); "
-            + "/ stops if it loses another process", "   \(start)", "   \(page)",
+            + "/ stops if it loses another node", "   \(start)", "   \(page)",
         ] + unkept)
 
       // Lose the majority. No process can list the members any more, but the members know each other.
@@ -141,7 +141,7 @@ struct DoctorTests {
         guard end.status == 1, let worst = report.findings.first else { return false }
         let silent = report.findings.flatMap { $0.command == "btnode run --dir DIR" ? $0.about : [] }
         return !report.isWell && report.processCount == 1 && worst.severity == "critical" && worst.about == ["/"]
-          && worst.problem == "/ can be neither read nor changed: 1 of its 3 processes answer, and it needs 2"
+          && worst.problem == "/ can be neither read nor changed: 1 of its 3 nodes answer, and it needs 2"
           && Set(silent).isSuperset(of: [DaemonCluster.path(first), DaemonCluster.path(second)])
       }
 

@@ -96,18 +96,18 @@ struct EveryLeaderCommandTests {
       """#),
     Case(["tasks"], #"btrpc tasks --wait"#),
     Case(
-      ["process add", "process list", "process remove"],
+      ["node add", "node list", "node remove"],
       #"""
       btnode request --dir extra --listen 127.0.0.1:0 >extra.request &&
-      btrpc process add /extra$n --services filesystem --request extra.request >extra.join &&
-      btrpc process list / | grep -q extra$n && btrpc process remove /extra$n && rm -r extra
+      btrpc node add /extra$n --services filesystem --request extra.request >extra.join &&
+      btrpc node list / | grep -q extra$n && btrpc node remove /extra$n && rm -r extra
       """#),
     Case(
-      ["process invite"],
+      ["node invite"],
       #"""
-      btrpc process invite /joined$n --services filesystem >code & until test -s code; do sleep 0.1; done;
+      btrpc node invite /joined$n --services filesystem >code & until test -s code; do sleep 0.1; done;
       btnode setup --code "$(head -n 1 code)" --dir joined --listen 127.0.0.1:0 --no-start && wait $! &&
-      btrpc process remove /joined$n && rm -r code joined
+      btrpc node remove /joined$n && rm -r code joined
       """#),
     Case(
       ["web"],
@@ -121,7 +121,7 @@ struct EveryLeaderCommandTests {
       mkdir folder && btrpc mount $d folder && printf text >folder/mounted && test "$(btrpc cat $d/mounted)" = text;
       result=$?; btrpc umount folder && rmdir folder && test $result = 0
       """#),
-    Case(["process drain"], #"btrpc process drain $d 2>&1 | grep "no cluster of its own""#),
+    Case(["node drain"], #"btrpc node drain $d 2>&1 | grep "no cluster of its own""#),
     // The doctor may find a problem with a member that has just led.
     Case(["doctor"], #"{ btrpc doctor || test $? = 1; } | grep -q ."#),
     // On a busy machine, another member may lead by now, or none for a moment.

@@ -286,7 +286,7 @@ struct UpgradeTests {
           former.program("btnode"), ["run", "--dir", cluster.directory(process)], log: "\(scratch.path)/log")
         try await eventually("the process is refused") {
           cluster.logText(0).split(separator: "\n").contains {
-            $0.contains("refusing a process of an earlier release") && $0.contains(cluster.path(of: process))
+            $0.contains("refusing a node of an earlier release") && $0.contains(cluster.path(of: process))
           }
         }
         await #expect(throws: (any Error).self) { try await cluster.withConnection(to: process) { _ in } }

@@ -43,7 +43,7 @@ struct AccessCommandTests {
 
       btrpc mkdir -m 0700 /closed
       btrpc mv /team /closed/team
-      run --profile eve access /closed/team/file; has '/eve read access list'; has 'More people may have access'
+      run --profile eve access /closed/team/file; has '/eve read access list'; has 'More users may have access'
       run --profile eve rpc blocktree.v1.FilesystemService/Stat '{"path": "/closed/team/file", "withAccess": true}'
       has isPartial; has sharePermission; lacks '/bob|/owner'
       btrpc grant /closed /eve --key
@@ -54,9 +54,9 @@ struct AccessCommandTests {
       run share end /closed/team; has 'an automatic share for /owner alone'; lacks '/ann can still .*/file'
 
       btrpc user add /ann --device pc --create-profile pc; btrpc ln -s /ann /anna
-      for name in /ann@pc /anna; do run quota set --owner $name 1M || true; has 'name the person'; done
+      for name in /ann@pc /anna; do run quota set --owner $name 1M || true; has 'name the user'; done
       btrpc quota set --owner /ann 1M
-      for name in /anne /ann@pc; do run chown $name /closed; has 'is not a person'; done
+      for name in /anne /ann@pc; do run chown $name /closed; has 'is not a user'; done
       run chown /ann /closed; lacks .
       btrpc user remove /ann; btrpc quota set --owner /ann 2M
       """#)

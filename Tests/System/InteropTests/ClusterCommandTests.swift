@@ -56,7 +56,7 @@ struct ClusterCommandTests {
   @Test("'cluster transfer' says why leadership cannot be handed over")
   func transfer() async throws {
     let unfit = try await self.run(["cluster", "transfer"])
-    #expect(unfit.status == 1 && unfit.errors.hasPrefix("btrpc: no other process can lead: "), "\(unfit)")
+    #expect(unfit.status == 1 && unfit.errors.hasPrefix("btrpc: no other node can lead: "), "\(unfit)")
     let unknown = try await self.run(["cluster", "transfer", "--to", "/node2"])
     #expect(unknown.status == 1, "\(unknown)")
     #expect(unknown.errors == "btrpc: /node2: this is not a member of the cluster\n", "\(unknown)")

@@ -438,7 +438,7 @@ struct CommandTests {
       ("--anonymous cat /kept/file", "ask the owner for access"),
       ("--anonymous rm -r /kept", "ask the owner for access"),
       ("--profile /nonexistent ls", "name a profile directory"),
-      ("--address 127.0.0.1:1 ls", "is the process running there"),
+      ("--address 127.0.0.1:1 ls", "is the node running there"),
       ("\(foreign) ls", "of this domain?"),
       ("rpc blocktree.v1.FilesystemService/Stat '{'", "the JSON does not fit"),
       ("rpc blocktree.v1.FilesystemService/Stat '{\"path\": \"/missing\"}'", "the file does not exist"),

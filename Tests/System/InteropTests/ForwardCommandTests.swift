@@ -108,7 +108,7 @@ struct ForwardCommandTests {
     let stopped = try await self.join("/other/nas2", in: "/other")
     let missing = try await self.forward("/other/nas9").end()
     #expect(missing.status == 1 && missing.output.isEmpty, "\(missing)")
-    #expect(missing.errors.contains("the process /other/nas9 does not exist"), "\(missing)")
+    #expect(missing.errors.contains("the node /other/nas9 does not exist"), "\(missing)")
     let unreachable = try await self.forward("/other/nas2").end()
     #expect(unreachable.status == 1 && unreachable.output.isEmpty, "\(unreachable)")
     #expect(unreachable.errors.contains("cannot reach /other/nas2"), "\(unreachable)")

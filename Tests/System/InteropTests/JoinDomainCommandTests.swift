@@ -126,7 +126,7 @@ struct JoinDomainCommandTests {
     let joined = try await self.btnode([
       "setup", "--code", code, "--dir", self.place("disk"), "--listen", "\(self.host):0",
     ])
-    let commands = joined.lines.compactMap { line in line.firstMatch(of: /: +(bt(node|rpc) (request|process|join) .*)/)
+    let commands = joined.lines.compactMap { line in line.firstMatch(of: /: +(bt(node|rpc) (request|node|join) .*)/)
     }
     try #require(commands.count == 3, "\(joined)")
     #expect(try await machine.end().status == 0)

@@ -258,7 +258,7 @@ struct MountCommandTests {
       fails_with 'not permitted' rm -f m/node1
       btrpc --profile $user ls /
       grep -r "/$user is a user.*'btrpc user remove /$user'" state
-      grep -r "/node1 is a node.*'btrpc process remove /node1'" state
+      grep -r "/node1 is a node.*'btrpc node remove /node1'" state
       btrpc user remove /$user
       """)
   }

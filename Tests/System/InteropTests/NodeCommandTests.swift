@@ -75,8 +75,8 @@ struct NodeCommandTests {
     }
     #expect(
       steps == [
-        "1 Make a domai", "2 Start the pr", "3 Store a dire", "4 Read everyth", "5 Mount them, ", "6 Search the d",
-        "7 Kill the lea", "8 Connect with", "9 Give a direc", "10 Block all co", "11 Change one b", "12 Stop the pro",
+        "1 Make a domai", "2 Start the no", "3 Store a dire", "4 Read everyth", "5 Mount them, ", "6 Search the d",
+        "7 Kill the lea", "8 Connect with", "9 Give a direc", "10 Block all co", "11 Change one b", "12 Stop the nod",
       ])
     let canMount = try await Requirements.obstacle(to: "mounts") == nil
     let saysWhyNot = end.output.contains("\n   not on this machine: ")

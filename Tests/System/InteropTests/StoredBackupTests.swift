@@ -199,7 +199,7 @@ struct StoredBackupTests {
 
     let restored = try await self.shell.succeed(
       "btnode restore --dir again --backup kept/*.backup --root-key node/root-key.pem")
-    #expect(restored.contains("the backup lacks data of these files, which no process had any more: 1:"), "\(restored)")
+    #expect(restored.contains("the backup lacks data of these files, which no node had any more: 1:"), "\(restored)")
     let copy = try self.node.launch(["run", "--dir", "\(self.directory)/again"])
     try await copy.ready()
     try await self.shell.succeed("btrpc --profile again/profile cat /plan.txt | grep noon")

@@ -90,7 +90,7 @@ struct WebSelectionTests {
       for name in a/gifts narrow; do btrpc share add /team/$name /ann; done
       for name in gifts/secret one two; do echo new | btrpc put - /team/a/$name; done
       act copy-to 'place=/team/a/gifts&to=/team/b&conflict=replace'
-      grep 'other people could read' answer
+      grep 'other users could read' answer
       fails_with 'could read' btrpc cp -r /team/a/gifts /team/b
       btrpc ls /team/b/gifts | diff /dev/null -
       fails_with 'could read' btrpc --profile ann cp -r /team/a /team/c

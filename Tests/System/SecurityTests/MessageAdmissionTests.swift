@@ -56,7 +56,7 @@ extension TableTests {
           }
           return failure?.code != .unavailable
         }
-        #expect(failure?.message.contains("Upgrade this process") == true, "\(call.name), \(target ?? "directly")")
+        #expect(failure?.message.contains("Upgrade this node") == true, "\(call.name), \(target ?? "directly")")
       }
     }
   }

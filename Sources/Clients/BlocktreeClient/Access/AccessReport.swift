@@ -135,17 +135,17 @@ package struct AccessReport: Sendable {
   package var notes: [String] {
     var notes: [String] = []
     if !self.coversDirectories {
-      notes.append("More people may have access: not all directories above could be examined for you.")
+      notes.append("More users may have access: not all directories above could be examined for you.")
     }
-    if self.omitsNames { notes.append("More people may have access through other names of this file (hard links).") }
+    if self.omitsNames { notes.append("More users may have access through other names of this file (hard links).") }
     if let folder = self.sharedFolder, folder.isAutomatic {
       notes.append("\(folder.path) is an automatic share, so that the owners of the files in it get no access.")
     }
-    if self.isInTrash { notes.append("This is in the trash, which can be closed to people who have access around it.") }
+    if self.isInTrash { notes.append("This is in the trash, which can be closed to users who have access around it.") }
     if self.info.type == .directory {
       notes.append(
         self.isShared
-          ? "Grants on single files inside, and shared folders inside, can give more people access."
+          ? "Grants on single files inside, and shared folders inside, can give more users access."
           : "The files inside have their own permissions. Their owners and grantees need no access to this directory.")
     }
     if let owner = self.rootOwner { notes.append("\(owner) owns /, and can change all permissions.") }
@@ -160,7 +160,7 @@ package struct AccessReport: Sendable {
     var words: [String] = readers.prefix(4).map(\.who)
     if readers.count > words.count { words.append("\(readers.count - words.count) more") }
     if self.omitsNames || !self.coversDirectories { words.append("possibly others") }
-    return words.isEmpty ? "no person" : words.joined(separator: ", ")
+    return words.isEmpty ? "no user" : words.joined(separator: ", ")
   }
 
   private var isInTrash: Bool { self.treePath.components.contains(where: \.isInTrash) }

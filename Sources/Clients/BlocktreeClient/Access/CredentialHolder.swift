@@ -24,9 +24,10 @@ package struct CredentialHolder: Sendable {
     } else if let credential {
       let isNode: Bool = (file?.services ?? []).contains { Service.all.contains($0) }
       noun = isNode ? "a node" : "a \(credential.kind.rawValue)"
-      command = "'btrpc \(credential.kind.rawValue) remove \(ShellWord.quoted(path))'"
+      let group: String = credential.kind == .process ? "node" : credential.kind.rawValue
+      command = "'btrpc \(group) remove \(ShellWord.quoted(path))'"
     } else {
-      (noun, command) = ("a user or a node", "'btrpc user remove' or 'btrpc process remove'")
+      (noun, command) = ("a user or a node", "'btrpc user remove' or 'btrpc node remove'")
     }
     (self.fact, self.removalCommand) = ("\(path) is \(noun)", command)
   }

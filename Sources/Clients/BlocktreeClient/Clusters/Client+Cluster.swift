@@ -225,7 +225,7 @@ public struct ClusterClient: Sendable {
       // A process whose store was replaced is a different member.
       guard status.member == member.member else {
         throw BlocktreeError(
-          code: .failedPrecondition, reason: .wrongMember, message: "The process has another store now.",
+          code: .failedPrecondition, reason: .wrongMember, message: "The node has another store now.",
           metadata: ["member": "\(status.member)"])
       }
       return .success(status)
@@ -281,7 +281,7 @@ extension Client {
     let found = try await self.find(.nearest, service: "sector", scope: "\(directory)", refresh: true).found
     guard let place = found.directory.flatMap({ try? TreePath(parsing: $0) }), !found.processes.isEmpty else {
       throw BlocktreeError(
-        code: .notFound, reason: .notFound, message: "No process stores what is in the directory.",
+        code: .notFound, reason: .notFound, message: "No node stores what is in the directory.",
         metadata: ["path": "\(directory)"])
     }
     let cluster = ClusterCaller(place, [], self.core.shared)

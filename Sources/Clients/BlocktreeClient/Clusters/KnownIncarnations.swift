@@ -214,7 +214,7 @@ package struct ResponseIncarnationCheck: ClientInterceptor {
       return StreamingClientResponse(
         error: RPCError(
           GoogleRPCStatus(
-            .unavailable, "The process belongs to an incarnation of the cluster that a recovery has ended.",
+            .unavailable, "The node belongs to an incarnation of the cluster that a recovery has ended.",
             reason: BlocktreeError.Reason.staleIncarnation.rawValue, details)))
     }
   }

@@ -132,7 +132,7 @@ package final class ProcessCaller: Sendable {
     }
     guard let place = next else {
       throw BlocktreeError(
-        code: .unavailable, reason: .peerUnreachable, message: "no process of \(self.home) is known",
+        code: .unavailable, reason: .peerUnreachable, message: "no node of \(self.home) is known",
         metadata: ["directory": "\(self.home)"], retry: .elsewhere)
     }
     call.attempt.endpoint = place

@@ -9,7 +9,7 @@ final class ReadDelivery: Sendable {
   private enum Phase { case waiting, abandoned, retrying, begun }
 
   static let abandoned: BlocktreeError = BlocktreeError(
-    code: .unavailable, reason: .notServing, message: "The process lags behind its cluster.", retry: .elsewhere)
+    code: .unavailable, reason: .notServing, message: "The node lags behind its cluster.", retry: .elsewhere)
 
   private let phase: Mutex<Phase> = Mutex(.waiting)
 

@@ -29,7 +29,7 @@ struct ExposedName: Sendable {
 
   var noProcesses: BlocktreeError {
     BlocktreeError(
-      code: .notFound, message: "this directory has no processes; choose one that 'btrpc process list' shows")
+      code: .notFound, message: "this directory has no nodes; choose one that 'btrpc node list' shows")
   }
 
   func processes(refresh: Bool = false) async throws -> [FoundProcess] {

@@ -22,7 +22,7 @@ extension Client {
   @discardableResult
   public func unshare(_ path: String, from people: [String]) async throws -> ShareResult {
     guard !people.isEmpty else {
-      throw BlocktreeError(code: .invalidArgument, reason: .invalidRequest, message: "Name a person to remove.")
+      throw BlocktreeError(code: .invalidArgument, reason: .invalidRequest, message: "Name a user to remove.")
     }
     var request = Blocktree_V1_ChangeShareRequest()
     request.remove = try people.map { try self.treePath($0) }
@@ -39,7 +39,7 @@ extension Client {
     guard result.info.share?.manager == person else {
       throw BlocktreeError(
         code: .unimplemented, reason: nil,
-        message: "The process cannot replace a manager, and has made \(person) a writer; upgrade it.")
+        message: "The node cannot replace a manager, and has made \(person) a writer; upgrade it.")
     }
     return result
   }

@@ -41,7 +41,7 @@ extension Client {
     if file.wasMade { return }
     await self.close(file)
     throw BlocktreeError(
-      code: .unimplemented, reason: nil, message: "the process is too old to create a file exclusively")
+      code: .unimplemented, reason: nil, message: "the node is too old to create a file exclusively")
   }
 
   /// Opens a file until ``OpenFile/close()`` is called. Cancelling the task does not stop this: the caller gets the

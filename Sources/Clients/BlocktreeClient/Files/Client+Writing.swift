@@ -109,7 +109,7 @@ extension Client {
       guard refusesToken || CopyWriteMode.isUnsupported(error) else { throw error }
       throw BlocktreeError(
         code: .unimplemented,
-        message: "The process is of an earlier release, and cannot tell whether the file has changed.")
+        message: "The node is of an earlier release, and cannot tell whether the file has changed.")
     }
   }
 

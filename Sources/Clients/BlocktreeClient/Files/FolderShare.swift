@@ -51,7 +51,7 @@ extension FileInfo {
   package var automaticShareNote: Explanation? {
     guard let share = self.share, share.isAutomatic else { return nil }
     return Explanation(
-      "this folder may contain other people's files, so it is an automatic share for \(share.manager) alone",
+      "this folder may contain other users' files, so it is an automatic share for \(share.manager) alone",
       remedy: "to open it, use 'btrpc share add', or move it into a shared folder")
   }
 }

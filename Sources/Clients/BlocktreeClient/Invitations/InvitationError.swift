@@ -42,22 +42,22 @@ extension InvitationError: CustomStringConvertible {
     case .notOpen(let address):
       "this code is not valid at \(address): it was used, withdrawn, or has expired; ask for a new one"
     case .olderRelease(let address):
-      "the process at \(address) cannot connect the two machines: it runs an earlier release, or is not in its cluster "
-        + "yet; upgrade it, or have the code made at another process"
+      "the node at \(address) cannot connect the two machines: it runs an earlier release, or is not in its cluster "
+        + "yet; upgrade it, or have the code made at another node"
     case .unreachable(let address, let why):
-      "cannot reach \(address): \(why); is the process running there, and does its firewall let this machine in?"
+      "cannot reach \(address): \(why); is the node running there, and does its firewall let this machine in?"
     case .wrongClock(let address, let why):
-      "the certificate of the process at \(address) cannot be used: \(why); the code stays valid"
+      "the certificate of the node at \(address) cannot be used: \(why); the code stays valid"
     case .unproved(let address):
       "the other side at \(address) does not know the code, so this machine did not join; ask for a new code"
     case .untrustedMeetingPoint(let address, let why):
-      "\(address) is not a process of the domain (\(why)), so this machine did not join; the connection may be "
+      "\(address) is not a node of the domain (\(why)), so this machine did not join; the connection may be "
         + "intercepted"
-    case .otherKind(isProcess: true): "this code is for a process: use it with 'btnode setup'"
-    case .otherKind(isProcess: false): "this code is for a person: use it with 'btrpc setup'"
+    case .otherKind(isProcess: true): "this code is for a node: use it with 'btnode setup'"
+    case .otherKind(isProcess: false): "this code is for a user: use it with 'btrpc setup'"
     case .refused(let why): "the inviting machine refused to issue a credential: \(why)"
     case .interrupted:
-      "the process that connects the two machines has stopped, or cannot be reached any more; the code is invalid "
+      "the node that connects the two machines has stopped, or cannot be reached any more; the code is invalid "
         + "now: make another one"
     case .expired: "the code has expired, and no machine has joined with it; make another one"
     case .unconfirmed(let path):
@@ -66,8 +66,8 @@ extension InvitationError: CustomStringConvertible {
     case .attacked:
       "the invitation was withdrawn, as a machine tried to join with a wrong code; make another one"
     case .noMeetingPoint:
-      "the process runs an earlier release, which cannot connect the two machines: upgrade it, or name a newer "
-        + "one with --address; or carry files, see 'btrpc process add --help'"
+      "the node runs an earlier release, which cannot connect the two machines: upgrade it, or name a newer "
+        + "one with --address; or carry files, see 'btrpc node add --help'"
     }
   }
 }

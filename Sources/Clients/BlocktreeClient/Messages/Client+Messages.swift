@@ -310,7 +310,7 @@ extension Client {
     guard let process = found.processes.first(where: { $0.path.utf8.elementsEqual(path.utf8) }) else {
       throw BlocktreeError(
         code: .notFound, reason: .peerUnreachable,
-        message: "the process \(path) does not exist", metadata: ["path": path])
+        message: "the node \(path) does not exist", metadata: ["path": path])
     }
     guard let connection = try await self.connection(to: process) else {
       self.forgetAddresses(of: [process])
@@ -414,7 +414,7 @@ extension Client {
         guard hasFoundProcess || found.processes.contains(where: { !$0.isProgram }) else {
           throw BlocktreeError(
             code: .notFound, reason: .peerUnreachable,
-            message: "the directory has no process; host the service in a directory that has one",
+            message: "the directory has no node; host the service in a directory that has one",
             metadata: ["scope": scope])
         }
         hasFoundProcess = true

@@ -146,7 +146,7 @@ extension Blocktree_V1_WriteRequest: FileChange, FileTargetCall, OpenFileMessage
       return outcome
     }
     guard let outcome else {
-      throw BlocktreeError(code: .unavailable, message: "The process stopped before it answered.", retry: .elsewhere)
+      throw BlocktreeError(code: .unavailable, message: "The node stopped before it answered.", retry: .elsewhere)
     }
     if case .failure(let failure) = outcome { throw BlocktreeError(failure) }
     return outcome

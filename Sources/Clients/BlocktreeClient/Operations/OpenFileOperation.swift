@@ -54,7 +54,7 @@ extension NodeConnection {
         outcome = message.results.first { $0.id == number }?.result ?? outcome
       }
       guard let outcome else {
-        throw BlocktreeError(code: .unavailable, message: "The process ended the session.", retry: .later)
+        throw BlocktreeError(code: .unavailable, message: "The node ended the session.", retry: .later)
       }
       if let failure = Blocktree_V1_FilesystemOperation.OneOf_Operation.failure(outcome) { throw failure }
       return outcome

@@ -68,7 +68,7 @@ final class SharedFileOperationStream: Sendable {
   private func exchange() async -> BlocktreeError {
     let hasAnswered = Flag()
     // Even if the process ended the stream without an error, some operations may have no answer.
-    let ended = BlocktreeError(code: .unavailable, message: "The process ended the session.", retry: .later)
+    let ended = BlocktreeError(code: .unavailable, message: "The node ended the session.", retry: .later)
     do {
       try await self.connection.onEventLoop {
         try await withThrowingTaskGroup(of: Void.self) { group in

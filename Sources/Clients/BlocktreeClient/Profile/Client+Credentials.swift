@@ -134,7 +134,7 @@ extension Client {
     guard let authority = profile.authority else {
       throw BlocktreeError(
         code: .failedPrecondition, reason: .profile,
-        message: "The profile has no authority; issue credentials with the profile of a person who has one.")
+        message: "The profile has no authority; issue credentials with the profile of a user who has one.")
     }
     let now = Timestamp.now
     let milliseconds = UInt64(clamping: now.nanoseconds / 1_000_000)

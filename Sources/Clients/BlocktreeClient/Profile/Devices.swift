@@ -23,7 +23,7 @@ package struct Devices: Sendable {
       throw BlocktreeError(
         code: .notFound,
         message:
-          "\(person) is not a person of the domain; see 'btrpc user list', and add people with 'btrpc user invite'")
+          "\(person) is not a user of the domain; see 'btrpc user list', and add users with 'btrpc user invite'")
     }
     try await self.requireFormatLevel(in: file.credential.directory.description)
     return claim
@@ -59,7 +59,7 @@ package struct Devices: Sendable {
     guard try await self.client.cluster(serving: directory).status().formatLevel >= Self.formatLevel else {
       throw BlocktreeError(
         code: .failedPrecondition, reason: .sharingRefused,
-        message: "Devices and logins need format level \(Self.formatLevel); upgrade all processes, and run "
+        message: "Devices and logins need format level \(Self.formatLevel); upgrade all nodes, and run "
           + "'btrpc cluster raise-format' for each cluster.", metadata: ["cause": "FORMAT_LEVEL"])
     }
   }
@@ -141,7 +141,7 @@ package struct Devices: Sendable {
     guard let path = DeviceClaim.path(of: try TreePath(parsing: try self.client.treePath(person)), named: name) else {
       throw BlocktreeError(
         code: .invalidArgument,
-        message: "A device needs a person, and a name of 1 to \(DeviceClaim.nameByteCountMax) ASCII letters, digits, "
+        message: "A device needs a user, and a name of 1 to \(DeviceClaim.nameByteCountMax) ASCII letters, digits, "
           + "dots, hyphens or underscores")
     }
     return path.description

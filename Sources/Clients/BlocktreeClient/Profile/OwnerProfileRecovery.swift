@@ -37,7 +37,7 @@ package struct OwnerProfileRecovery: Sendable {
   ) {
     let (domain, reached) = try await self.send([], client)
     let owner: TreePath = try TreePath(parsing: try client.treePath(path ?? domain.rootOwner))
-    guard !owner.isRoot else { throw BlocktreeError.invalid("/ cannot be the path of a person.", field: "path") }
+    guard !owner.isRoot else { throw BlocktreeError.invalid("/ cannot be the path of a user.", field: "path") }
     let (keys, authorityKeys): (PrincipalKeys, PrincipalKeys) = (PrincipalKeys(), PrincipalKeys())
     let chain: CertificateChain = try self.root.issueAuthority(
       for: .root, key: authorityKeys.signing.verifyingKey, validity: self.root.validity(from: .now))

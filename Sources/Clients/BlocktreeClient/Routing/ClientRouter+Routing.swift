@@ -231,7 +231,7 @@ extension BlocktreeError {
     var metadata = self.metadata
     metadata["directory"] = "\(directory)"
     return BlocktreeError(
-      code: self.code, reason: self.reason, message: "no process of \(directory) can be reached: \(self.message)",
+      code: self.code, reason: self.reason, message: "no node of \(directory) can be reached: \(self.message)",
       metadata: metadata, retry: self.retry, retryDelay: self.retryDelay)
   }
 

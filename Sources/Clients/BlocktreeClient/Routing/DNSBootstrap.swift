@@ -117,7 +117,7 @@ final class DNSBootstrap: Sendable {
     } catch {
       return .failed(
         BlocktreeError(
-          code: .unavailable, reason: .peerUnreachable, message: "no process is known; \(error)",
+          code: .unavailable, reason: .peerUnreachable, message: "no node is known; \(error)",
           metadata: ["dns": self.name.description], retry: .elsewhere))
     }
   }

@@ -68,7 +68,7 @@ struct DialRace {
     var race: DialRace = DialRace()
     var rest: [Endpoint] = endpoints
     var failure: any Error = BlocktreeError(
-      code: .unavailable, reason: .peerUnreachable, message: "No address of the process is known.")
+      code: .unavailable, reason: .peerUnreachable, message: "No address of the node is known.")
     while let (endpoint, result) = try await race.firstOutcome(of: rest, in: pool, within: nil) {
       do { return (endpoint, try result.get()) } catch { failure = error }
       rest.removeAll { $0 == endpoint }

@@ -173,7 +173,7 @@ final class SealedInodeReader: Sendable {
       switch (keys.isEmpty, inode.type) {
       case (true, nil):
         "the readcap of \(self.caller.credential.path) for \(place) was taken back, or is for older keys"
-      case (true, _): "\(place) is cut off from the directory above, and there is no readcap of it"
+      case (true, _): "\(place) is key-isolated, and there is no readcap of it"
       case (false, _): "\(place) was given a new key (epoch \(epoch)), and the available key is from an earlier epoch"
       }
     let error = BlocktreeError(

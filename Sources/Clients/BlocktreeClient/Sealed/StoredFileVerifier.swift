@@ -161,7 +161,7 @@ package struct StoredFileVerifier: Sendable {
       switch fetched.found[sector] {
       case leaf.digest: break
       case nil where fetched.damaged.contains(sector):
-        report.note("sector \(sector)", "the process finds it damaged on its disk")
+        report.note("sector \(sector)", "the node finds it damaged on its disk")
       case nil: report.note("sector \(sector)", "it is missing")
       default: report.note("sector \(sector)", "its bytes are not those that were signed")
       }

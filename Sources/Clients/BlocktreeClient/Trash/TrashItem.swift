@@ -146,7 +146,7 @@ extension FileOperations {
     // A process of an earlier release ignores `trash`, and lists all entries.
     guard page.entries.allSatisfy(\.hasTrash) else {
       throw BlocktreeError(
-        code: .unimplemented, reason: nil, message: "The process is of an earlier release, which has no trash.")
+        code: .unimplemented, reason: nil, message: "The node is of an earlier release, which has no trash.")
     }
     return try DirectoryPage(page)
   }

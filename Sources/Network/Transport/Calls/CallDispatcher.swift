@@ -91,7 +91,7 @@ final class CallDispatcher: Sendable {
       }
       if let target = stream.head.proxyTarget { return self.passOn(stream, to: target, connection, executor) }
       guard let method = methods[stream.head.path] else {
-        let message = "This process does not serve \(stream.head.path.prefix(200))."
+        let message = "This node does not serve \(stream.head.path.prefix(200))."
         let status = CallStatus(Status(code: .unimplemented, message: message))
         return stream.sendStatus(status, self.callHooks.answerMetadata)
       }

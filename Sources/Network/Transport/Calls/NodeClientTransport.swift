@@ -131,7 +131,7 @@ private struct RequestPartWriter: ClosableRPCWriterProtocol {
           throw CallStatus.notBegunError
         }
       case .message(let message):
-        guard stream.canSend else { throw RPCError(code: .cancelled, message: "The process has ended the call.") }
+        guard stream.canSend else { throw RPCError(code: .cancelled, message: "The node has ended the call.") }
         stream.send(message)
       }
     }

@@ -51,12 +51,12 @@ extension ConnectionError: CustomStringConvertible {
     switch self {
     case .unreachable(let address, let failure):
       "cannot reach \(address): \(failure.text)"
-        + (failure.brokerError.map { "; through other processes: \($0.message)" } ?? "")
+        + (failure.brokerError.map { "; through other nodes: \($0.message)" } ?? "")
     case .handshakeFailed(let reason): "the TLS handshake failed: \(reason)"
     case .handshakeTimedOut: "the TLS handshake took too long"
     case .untrustedPeer(let error): "the peer's certificate cannot be trusted: \(error.sentence)"
     case .unexpectedPeer(let expected, let found):
-      "expected \(expected.map { "\($0)" } ?? "a process"), but \(found) answered"
+      "expected \(expected.map { "\($0)" } ?? "a node"), but \(found) answered"
     case .peerNotAdmitted(let path): "\(path) is not admitted"
     case .backingOff(let delay, let error): "will try again in \(delay): \(ReadableErrorText.of(error))"
     case .tooManyConnections: "too many connections"

@@ -17,7 +17,7 @@ package enum ProxyError: Error, Hashable, Sendable, StatusConvertible {
   package var status: GoogleRPCStatus {
     switch self {
     case .notExposed: .init(.unavailable, "No running server is exposed under this name.", reason: "NOT_EXPOSED")
-    case .scopeWithoutProcesses: .init(.unavailable, "The scope has no processes.", reason: "NOT_EXPOSED")
+    case .scopeWithoutProcesses: .init(.unavailable, "The scope has no nodes.", reason: "NOT_EXPOSED")
     case .notReady(let cause): .init(.unavailable, cause, reason: "NOT_EXPOSED")
     case .refused: .init(.unavailable, "No server has accepted the call.", reason: "NOT_EXPOSED")
     case .broken:

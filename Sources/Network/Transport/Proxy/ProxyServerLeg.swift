@@ -8,7 +8,7 @@ final class ProxyServerLeg: ProxyLeg, @unchecked Sendable {
   static let broken: CallStatus = CallStatus(RPCError(ProxyError.broken))
   private static let processLost: CallStatus = CallStatus(
     Status(
-      code: .unavailable, message: "The connection to the process has ended. The server may have handled the call."))
+      code: .unavailable, message: "The connection to the node has ended. The server may have handled the call."))
   private static let undecodable: CallStatus = CallStatus(
     Status(code: .resourceExhausted, message: "The server's status or metadata are malformed."))
   private static let otherCallUndecodable: CallStatus = CallStatus(

@@ -120,6 +120,6 @@ package struct ServerStopping: Error, StatusConvertible {
   package init() {}
 
   package var status: GoogleRPCStatus {
-    .init(.unavailable, "This process does not serve now.", reason: "NOT_SERVING")
+    .init(.unavailable, "This node does not serve now.", reason: "NOT_SERVING")
   }
 }

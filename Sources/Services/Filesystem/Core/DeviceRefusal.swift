@@ -9,12 +9,12 @@ package enum DeviceRefusal: String, Hashable, Sendable {
 
   var sentence: String {
     switch self {
-    case .noPerson: "The device's person does not exist, or has other keys; see 'btrpc user list'."
+    case .noPerson: "The device's user does not exist, or has other keys; see 'btrpc user list'."
     case .otherRole:
-      "A person, a device and a login cannot replace one another; name a device with --device, or remove it first."
+      "A user, a device and a login cannot replace one another; name a device with --device, or remove it first."
     case .permissionForDevice:
-      "A device has the permissions of its person, and can only get a key to read; grant this to the person."
-    case .keyForLogin: "A login cannot hold keys; grant the permission to its person."
+      "A device has the permissions of its user, and can only get a key to read; grant this to the user."
+    case .keyForLogin: "A login cannot hold keys; grant the permission to its user."
     }
   }
 }

@@ -50,7 +50,7 @@ package enum DrainRefusal: Hashable, Sendable {
     case .notDelegated: "it has no cluster of its own"
     case .hasNestedCluster: "a directory below it has a cluster of its own"
     case .containsProcesses(let paths):
-      "processes below it must be removed first: \(paths.map(\.description).joined(separator: ", "))"
+      "nodes below it must be removed first: \(paths.map(\.description).joined(separator: ", "))"
     case .noKey: "the parent cluster has no key for it, or for something in it"
     case .sectorSizesDiffer: "the clusters store sectors of different sizes"
     case .underWay: "it, or a directory below it, is being taken back"

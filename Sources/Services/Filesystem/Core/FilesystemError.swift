@@ -168,7 +168,7 @@ extension FilesystemError: StatusConvertible {
     case .fileChanged:
       .init(.failedPrecondition, "The file has changed since it was read, or was removed.", reason: "FILE_CHANGED")
     case .ownerUnreachable:
-      .init(.unavailable, "The process of the owner cannot be reached.", reason: "PEER_UNREACHABLE")
+      .init(.unavailable, "The node of the owner cannot be reached.", reason: "PEER_UNREACHABLE")
     case .alreadyExists: .init(.alreadyExists, "The name is taken.", reason: "ALREADY_EXISTS")
     case .notDirectory: .init(.failedPrecondition, "This is not a directory.", reason: "NOT_DIRECTORY")
     case .isDirectory: .init(.failedPrecondition, "This is a directory.", reason: "IS_DIRECTORY")
@@ -231,14 +231,14 @@ extension FilesystemError: StatusConvertible {
     case .shareRefused(let cause): .init(.failedPrecondition, cause.sentence, reason: "SHARE_REFUSED", cause.metadata)
     case .noKey(let file):
       .init(
-        .failedPrecondition, "This process does not have the key.", reason: "NO_KEY", ["file": "\(file)"])
+        .failedPrecondition, "This node does not have the key.", reason: "NO_KEY", ["file": "\(file)"])
     case .drainRefused(let cause):
       .init(
         .failedPrecondition, "The directory cannot be taken back from its cluster: \(cause.sentence).",
         reason: "DRAIN_REFUSED", cause.metadata)
     case .redirected(let redirection):
       .init(
-        .failedPrecondition, "Other processes answer for this path.", reason: "REDIRECTED", redirection.metadata)
+        .failedPrecondition, "Other nodes answer for this path.", reason: "REDIRECTED", redirection.metadata)
     case .parentUnreachable:
       .init(
         .unavailable, "The parent cluster cannot be reached.", reason: "PARENT_UNREACHABLE",

@@ -19,17 +19,17 @@ package enum ShareRefusal: Hashable, Sendable {
   var sentence: String {
     switch self {
     case .consent(let file, let owner):
-      "\(Self.subject(file)) belongs to \(owner?.description ?? "another person"), and sharing it needs consent; "
+      "\(Self.subject(file)) belongs to \(owner?.description ?? "another user"), and sharing it needs consent; "
         + "let its owner move it into the shared folder, share a copy instead, or ask the owner of /."
     case .sharedFolder(let file):
       "\(Self.subject(file)) is a shared folder; ask the manager of the share around it to do this, or copy the files."
     case .otherNames(let file):
       "\(Self.subject(file)) would have names both inside and outside a shared folder; copy it, or ask the manager."
     case .unchecked(let file):
-      "\(Self.subject(file)) is a credential, or is delegated or cut off; ask the owner of / to do this."
+      "\(Self.subject(file)) is a credential, or is delegated or key-isolated; ask the owner of / to do this."
     case .tooLarge: "The folder is too large to check the owners of its files; move it in parts, or ask the owner of /."
     case .notAPerson(let path):
-      "The path \(path) belongs to no known person; 'btrpc user list' shows the people, whose devices share their role."
+      "The path \(path) belongs to no known user; 'btrpc user list' shows the users, whose devices share their role."
     case .manager:
       "A share needs a manager who can write; the owner of / can choose another with 'btrpc share add --manager'."
     case .notShared: "This is not a shared folder; 'btrpc share list' shows the shared folders."

@@ -60,7 +60,7 @@ struct AddressPublisher: ServiceLifecycle.Service {
           if !addresses.isEmpty { try await self.publish(addresses) }
         } logFailure: {
           self.logger.info(
-            "the published address of this process cannot be checked or updated yet", metadata: ["error": "\($0)"])
+            "the published address of this node cannot be checked or updated yet", metadata: ["error": "\($0)"])
         }
         if isPublished {
           try? await self.wait(checkDelay, whileAt: addresses)
@@ -89,7 +89,7 @@ struct AddressPublisher: ServiceLifecycle.Service {
     commit.records = [next]
     _ = try await volume.perform(commit, by: self.identity)
     self.logger.notice(
-      "published the address of this process in its credential file",
+      "published the address of this node in its credential file",
       metadata: ["addresses": "\(addresses.map(\.description).joined(separator: " "))"])
   }
 

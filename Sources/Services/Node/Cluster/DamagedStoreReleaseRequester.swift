@@ -52,7 +52,7 @@ struct DamagedStoreReleaseRequester: Sendable {
 
   static func refusalText(for cause: StoreReleaseError.Cause?) -> String {
     switch cause {
-    case .leads?: "this process leads the cluster"
+    case .leads?: "this node leads the cluster"
     case .underWay?: "another member is being replaced"
     case .changing?: "another change of the membership is in progress"
     case .needed?: "without this member, no majority is left"

@@ -91,7 +91,7 @@ struct DuplicateProcessWatch: ServiceLifecycle.Service {
       other.presentOrFutureMember == self.identity()?.presentOrFutureMember
     else { return }
     self.logger.error(
-      "another process runs from a copy of this process's directory; the one that started later stops",
+      "another node runs from a copy of this node's directory; the one that started later stops",
       metadata: ["process": "\(self.own.path)", "address": "\(address)"])
     self.run.stopIfEarlierDuplicate(other.run)
   }

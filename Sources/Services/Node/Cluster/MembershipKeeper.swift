@@ -188,7 +188,7 @@ final class MembershipKeeper: ServiceLifecycle.Service {
     }
     if !isSupported, hasChanged {
       self.logger.warning(
-        "a process cannot join the cluster, because it does not support its format level; install a newer release there",
+        "a node cannot join the cluster, because it does not support its format level; install a newer release there",
         metadata: [
           "process": "\(path)", "supported": "\(identity.supportedFormatLevel.rawValue)", "level": "\(level.rawValue)",
         ])
@@ -226,7 +226,7 @@ final class MembershipKeeper: ServiceLifecycle.Service {
       await self.handOver(ifRefused: isRefused, by: path)
     } catch {
       self.incarnations.checkRefusal(error)
-      self.logger.debug("a process does not answer", metadata: ["process": "\(path)", "error": "\(error)"])
+      self.logger.debug("a node does not answer", metadata: ["process": "\(path)", "error": "\(error)"])
       self.state.withLock { _ = $0.runningIdentityQueries.remove(path) }
       await self.handOver(ifRefused: (error as? ConnectionError)?.isOwnCertificateRejected == true, by: path)
     }
@@ -369,7 +369,7 @@ final class MembershipKeeper: ServiceLifecycle.Service {
     } catch {
       self.incarnations.checkRefusal(error)
       self.logger.debug(
-        "a process that needs a snapshot does not answer", metadata: ["process": "\(path)", "error": "\(error)"])
+        "a node that needs a snapshot does not answer", metadata: ["process": "\(path)", "error": "\(error)"])
       self.expireCachedIdentity(path)
       try? await Task.sleep(for: .seconds(1))
       return false

@@ -64,12 +64,12 @@ extension Node {
             hardState: { LogTermAndVote() }),
         ], mayConnect: serves), context)
     self.reportWaiting(
-      "this process has no store yet: waiting to become a member of the cluster, and to receive its data",
+      "this node has no store yet: waiting to become a member of the cluster, and to receive its data",
       metadata: ["process": "\(own)"])
     // Keep waiting, because the list may be outdated.
     if MemberListFile.listsNoOtherMember(self.directory) {
       self.logger.error(
-        "no other member is known, so no data may come: put the store back, or stop this process and restore a backup",
+        "no other member is known, so no data may come: put the store back, or stop this node and restore a backup",
         metadata: ["command": "btnode restore --dir \(ShellWord.quoted(self.directory.path)) --from BACKUPS"])
     }
     try await self.run(services + [DuplicateProcessStop(own: own, run: run)])

@@ -313,7 +313,7 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
     if let firstForgotten, let forgotten, work.failedRepairs[forgotten] == nil {
       self.logger.error(
         """
-        the disk has lost confirmed writes, or was rolled back to an earlier state: this process needs a new store; \
+        the disk has lost confirmed writes, or was rolled back to an earlier state: this node needs a new store; \
         check that the disk, or its virtual machine, keeps synced data
         """,
         metadata: ["first_lost_entry": "\(firstForgotten.rawValue)"])

@@ -22,7 +22,7 @@ enum StoreLossRisk {
 
   static func lastGoodCopy(leader: LeaderInspection.Status) -> String? {
     if leader.scrub.damages.isEmpty, leader.scrub.omittedDamages == 0 { return nil }
-    return "it may have the last good copy of data that is damaged at \(leader.process); start this process, and run "
+    return "it may have the last good copy of data that is damaged at \(leader.process); start this node, and run "
       + "'btrpc cluster scrub --wait'"
   }
 

@@ -64,7 +64,7 @@ struct CertificateWatch: ServiceLifecycle.Service {
   private func remind(at now: Date) {
     let days = Int((self.credential.notAfter.timeIntervalSince(now) / 86_400).rounded(.down))
     self.logger.warning(
-      "this process's certificate expires soon; renew it with 'btnode renew', without stopping the process",
+      "this node's certificate expires soon; renew it with 'btnode renew', without stopping the node",
       metadata: ["process": "\(self.credential.path)", "days": "\(days)"])
   }
 }

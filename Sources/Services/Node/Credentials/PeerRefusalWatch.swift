@@ -92,15 +92,15 @@ struct PeerRefusalWatch: PeriodicService {
     case nil: break
     case .removed where self.own.notAfter < WallClock.date():
       self.logger.error(
-        "this process's certificate has expired, and other processes refuse it: see 'btnode renew'", metadata: process)
+        "this node's certificate has expired, and other nodes refuse it: see 'btnode renew'", metadata: process)
     case .removed:
       self.logger.error(
         """
-        the other processes refuse this one: it was removed from the domain, or its path was given to other keys. It \
-        does not serve any more, and can be stopped. To add it again: 'btnode request', 'btrpc process add', 'btnode \
+        the other nodes refuse this one: it was removed from the domain, or its path was given to other keys. It \
+        does not serve any more, and can be stopped. To add it again: 'btnode request', 'btrpc node add', 'btnode \
         join'
         """, metadata: process)
-    case .acceptedAgain: self.logger.notice("the other processes accept this one again", metadata: process)
+    case .acceptedAgain: self.logger.notice("the other nodes accept this one again", metadata: process)
     }
   }
 }

@@ -75,7 +75,7 @@ struct RemovedProcessSuspension: ServiceLifecycle.Service {
         try await ProcessWideTimer.next(every: self.removal.isRemoved ? Self.intervalWhileRemoved : Self.interval)
         await self.jobs.attempt("serving its directory") {
           if self.removal.isRemoved, !self.isRetired() {
-            throw NodeError.restoreFailed("the parent cluster does not know this process; \(Self.remedy)")
+            throw NodeError.restoreFailed("the parent cluster does not know this node; \(Self.remedy)")
           }
         }
         guard let isRemoved = await self.askParentWhetherRemoved(), isRemoved != self.removal.isRemoved else {
@@ -120,7 +120,7 @@ struct RemovedProcessSuspension: ServiceLifecycle.Service {
   private func stopServing() async {
     self.removal.isRemoved = true
     self.logger.warning(
-      "the parent cluster refuses this process: redirecting callers to the other processes of its directory",
+      "the parent cluster refuses this node: redirecting callers to the other nodes of its directory",
       metadata: ["process": "\(self.own.path)", "remedy": "\(Self.remedy)"])
     await LeadershipHandover.handOverLeadership(self.replica)
     // Keep the connections of processes, because members still need messages. Other callers will connect to another
@@ -130,6 +130,6 @@ struct RemovedProcessSuspension: ServiceLifecycle.Service {
 
   private func resumeServing() async {
     self.removal.isRemoved = false
-    self.logger.notice("the parent cluster accepts this process again", metadata: ["process": "\(self.own.path)"])
+    self.logger.notice("the parent cluster accepts this node again", metadata: ["process": "\(self.own.path)"])
   }
 }

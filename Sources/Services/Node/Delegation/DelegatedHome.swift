@@ -31,7 +31,7 @@ struct DelegatedHome: Sendable {
     ancestors.sort { $0.path.depth < $1.path.depth }
     guard let directory = storedState.directory.flatMap({ FileID(text: $0) }), ancestors.first?.path == .root,
       ancestors.last?.generation == directory.generation
-    else { throw .inconsistent("the processes that store \(parent) are unknown: certify this process again") }
+    else { throw .inconsistent("the nodes that store \(parent) are unknown: certify this node again") }
     self.path = parent
     self.directory = directory
     self.ancestors = ancestors

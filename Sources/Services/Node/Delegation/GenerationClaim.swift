@@ -173,7 +173,7 @@ struct GenerationClaim: Sendable {
     let mode: Mode = record.attributes.part.rules.mode
     if record.attributes.part.share == nil, isInShare || !mode.group.isEmpty || !mode.others.isEmpty {
       let remedy: String =
-        isInShare ? "choose its people with 'btrpc share'" : "run 'btrpc chmod 0700 \(parent.home.path)'"
+        isInShare ? "choose its users with 'btrpc share'" : "run 'btrpc chmod 0700 \(parent.home.path)'"
       throw NodeError.restoreFailed(
         "\(parent.home.path) has lost its permissions, so its files stay hidden until you \(remedy)")
     }
@@ -213,7 +213,7 @@ struct GenerationClaim: Sendable {
       // Remove the store of the claimed generation. It has never had any content.
       OwnerOnlyFiles.removeTree(self.directory.store(generation: claimed))
       self.logger.notice(
-        "another process serves the directory already: joining its cluster",
+        "another node serves the directory already: joining its cluster",
         metadata: ["generation": "\(generation)"])
     }
     try StoredNodeState.update(in: self.directory) {

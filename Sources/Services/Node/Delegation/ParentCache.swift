@@ -58,8 +58,8 @@ struct ParentCache: Sendable {
   private func warn(_ why: String) {
     self.logger.warning(
       """
-      the cached records of the parent cluster cannot be used: this process serves nothing until it reaches one of \
-      that cluster's processes
+      the cached records of the parent cluster cannot be used: this node serves nothing until it reaches one of \
+      that cluster's nodes
       """,
       metadata: ["file": "\(self.path)", "why": "\(why)"])
   }

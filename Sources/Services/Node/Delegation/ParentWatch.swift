@@ -89,7 +89,7 @@ struct ParentWatch: PeriodicService {
     guard self.cluster.isRetired, self.ancestors.records.first?.attributes.part.servedByGeneration == own,
       let home = try? await self.parent.homeRecord(), home.attributes.part.servedByGeneration == own
     else { return }
-    throw NodeError.restoreFailed("the drain is unfinished; run 'btrpc process drain \(self.parent.home.path) --wait'")
+    throw NodeError.restoreFailed("the drain is unfinished; run 'btrpc node drain \(self.parent.home.path) --wait'")
   }
 
   /// Creates the cluster's superblock, if this member leads. If that fails, it is retried after the next lookup of

@@ -114,7 +114,7 @@ struct StoreSupervisor: ServiceLifecycle.Service {
         metadata: figures)
     case .out:
       self.logger.error(
-        "the disk is full, and the reserve is used up: this process cannot write or lead; make room on its disk",
+        "the disk is full, and the reserve is used up: this node cannot write or lead; make room on its disk",
         metadata: figures)
     }
   }

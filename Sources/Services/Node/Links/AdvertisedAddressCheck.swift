@@ -42,7 +42,7 @@ struct AdvertisedAddressCheck: ServiceLifecycle.Service {
     }
     self.logger.warning(
       """
-      this process cannot reach itself at its published address; if other machines cannot either, set 'advertise' to \
+      this node cannot reach itself at its published address; if other machines cannot either, set 'advertise' to \
       an address that leads here
       """,
       metadata: [

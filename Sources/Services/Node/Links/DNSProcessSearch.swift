@@ -46,7 +46,7 @@ struct DNSProcessSearch: Sendable {
       found = try await self.resolver.processAddresses(of: self.name, using: &random)
         .compactMap { try? NetworkAddress(host: $0.ipAddress, port: $0.port) }
     } catch {
-      self.logger.info("no process above answers, and none was found by DNS", metadata: ["error": "\(error)"])
+      self.logger.info("no node above answers, and none was found by DNS", metadata: ["error": "\(error)"])
       return false
     }
     return await withTaskGroup(of: Bool.self) { group in

@@ -16,7 +16,7 @@ struct LeaderChangeCounter: ServiceLifecycle.Service {
 
   static let descriptions: [String: MetricsRegistry.HelpAndBuckets] = [
     changes: .init(
-      "How often this process saw a new leader, or the same leader in a new term, including the first one.")
+      "How often this node saw a new leader, or the same leader in a new term, including the first one.")
   ]
 
   func run() async throws {

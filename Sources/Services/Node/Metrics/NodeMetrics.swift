@@ -81,14 +81,14 @@ struct NodeMetrics: Sendable {
             [Label("build", build), Label("schema", "blocktree.v1"), Label("version", Release.name)], .integer(1))
         ]),
       MetricFamily(
-        "blocktree_node_info", .gauge, help: "Always 1; the labels identify this process.",
+        "blocktree_node_info", .gauge, help: "Always 1; the labels identify this node.",
         [
           Sample(
             [Label("domain", "\(process.domain)"), Label("process", "\(process.path)")], .integer(1))
         ]),
       MetricFamily(
         "blocktree_certificate_end_time_seconds", .gauge,
-        help: "When the first certificate of this process expires, in seconds since 1970.",
+        help: "When the first certificate of this node expires, in seconds since 1970.",
         .number(self.credential.notAfter.timeIntervalSince1970)),
       MetricFamily(
         "blocktree_certificate_renew_time_seconds", .gauge,
@@ -106,7 +106,7 @@ struct NodeMetrics: Sendable {
         .number(Double(seconds) + Double(attoseconds) / 1e18)),
       MetricFamily(
         "blocktree_is_member", .gauge,
-        help: "1 if this process has a store; 0 in a gateway, and while the process waits to become a member of its "
+        help: "1 if this node has a store; 0 in a gateway, and while the node waits to become a member of its "
           + "cluster.",
         .init(self.cluster != nil)),
     ]
@@ -225,24 +225,24 @@ struct NodeMetrics: Sendable {
     let leases = cluster.leases.counts
     return [
       MetricFamily(
-        "blocktree_cluster_role", .gauge, help: "1 for the role of this process.",
+        "blocktree_cluster_role", .gauge, help: "1 for the role of this node.",
         Self.roles.map { Sample([Label("role", $0)], .init($0 == role)) }),
-      gauge("is_leader", "1 while this process leads.", .init(replica.leadership.role == .leader)),
-      gauge("has_leader", "1 while this process knows who leads.", .init(replica.leadership.leader != nil)),
+      gauge("is_leader", "1 while this node leads.", .init(replica.leadership.role == .leader)),
+      gauge("has_leader", "1 while this node knows who leads.", .init(replica.leadership.leader != nil)),
       gauge("term", "The term of the consensus.", .integer(replica.leadership.term.rawValue)),
       gauge("last_index", "The last entry of the log, committed or not.", .integer(replica.last.index.rawValue)),
       gauge("commit_index", "The last entry that is known to be committed.", .integer(replica.commit.rawValue)),
       gauge("applied_index", "The last entry that was applied.", .integer(status.appliedIndex)),
       gauge(
         "persisted_index",
-        "The last log entry that is on this process's disk.", .integer(replica.persisted.rawValue)),
-      gauge("is_writable", "0 when this process's disk accepts no writes.", .init(replica.isWritable)),
+        "The last log entry that is on this node's disk.", .integer(replica.persisted.rawValue)),
+      gauge("is_writable", "0 when this node's disk accepts no writes.", .init(replica.isWritable)),
       gauge(
         "membership_pending",
         "1 while a change of the membership is in progress.", .init(replica.membershipIsPending)),
       gauge(
-        "lease_holders", "Clients that hold leases; 0 unless this process leads.", .integer(UInt64(leases.holders))),
-      gauge("leases", "Leases of directories; 0 unless this process leads.", .integer(UInt64(leases.leases))),
+        "lease_holders", "Clients that hold leases; 0 unless this node leads.", .integer(UInt64(leases.holders))),
+      gauge("leases", "Leases of directories; 0 unless this node leads.", .integer(UInt64(leases.leases))),
       self.members(status),
     ] + self.memberProgress(status)
   }
@@ -264,7 +264,7 @@ struct NodeMetrics: Sendable {
   private func members(_ status: ClusterStatus) -> MetricFamily {
     let learners = status.members.count { $0.vote == .learner }
     return MetricFamily(
-      "blocktree_cluster_members", .gauge, help: "Members as this process knows them, by whether they vote.",
+      "blocktree_cluster_members", .gauge, help: "Members as this node knows them, by whether they vote.",
       [
         Sample([Label("kind", "voter")], .integer(UInt64(status.members.count - learners))),
         Sample([Label("kind", "learner")], .integer(UInt64(learners))),

@@ -155,7 +155,7 @@ package struct ClusterRestoration: Sendable {
     if !OwnerOnlyFiles.exists(self.directory.credential) {
       guard self.rootKeyPath != nil else {
         throw NodeError.restoreFailed(
-          "\(self.directory.path) has no credential of a process; to issue one, name the root principal's key with "
+          "\(self.directory.path) has no credential of a node; to issue one, name the root principal's key with "
             + "--root-key FILE")
       }
       if try OwnerOnlyFiles.list(self.directory.path).map(InPlaceDirectoryCreation.isVacant) ?? true {
@@ -284,7 +284,7 @@ package struct ClusterRestoration: Sendable {
       let process: String = source.isStore ? "PATH" : try BackupFileReader(source.path).header.process
       throw NodeError.restoreFailed(
         "\(source.path) is a \(source.noun) of the cluster of a directory below the root: the parent cluster gives its "
-          + "process new keys. Run 'btnode request', 'btrpc process add \(process) --replace' and 'btnode join', then "
+          + "node new keys. Run 'btnode request', 'btrpc node add \(process) --replace' and 'btnode join', then "
           + "restore in that directory")
     }
     guard let generation = known ?? found else {

@@ -142,7 +142,7 @@ struct CredentialReissue {
     let named: CredentialEntry? =
       all.first { $0.path == self.present?.credential.path } ?? all.first { $0.path.description == maker }
     guard let entry = named ?? all.first else {
-      throw .restoreFailed("the backup has no process in the root directory")
+      throw .restoreFailed("the backup has no node in the root directory")
     }
     return entry
   }

@@ -41,7 +41,7 @@ extension Node {
       let path = try storage.storeLocation.setStoreAside("superseded")
       self.logger.critical(
         """
-        the cluster was recovered without this store: it is set aside, and the process joins again as a new member; \
+        the cluster was recovered without this store: it is set aside, and the node joins again as a new member; \
         remove the store when you do not need it
         """,
         metadata: Self.metadata(warrant, ["store": "\(path)"]))
@@ -54,7 +54,7 @@ extension Node {
         throw NodeError.inconsistent(
           """
           \(storage.storeLocation.path) is older than the recovery that began with it, so its disk was rolled back, \
-          and the cluster has no other process: use 'btnode restore --set-aside'; or, to continue with \
+          and the cluster has no other node: use 'btnode restore --set-aside'; or, to continue with \
           the older data, remove "completedRecovery" from \(self.directory.stateFile)
           """)
       }
@@ -82,7 +82,7 @@ extension Node {
   /// before.
   private func recover(_ warrant: RecoveryWarrant, _ context: NodeContext, _ storage: MemberStorage) async throws {
     self.logger.critical(
-      "recovering: this process becomes the only member of its cluster, with everything in its log",
+      "recovering: this node becomes the only member of its cluster, with everything in its log",
       metadata: Self.metadata(warrant))
     let store = try await self.openExistingStore(storage.generation, context.pool, appliesLog: true)
     do {
@@ -142,7 +142,7 @@ struct RecoveryWarrantHandler: Sendable {
     }
     self.logger.critical(
       """
-      the cluster was recovered without this process, which is no longer a member
+      the cluster was recovered without this node, which is no longer a member
       """,
       metadata: Node.metadata(warrant))
     self.health.set(isServing: false)

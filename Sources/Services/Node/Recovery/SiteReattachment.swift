@@ -35,7 +35,7 @@ package struct SiteReattachment: Sendable {
     let state: StoredNodeState = try StoredNodeState(readingFrom: self.directory.stateFile)
     guard let home = try DelegatedHome(state, of: identity.credential.path), state.ownGeneration(in: home) == nil else {
       throw NodeError.restoreFailed(
-        "this process belongs to a cluster; join again first, and if this message repeats, just start it")
+        "this node belongs to a cluster; join again first, and if this message repeats, just start it")
     }
     let generation: UInt64 = try self.onlyStoredGeneration()
     let place: String = self.directory.store(generation: generation)

@@ -160,7 +160,7 @@ enum SoleMemberTransition {
     let own: TreePath = identity.credential.path
     guard principals.allSatisfy({ $0.path != own || $0.invalidation == nil }) else {
       throw NodeError.restoreFailed(
-        "this node's credential in the backup (\(own)) was removed or replaced since then; restore at another process, "
+        "this node's credential in the backup (\(own)) was removed or replaced since then; restore at another node, "
           + "or use --readmit \(own)")
     }
     return principals

@@ -25,7 +25,7 @@ struct AwaitingStoreService: RegistrableRPCService {
         // Only other processes can connect with a credential. They take this answer for that of a process without a
         // store, and ask the next one at once.
         guard context.caller.credential == nil else {
-          throw RPCError(code: .unimplemented, message: "This process has no store yet.")
+          throw RPCError(code: .unimplemented, message: "This node has no store yet.")
         }
         throw SectorError.notServing
       }

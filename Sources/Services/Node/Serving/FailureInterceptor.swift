@@ -62,7 +62,7 @@ package struct FailureInterceptor: ServerInterceptor {
       case let error as RuntimeError where error.code == .clientIsStopped:
         RPCError(
           GoogleRPCStatus(
-            .unavailable, "The connection to another process has closed.", reason: "PEER_UNREACHABLE"))
+            .unavailable, "The connection to another node has closed.", reason: "PEER_UNREACHABLE"))
       default: RPCError(code: .unknown, message: "")
       }
     var metadata: Logger.Metadata = [
@@ -85,7 +85,7 @@ package struct FailureInterceptor: ServerInterceptor {
     self.logger.error("fault in a call", metadata: metadata)
     return RPCError(
       GoogleRPCStatus(
-        .internalError, "This process has failed; see its log.", reason: "INTERNAL", ["incident": incident]))
+        .internalError, "This node has failed; see its log.", reason: "INTERNAL", ["incident": incident]))
   }
 
   /// 16 hexadecimal digits.

@@ -15,7 +15,7 @@ struct HealthService: Grpc_Health_V1_Health.SimpleServiceProtocol {
     request: Grpc_Health_V1_HealthCheckRequest, context: ServerContext
   ) async throws -> Grpc_Health_V1_HealthCheckResponse {
     guard self.isKnownService(request.service) else {
-      throw RPCError(code: .notFound, message: "This process does not have the service.")
+      throw RPCError(code: .notFound, message: "This node does not have the service.")
     }
     return self.response(self.state.isServing)
   }

@@ -57,7 +57,7 @@ extension Node {
         try await context.pool.runIfActive { try shutdown.beginRecovery(warrant) { inbox.stopReplica() } }
       },
       BackupServiceHandler(cluster, addresses: ("\(self.configuration.listen)", advertised)) { [logger = self.logger] in
-        logger.warning("a backup may lack recent changes: this process could not catch up with a leader in time")
+        logger.warning("a backup may lack recent changes: this node could not catch up with a leader in time")
       },
       MemberServiceHandler(configuration, receiver: parts.inbox.callbacks),
       self.snapshotReceiver(

@@ -155,7 +155,7 @@ extension Node {
     if let place = context.home {
       home = place.filesystemHome(try StoredNodeState(readingFrom: self.directory.stateFile), identity)
       if home == nil {
-        self.logger.error("this process has the filesystem service, but not the key of its directory: certify it again")
+        self.logger.error("this node has the filesystem service, but not the key of its directory: certify it again")
         return nil
       }
     }
@@ -229,7 +229,7 @@ extension Node {
     if let home = context.home, parts.sectors.isRetired {
       self.logger.warning(
         """
-        the directory was taken back from this process, which stores no new files: remove the process, or issue a new \
+        the directory was taken back from this node, which stores no new files: remove the node, or issue a new \
         credential for it to hand the directory over again
         """,
         metadata: ["directory": "\(home.path)", "generation": "\(storage.generation)"])

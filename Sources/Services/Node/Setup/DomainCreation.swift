@@ -68,7 +68,7 @@ package struct DomainCreation: Sendable {
   package func run(at directory: NodeDirectory) async throws -> Result {
     let process = try self.path(self.processName, setting: "name")
     let user = try self.path(self.userName, setting: "user")
-    guard process != user else { throw NodeError.setting("user", expected: "different from the name of the process") }
+    guard process != user else { throw NodeError.setting("user", expected: "different from the name of the node") }
     guard self.sectorSize.nonzeroBitCount == 1, (4_096...65_536).contains(self.sectorSize) else {
       throw NodeError.setting("sector-size", expected: "a power of two from 4096 to 65536")
     }

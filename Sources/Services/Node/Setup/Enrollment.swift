@@ -107,7 +107,7 @@ package struct Enrollment: Sendable {
 
   /// Stores the credential that an authority issued for this node's keys, if everything verifies.
   ///
-  /// - Parameter path: a file with the output of `btrpc process add`; `-` for standard input.
+  /// - Parameter path: a file with the output of `btrpc node add`; `-` for standard input.
   /// - Returns: the path of the credential.
   package func join(packageIn path: String) throws -> TreePath {
     let text = try OwnerOnlyFiles.readArgument(path)

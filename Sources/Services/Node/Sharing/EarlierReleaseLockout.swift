@@ -20,7 +20,7 @@ final class EarlierReleaseLockout: Sendable {
     // With this reason, earlier releases also drop their copies of the directories above them.
     var status: GoogleRPCStatus {
       .init(
-        .permissionDenied, "The domain has shared folders or devices. Upgrade this process.",
+        .permissionDenied, "The domain has shared folders or devices. Upgrade this node.",
         reason: "PERMISSION_DENIED")
     }
   }
@@ -48,7 +48,7 @@ final class EarlierReleaseLockout: Sendable {
     else { return }
     if self.loggedProcesses.withLock({ $0.count < Self.loggedProcessesMax && $0.insert(process).inserted }) {
       self.logger.warning(
-        "refusing a process of an earlier release, because the domain has shared folders or devices: upgrade it",
+        "refusing a node of an earlier release, because the domain has shared folders or devices: upgrade it",
         metadata: ["process": "\(process)"])
     }
     throw Refusal()

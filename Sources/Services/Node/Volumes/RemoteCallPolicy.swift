@@ -107,7 +107,7 @@ extension BlocktreeError {
     let namesOutsider = KnownProcess(leaderIn: self).map { $0.path.parent != directory } ?? false
     guard servesAnother || namesOutsider || self.isUnknownCall else { return self }
     return BlocktreeError(
-      code: .unavailable, reason: .notLeader, message: "The process does not serve this generation.",
+      code: .unavailable, reason: .notLeader, message: "The node does not serve this generation.",
       retry: .elsewhere)
   }
 }

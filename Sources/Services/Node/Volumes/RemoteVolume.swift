@@ -60,7 +60,7 @@ final class RemoteVolume: Volume {
       guard status.generation == generation.rawValue else {
         throw BlocktreeError(
           code: .failedPrecondition, reason: BlocktreeError.Reason(rawValue: "WRONG_GENERATION"),
-          message: "The process serves another generation.")
+          message: "The node serves another generation.")
       }
       let size = Int(status.superblock.sectorSize)
       guard RecordLimits.sectorSizes.contains(size) else { throw SectorError.malformedAnswer("sector_size") }

@@ -43,7 +43,7 @@ package struct SharingRefusal: Hashable, Sendable {
 
   var status: GoogleRPCStatus {
     let paths: [String] = self.processes.map(\.description)
-    let names: String = paths.isEmpty ? "the processes of \(self.directory)" : paths.joined(separator: ", ")
+    let names: String = paths.isEmpty ? "the nodes of \(self.directory)" : paths.joined(separator: ", ")
     let option: String = self.directory.isRoot ? "" : " --path \(self.directory)"
     let text: String =
       switch self.cause {
@@ -51,11 +51,11 @@ package struct SharingRefusal: Hashable, Sendable {
         "Shared folders and devices need format level 3 at \(names). The owner can raise it with 'btrpc cluster "
           + "raise-format\(option)', after upgrading earlier releases."
       case .tooOld:
-        "Shared folders and devices need a later release at \(names). Upgrade the process, or remove it with 'btrpc "
-          + "process remove'."
+        "Shared folders and devices need a later release at \(names). Upgrade the node, or remove it with 'btrpc "
+          + "node remove'."
       case .unreachable:
-        "The first shared folder or device needs an answer from every process, and none came from \(names). Start "
-          + "the process, or remove it with 'btrpc process remove'."
+        "The first shared folder or device needs an answer from every node, and none came from \(names). Start "
+          + "the node, or remove it with 'btrpc node remove'."
       }
     return .init(
       .failedPrecondition, text, reason: "SHARING_REFUSED",

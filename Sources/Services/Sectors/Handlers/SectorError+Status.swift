@@ -67,25 +67,25 @@ extension SectorError: StatusConvertible {
     case .diskFull(let freeBytes):
       .init(
         .resourceExhausted,
-        "The disk is full: only \(freeBytes) bytes are free, which the process needs itself.",
+        "The disk is full: only \(freeBytes) bytes are free, which the node needs itself.",
         reason: "NO_SPACE", ["retry_delay_ms": "5000", "free_bytes": "\(freeBytes)"], retryAfter: .seconds(5))
     case .busy:
       .init(
-        .resourceExhausted, "This process is busy.", reason: "BUSY", ["retry_delay_ms": "50"],
+        .resourceExhausted, "This node is busy.", reason: "BUSY", ["retry_delay_ms": "50"],
         retryAfter: .milliseconds(50))
     case .notServing:
-      .init(.unavailable, "This process does not serve now.", reason: "NOT_SERVING")
+      .init(.unavailable, "This node does not serve now.", reason: "NOT_SERVING")
     case .notLeader(let leader?):
       .init(
-        .unavailable, "Another process leads this cluster.", reason: "NOT_LEADER",
+        .unavailable, "Another node leads this cluster.", reason: "NOT_LEADER",
         ["leader": "\(leader.path)", "addresses": leader.addresses.map(\.description).joined(separator: ",")])
     case .notLeader(nil):
       .init(
         .unavailable,
-        "This cluster has no leader now: more than half of its processes must run and reach each other.",
+        "This cluster has no leader now: more than half of its nodes must run and reach each other.",
         reason: "NOT_LEADER")
     case .leadershipLost:
-      .init(.unavailable, "This process has just stopped leading its cluster.", reason: "NOT_SERVING")
+      .init(.unavailable, "This node has just stopped leading its cluster.", reason: "NOT_SERVING")
     case .operationReused:
       .init(.failedPrecondition, "Another request has used this operation id.", reason: "OPERATION_REUSED")
     case .operationTooOld:
@@ -105,22 +105,22 @@ extension SectorError: StatusConvertible {
     case .lastOwner:
       .init(
         .failedPrecondition,
-        "A valid person must own /; give it to another one with 'btrpc chown', or use 'btrpc profile recover' "
+        "A valid user must own /; give it to another one with 'btrpc chown', or use 'btrpc profile recover' "
           + "for a lost machine.", reason: "LAST_OWNER")
     case .lastProcess:
       .init(
-        .failedPrecondition, "The domain would be left without a process that stores it.", reason: "LAST_PROCESS")
+        .failedPrecondition, "The domain would be left without a node that stores it.", reason: "LAST_PROCESS")
     case .processNeeded(let path):
       .init(
-        .failedPrecondition, "The cluster cannot do without the process now.", reason: "PROCESS_NEEDED",
+        .failedPrecondition, "The cluster cannot do without the node now.", reason: "PROCESS_NEEDED",
         ["process": "\(path)"])
     case .onlyRelay(let path):
       .init(
-        .failedPrecondition, "The other members reach each other only through this process.", reason: "PROCESS_NEEDED",
+        .failedPrecondition, "The other members reach each other only through this node.", reason: "PROCESS_NEEDED",
         ["process": "\(path)", "cause": "relay"])
     case .delegated(let directory):
       .init(
-        .failedPrecondition, "The directory has a cluster of its own, and this is its last process.",
+        .failedPrecondition, "The directory has a cluster of its own, and this is its last node.",
         reason: "DELEGATED",
         ["directory": "\(directory)"])
     case .generationUnknown(let generation):
@@ -133,7 +133,7 @@ extension SectorError: StatusConvertible {
         ["generation": "\(generation)", "retry_delay_ms": "200"], retryAfter: .milliseconds(200))
     case .unreachable(let generation):
       .init(
-        .unavailable, "The processes that store this cannot be reached.", reason: "PEER_UNREACHABLE",
+        .unavailable, "The nodes that store this cannot be reached.", reason: "PEER_UNREACHABLE",
         ["generation": "\(generation)"])
     case .limitReached(let what, let limit):
       .init(
@@ -157,7 +157,7 @@ extension SectorError: StatusConvertible {
     case .sharingRefused(let refusal): refusal.status
     case .internalFault:
       // The log has the details, the answer does not.
-      .init(.internalError, "This process has failed.", reason: "INTERNAL")
+      .init(.internalError, "This node has failed.", reason: "INTERNAL")
     }
   }
 }

@@ -58,7 +58,7 @@ extension MemberError: StatusConvertible {
           })
     case .runsTwice:
       .init(
-        .failedPrecondition, "Another process runs as the same member.", reason: Self.runsTwiceReason)
+        .failedPrecondition, "Another node runs as the same member.", reason: Self.runsTwiceReason)
     case .notServing: SectorError.notServing.status
     case .busy: SectorError.busy.status
     case .invalid(let field): SectorError.invalid(field: field).status

@@ -93,8 +93,8 @@ extension FormatLevelError: StatusConvertible {
   package var status: GoogleRPCStatus {
     let (cause, text, processes): (String, String, [TreePath]) =
       switch self {
-      case .tooOld(let processes): ("TOO_OLD", "Processes of the cluster do not support the format level.", processes)
-      case .unreachable(let processes): ("UNREACHABLE", "Processes of the cluster do not answer.", processes)
+      case .tooOld(let processes): ("TOO_OLD", "Nodes of the cluster do not support the format level.", processes)
+      case .unreachable(let processes): ("UNREACHABLE", "Nodes of the cluster do not answer.", processes)
       case .membershipChanging: ("CHANGING", "The membership of the cluster is changing.", [])
       }
     var details = ["cause": cause]

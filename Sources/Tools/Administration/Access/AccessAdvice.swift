@@ -46,7 +46,7 @@ package struct AccessAdvice: Sendable {
       if reads && !holder.mayRead
         || writes && !holder.mayWrite && (!isDirectory || isGroup || report.isShared || holder.mayEnter)
       {
-        return ["the grant has no effect inside a shared or closed directory; grant to single people instead"]
+        return ["the grant has no effect inside a shared or closed directory; grant to single users instead"]
       }
       guard isDirectory, !holder.mayEnter, report.coversDirectories else { return [] }
       return [
@@ -83,7 +83,7 @@ package struct AccessAdvice: Sendable {
   /// A warning about all changed files, if their new owner cannot use them.
   package func afterOwnerChange(to name: String) async -> String? {
     guard await self.problem(withName: name, isGroup: false) != nil else { return nil }
-    return "the new owner \(name) is not a person or program of the domain; see 'btrpc user list'"
+    return "the new owner \(name) is not a user or program of the domain; see 'btrpc user list'"
   }
 
   package func afterModeChange(_ path: String) async -> [Explanation] {
@@ -270,7 +270,7 @@ package struct AccessAdvice: Sendable {
     if remaining.isEmpty, report.anonymous.mayRead { remaining = [report.anonymous] }
     var warnings: [Explanation] = Self.shortened(remaining.map(Self.stillCan))
     if remaining.contains(where: { $0.has(.share) }) {
-      warnings.append(Explanation("", remedy: "'btrpc share remove' removes a person from a share"))
+      warnings.append(Explanation("", remedy: "'btrpc share remove' removes a user from a share"))
     }
     if report.omitsNames || !report.coversDirectories {
       warnings.append(Explanation("more access may remain", remedy: "see 'btrpc access'"))
@@ -294,7 +294,7 @@ package struct AccessAdvice: Sendable {
         return await self.person(ofDevice: name).map { "\(name) is a device, and acts as \($0)" }
       case (.credential, true): return Explanation("\(name) is not a group", remedy: "leave out --group")
       case (.directory, false): return Explanation("\(name) is a directory", remedy: "to name its group, add --group")
-      default: return "\(name) is neither a person nor a group"
+      default: return "\(name) is neither a user nor a group"
       }
     } catch let error as BlocktreeError where error.reason == .notFound || error.reason == .notDirectory {
       return "\(name) does not exist"

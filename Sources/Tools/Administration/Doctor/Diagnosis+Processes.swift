@@ -34,7 +34,7 @@ extension Diagnosis {
     if let problem = facts.dnsProblem {
       findings.append(
         Finding(
-          .critical, [], "no process is found by DNS: \(problem)", "correct the records, or the name",
+          .critical, [], "no node is found by DNS: \(problem)", "correct the records, or the name",
           "btrpc profile dns NAME"))
     }
     return findings
@@ -72,7 +72,7 @@ extension Diagnosis {
     }
     let warning =
       self.silenceDurationText(of: names, from: cluster)
-      + (isMissed == true ? "; \(cluster?.directory ?? "/") stops if it loses another process" : "")
+      + (isMissed == true ? "; \(cluster?.directory ?? "/") stops if it loses another node" : "")
     let severity: Finding.Severity = cluster?.hasLeader == true ? .warning : .critical
     func finding(_ why: String, _ remedy: String, _ command: String? = nil) -> Finding {
       Finding(severity, names, "\(subject): \(why)\(warning)", remedy, command)
@@ -111,14 +111,14 @@ extension Diagnosis {
       if facts.processes.contains(where: { $0.examination == nil && !names.contains($0.name) }) {
         return finding(
           "\(other) is at \(address)",
-          "start the other processes first: \(it) may run in another home, and need a relay")
+          "start the other nodes first: \(it) may run in another home, and need a relay")
       }
       return finding(
         "\(other) is at \(address)", "start \(it) on its machine, or remove it if it is lost for good",
-        "btrpc process remove \(ShellWord.quoted(names.first ?? ""))")
+        "btrpc node remove \(ShellWord.quoted(names.first ?? ""))")
     case .notInDomain:
       return finding(
-        "the program at \(address) is not a process of this domain",
+        "the program at \(address) is not a node of this domain",
         "check what listens there, and start \(it)")
     case .relayFull:
       return Finding(
@@ -129,16 +129,16 @@ extension Diagnosis {
       // Without a store, a process cannot check callers, and refuses them.
       return finding(
         why,
-        "see its log; if it has no store, and no other process has the data, put the store back or restore a backup",
+        "see its log; if it has no store, and no other node has the data, put the store back or restore a backup",
         self.restoreCommand)
     case .other(let why)
     where processes.first?.directory != "/" && facts.clusters.contains(where: { $0.directory == "/" && $0.hasLeader }):
       // A site refuses outside callers while it cannot ask its parent about them.
       return finding(
         why,
-        "see the log of \(isOne ? "the process" : "each"); if you have given up a restore of the parent cluster, restart \(it)"
+        "see the log of \(isOne ? "the node" : "each"); if you have given up a restore of the parent cluster, restart \(it)"
       )
-    case .other(let why): return finding(why, "see the log of \(isOne ? "the process" : "each")")
+    case .other(let why): return finding(why, "see the log of \(isOne ? "the node" : "each")")
     }
   }
 
@@ -155,8 +155,8 @@ extension Diagnosis {
     guard isSilent, !facts.processes.isEmpty, facts.staleAddresses.isEmpty else { return [] }
     return [
       Finding(
-        .info, [], "no process answers; one that cannot start names the next step in its log",
-        "only if no process has its data any more, restore a backup", self.restoreCommand)
+        .info, [], "no node answers; one that cannot start names the next step in its log",
+        "only if no node has its data any more, restore a backup", self.restoreCommand)
     ]
   }
 
@@ -209,7 +209,7 @@ extension Diagnosis {
         let problem: String = "\(job.name) has been failing on \(process.name) since \(since)"
         return job.lastError.isEmpty
           ? Finding(.warning, [process.name], problem, "an owner can see the error", "btrpc doctor")
-          : Finding(.warning, [process.name], "\(problem): \(job.lastError)", "fix the cause; the process retries")
+          : Finding(.warning, [process.name], "\(problem): \(job.lastError)", "fix the cause; the node retries")
       }
     }
   }
@@ -266,15 +266,15 @@ extension Diagnosis {
       guard let release = releases.first?.key, release != facts.release else { return [] }
       return [
         Finding(
-          .info, [], "btrpc has release \(facts.release), but the processes have \(name(release))",
+          .info, [], "btrpc has release \(facts.release), but the nodes have \(name(release))",
           "install the newer release everywhere")
       ]
     }
     let parts = releases.map { "\(self.list($0.value.map(\.0))) of \(name($0.key))" }
     return [
       Finding(
-        .warning, members.map(\.0), "processes are of different releases: \(parts.joined(separator: "; "))",
-        "install the newest release everywhere, and restart one process after the other", "btnode run --dir DIR")
+        .warning, members.map(\.0), "nodes are of different releases: \(parts.joined(separator: "; "))",
+        "install the newest release everywhere, and restart one node after the other", "btnode run --dir DIR")
     ]
   }
 
@@ -299,7 +299,7 @@ extension Diagnosis {
       let address = process.addresses.first ?? "its address"
       return Finding(
         .info, [process.name],
-        "\(process.name) can only be reached through \(relay ?? "another process"), which is slower",
+        "\(process.name) can only be reached through \(relay ?? "another node"), which is slower",
         "to connect directly, allow connections to \(address) in its firewall")
     }
   }

@@ -10,13 +10,13 @@ extension Diagnosis {
 
   static func leaderless(_ clusters: [DomainFacts.Cluster]) -> [Finding] {
     clusters.filter { !$0.hasLeader }.map { cluster in
-      let count = "\(cluster.reachableVoters.count) of its \(cluster.voters.count) processes"
+      let count = "\(cluster.reachableVoters.count) of its \(cluster.voters.count) nodes"
       let scope = self.pathOption(cluster.directory)
       if cluster.spareCount < 0 {
         return Finding(
           .critical, [cluster.directory],
           "\(cluster.directory) can be neither read nor changed: \(count) answer, and it needs \(cluster.majority)",
-          "start the others; only if they are lost for good, see which process can continue alone",
+          "start the others; only if they are lost for good, see which node can continue alone",
           "btrpc --address \(cluster.reachableVoters.first?.addresses.first ?? "HOST:PORT") cluster recover")
       }
       return Finding(
@@ -34,14 +34,14 @@ extension Diagnosis {
         guard !self.hasBackups(of: cluster, facts) else { return nil }
         return Finding(
           .info, [cluster.directory],
-          "\(cluster.directory) is stored by only one process, and would be lost with its disk",
-          "add two processes, or keep backups", "btrpc backup schedule\(scope) FOLDER")
+          "\(cluster.directory) is stored by only one node, and would be lost with its disk",
+          "add two nodes, or keep backups", "btrpc backup schedule\(scope) FOLDER")
       case 2:
         let place = cluster.directory == "/" ? "/NAME" : "\(ShellWord.quoted(cluster.directory))/NAME"
         return Finding(
           .info, [cluster.directory],
-          "\(cluster.directory) is stored by only two processes, and stops when either of them stops",
-          "add a third process", "btrpc process invite \(place)")
+          "\(cluster.directory) is stored by only two nodes, and stops when either of them stops",
+          "add a third node", "btrpc node invite \(place)")
       default: return nil
       }
     }
@@ -91,8 +91,8 @@ extension Diagnosis {
         }
         return Finding(
           .critical, [name], problem,
-          "make room on that disk; or stop the process, delete its outdated copy with this command, which first "
-            + "checks that the cluster does not need it, and start the process again", "btnode discard-store --dir DIR")
+          "make room on that disk; or stop the node, delete its outdated copy with this command, which first "
+            + "checks that the cluster does not need it, and start the node again", "btnode discard-store --dir DIR")
       }
     }
   }
@@ -138,13 +138,13 @@ extension Diagnosis {
         // Removals reach the process only after log entries that it has no space for.
         return Finding(
           .critical, [name], "the disk of \(name) is full, so it cannot store recent changes",
-          "make room on that disk; removing files from the domain only helps later, when the process has caught up")
+          "make room on that disk; removing files from the domain only helps later, when the node has caught up")
       }
       if !status.isWritable {
         // Removing files is a change, too, so it cannot free space.
         return Finding(
           .critical, [name], "the disk of \(name) is full: nothing can be changed",
-          "make room on it, but do not touch the files of the process")
+          "make room on it, but do not touch the files of the node")
       }
       let command = "btrpc rm --permanent PATH"
       // The store reuses the space of removed files, but `free` does not include it.
@@ -273,7 +273,7 @@ extension Diagnosis {
       case (.finished, let problem?):
         let again =
           switch task.kind {
-          case .drain: "btrpc process drain \(path)"
+          case .drain: "btrpc node drain \(path)"
           case .rekey: "btrpc rekey \(path)"
           default: "btrpc tasks \(path)"
           }

@@ -74,9 +74,9 @@ package struct DomainExamination: Sendable {
     }
     if processes.count >= Self.processCountMax {
       omissions.append(
-        "only \(Self.processCountMax) processes were checked; name a directory to check the processes below it")
+        "only \(Self.processCountMax) nodes were checked; name a directory to check the nodes below it")
     } else if let gap {
-      omissions.append("not all directories were searched for processes: \(gap)")
+      omissions.append("not all directories were searched for nodes: \(gap)")
     }
     facts.processes = processes.sorted { $0.name < $1.name }
     // Wait for an election, which takes less than a second.
@@ -107,11 +107,11 @@ package struct DomainExamination: Sendable {
     facts.gaps = omissions
     facts.isRestricted = await isRestricted
     if facts.isAnonymous {
-      omissions.append("only reachability was checked, as processes tell more only to callers with a credential")
+      omissions.append("only reachability was checked, as nodes tell more only to callers with a credential")
     } else if tasks.items == nil, tasks.omissions.isEmpty, !facts.clusters.isEmpty {
       omissions.append("background tasks were not checked, as only owners may see them")
     }
-    if facts.isRestricted { omissions.append("directories that you may not list were not searched for processes") }
+    if facts.isRestricted { omissions.append("directories that you may not list were not searched for nodes") }
     return Result(facts: facts, omissions: omissions)
   }
 

@@ -23,7 +23,7 @@ package struct DomainFacts: Sendable {
     }
 
     /// The path, or the address if the path is unknown.
-    var name: String { self.path ?? self.addresses.first ?? "a process" }
+    var name: String { self.path ?? self.addresses.first ?? "a node" }
     /// The directory of its credential.
     var directory: String { self.path.map(Self.directory) ?? "/" }
     var examination: ProcessExamination? { try? self.answer.get() }

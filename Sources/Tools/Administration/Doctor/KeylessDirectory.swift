@@ -35,7 +35,7 @@ struct KeylessDirectory: Sendable {
       above.allSatisfy({ $0.directory != nearest || holders.contains($0.name) })
     else { return nil }
     return Finding(
-      .critical, [self.path], "\(self.path) is cut off, and its processes have lost its key",
+      .critical, [self.path], "\(self.path) is key-isolated, and its nodes have lost its key",
       "copy its files with 'btrpc backup get', or restore again with the former keys of one of "
         + Diagnosis.list(holders), "btnode restore --dir DIR --backup FILE --root-key KEY --key-from PROFILE")
   }

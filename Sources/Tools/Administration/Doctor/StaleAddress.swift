@@ -87,7 +87,7 @@ package struct StaleAddress: Sendable {
       Finding(
         self.mayBeForwarded ? .info : .warning, [self.process],
         "\(self.process) publishes \(self.address), but this machine does not have that address, "
-          + "and the process does not answer there",
+          + "and the node does not answer there",
         "unless a router forwards it, set \"advertise\": [\"auto\"] in its node.json, and restart it; "
           + "otherwise add this machine's own address there, for callers in this home")
     }

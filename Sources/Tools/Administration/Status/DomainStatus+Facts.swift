@@ -63,7 +63,7 @@ extension DomainStatus {
         switch link.kind {
         case .kept: "kept open, to be called back"
         case .reversed: "called back"
-        case .relayed: "through \(link.relay ?? "another process")"
+        case .relayed: "through \(link.relay ?? "another node")"
         case .accepted, .dialled: link.kind.rawValue
         }
       links.append(
@@ -120,7 +120,7 @@ extension DomainStatus.Process {
     switch examination.connectionRoute {
     case .dialled: break
     case .calledBack: self.route = "called back"
-    case .relayed(let relay): self.route = "through \(relay ?? "another process")"
+    case .relayed(let relay): self.route = "through \(relay ?? "another node")"
     }
     switch examination.status {
     case .success(let status):

@@ -130,7 +130,7 @@ package final class BackupTree: Sendable {
       throw Self.error(
         .noKey,
         keys.isEmpty
-          ? "you have no key for \(found.path), which is cut off from the directory above"
+          ? "you have no key for \(found.path), which is key-isolated"
           : "your key for \(found.path) is older or newer than the backup", found.path)
     }
     return try SealedContent(found.record, key: key, try self.storage(of: found.file.generation))

@@ -29,7 +29,7 @@ final class DeferringFile<Stored: DomainFile>: DomainFile {
     if let opening = outcome?.opening as? Stored { return opening }
     if let failure = outcome?.failure { throw MountErrno(late: failure.error) }
     // The caller opens the file again.
-    throw BlocktreeError(code: .notFound, reason: .noSuchActor, message: "No process has the file open.")
+    throw BlocktreeError(code: .notFound, reason: .noSuchActor, message: "No node has the file open.")
   }
 
   func describe() async throws -> FileInfo {

@@ -17,7 +17,7 @@ struct MoveByCopy: Sendable {
     let info: FileInfo = try await self.client.at(self.source).stat(self.source.description, followsLink: false)
     if try await self.containsSharedFolder(info) { throw Self.refusal("lose a folder's share") }
     if info.sharePermission != nil, await !self.isTargetProtected(), try await self.containsOpenFileOfOthers(info) {
-      throw Self.refusal("open other people's files outside their shared folder")
+      throw Self.refusal("open other users' files outside their shared folder")
     }
   }
 

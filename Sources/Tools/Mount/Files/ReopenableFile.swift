@@ -166,7 +166,7 @@ final class ReopenableFile<File: DomainFile>: Sendable {
     do { file = try await self.openDomainFile(former) } catch {
       // The program has the file open, so errors about its name or permissions would be misleading.
       guard [EACCES, ENOENT, ESTALE].contains(MountErrno(error).errorNumber) else { throw error }
-      throw MountErrno(EIO, "no process has the file open any more, and it cannot be reopened by name")
+      throw MountErrno(EIO, "no node has the file open any more, and it cannot be reopened by name")
     }
     do {
       if let former { try await self.takeOverLocks(of: former, by: file) }

@@ -143,10 +143,10 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
   private func observeReachability() async {
     for await isReachable in self.reachability.changes {
       if isReachable {
-        self.note("\(self.copy.root): a process can be reached again; the folder shows the domain")
+        self.note("\(self.copy.root): a node can be reached again; the folder shows the domain")
         self.addScan(of: self.copy.root)
       } else {
-        self.note("\(self.copy.root): no process can be reached; the folder shows the kept files, read-only")
+        self.note("\(self.copy.root): no node can be reached; the folder shows the kept files, read-only")
       }
     }
   }

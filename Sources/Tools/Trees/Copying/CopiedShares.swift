@@ -67,7 +67,7 @@ struct CopiedShares: Sendable {
         try self.requireManager(of: info, at: path)
         guard acceptsReaders || !info.isCutOff else {
           throw CommandFailure(
-            "\(path): this move needs a copy, which would not be cut off, so keys above would open it",
+            "\(path): this move needs a copy, which would not be key-isolated, so keys above would open it",
             remedy: "to allow that, use 'btrpc mv --accept-readers'")
         }
         if info.share?.isAutomatic == false { try await self.requireMayShare(path, at: destination) }
@@ -106,7 +106,7 @@ struct CopiedShares: Sendable {
       do {
         try await self.client.share(path.text, with: [member.person], readOnly: !member.mayWrite)
       } catch let error as BlocktreeError where error.metadata["cause"] == "NOT_A_PERSON" {
-        note("\(path): \(member.person) is no longer a member, because no such person was found")
+        note("\(path): \(member.person) is no longer a member, because no such user was found")
       }
     }
     var inside: CopiedShares = self

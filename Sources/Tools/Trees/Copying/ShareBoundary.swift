@@ -33,7 +33,7 @@ package struct ShareBoundary: Sendable {
         path: source.text,
         error: BlocktreeError(
           code: .failedPrecondition, reason: .shareRefused,
-          message: "This shared folder was not copied, because other people could read the copy. "
+          message: "This shared folder was not copied, because other users could read the copy. "
             + "To give them its files, copy the files themselves."))
     }
     return inside

@@ -72,7 +72,7 @@ package enum ErrorText {
     case let error as BlocktreeError: error.explanation ?? self.withRemedy(error) ?? Explanation(self.text(for: error))
     case let error as TrashError: TrashText.explanation(of: error)
     case is TreeRemoval.DelegatedDirectory:
-      Explanation("it has a cluster of its own", remedy: "run 'btrpc process drain' first")
+      Explanation("it has a cluster of its own", remedy: "run 'btrpc node drain' first")
     case is CancellationError: "interrupted"
     default: "\(error)"
     }
@@ -97,7 +97,7 @@ package enum ErrorText {
       Explanation("its name is too long for the trash", remedy: "'btrpc rm --permanent' removes it for good")
     case .processNeeded where error.metadata["cause"] != "relay":
       Explanation(
-        "the cluster needs this process now, as other processes do not run", remedy: "see 'btrpc cluster status'")
+        "the cluster needs this node now, as other nodes do not run", remedy: "see 'btrpc cluster status'")
     default: nil
     }
   }
@@ -109,7 +109,7 @@ package enum ErrorText {
     case .alreadyExists: "the name is taken; choose another name, or move the existing file away"
     case .permissionDenied: "permission denied; ask the owner for access, or use another profile"
     case .noSuchService: "nobody hosts the service there"
-    case .noSuchActor: "the actor does not exist any more: it has ended, or its process has restarted"
+    case .noSuchActor: "the actor does not exist any more: it has ended, or its node has restarted"
     case .locked: "\(error.metadata["owner"] ?? "another client") has locked it"
     case .fenced: "the lock was lost; nothing has been written since then"
     case .mailboxFull: "too many messages wait for the service; try again in a moment"
@@ -123,30 +123,30 @@ package enum ErrorText {
     case .loop: "too many symbolic links, or the directory would end up inside itself"
     case .crossGeneration: "the two paths belong to different clusters; copy with 'btrpc cp' instead"
     case .redirected where error.metadata["rule"] == nil:
-      "the processes of \(error.metadata["directory"] ?? "another directory") answer for this "
+      "the nodes of \(error.metadata["directory"] ?? "another directory") answer for this "
         + "(\(error.metadata["processes"] ?? "")); choose one with --address"
     case .redirected:
       "the clusters of the domain redirect to each other in a loop (\(self.details(error))); tell their operators"
     case .parentUnreachable:
-      "this needs the processes of \(error.metadata["directory"] ?? "a parent directory"), which the process cannot "
+      "this needs the nodes of \(error.metadata["directory"] ?? "a parent directory"), which the node cannot "
         + "reach; files further down still work"
     case .delegated:
-      "\(error.metadata["directory"] ?? "the directory") has a cluster of its own, and this is its last process; "
-        + "see 'btrpc process drain'"
+      "\(error.metadata["directory"] ?? "the directory") has a cluster of its own, and this is its last node; "
+        + "see 'btrpc node drain'"
     case .shareRefused: error.message.prefix(1).lowercased() + String(error.message.dropFirst().dropLast())
     case .wrongGeneration: "the file is stored by another cluster; name it by its path"
     case .wrongType: "this cannot be done to a file of this type"
     case .invalidPath: "this is not a valid path: \(self.pathRuleText(error.metadata["rule"]))"
     case .noSpace where error.metadata["trash_bytes"] != nil:
-      "the disk of the process is full, with \(Self.sizeOrPlaceholder(error.metadata["trash_bytes"])) in the trash; 'btrpc trash "
+      "the disk of the node is full, with \(Self.sizeOrPlaceholder(error.metadata["trash_bytes"])) in the trash; 'btrpc trash "
         + "empty' makes room"
-    case .noSpace: "the disk of the process is full; make room on it, and try again"
+    case .noSpace: "the disk of the node is full; make room on it, and try again"
     case .limitReached where error.exceededSpaceLimit != nil:
       Self.spaceLimitText(error, trash: "the trash (see 'btrpc trash list')")
     case .limitReached where error.isMoveBetweenSpaceLimits:
       "a directory with more than \(error.metadata["limit"] ?? "4096") files cannot move into or out of a limit on space; "
         + "copy it, and remove the original"
-    case .busy: "the process is busy; try again"
+    case .busy: "the node is busy; try again"
     case .dataLoss where error.metadata["backup"] != nil:
       "it is damaged in the backup (\(self.details(error))); choose another one with --at or --id"
     case .dataLoss where error.metadata["part"] == "key":
@@ -155,34 +155,34 @@ package enum ErrorText {
     case .peerUnreachable where error.metadata["dns"] != nil: error.message
     case .peerUnreachable where error.metadata["cause"] == "relay_full":
       "\(error.message); try again, or raise limits.connections at the relay"
-    case .peerUnreachable where error.code == .notFound: "\(error.message); 'btrpc process list' shows all processes"
+    case .peerUnreachable where error.code == .notFound: "\(error.message); 'btrpc node list' shows all nodes"
     case .peerUnreachable where error.metadata["generation"] != nil:
       "the nodes that store this cannot be reached; see 'btrpc doctor'"
-    case .peerUnreachable: "\(error.message); is the process running there, and is the address right?"
-    case .peerNotTrusted: "\(error.message); does the address belong to a process of this domain?"
-    case .notLeader: "the cluster has no leader at the moment; check that most of its processes run, and try again"
+    case .peerUnreachable: "\(error.message); is the node running there, and is the address right?"
+    case .peerNotTrusted: "\(error.message); does the address belong to a node of this domain?"
+    case .notLeader: "the cluster has no leader at the moment; check that most of its nodes run, and try again"
     case .staleIncarnation:
       "\(error.metadata["process"] ?? "the node") has the data from before a recovery or restore of "
         + "\(error.metadata["restored"] ?? "its cluster"); use the restored node, or if that was a test restore, delete "
         + "lives.json in your profile"
     case .processNeeded where error.metadata["cause"] == "relay":
-      "the other members reach each other only through this process; "
+      "the other members reach each other only through this node; "
         + "first add a member that they can dial, or forward a port to one of them, set its 'advertise', and restart "
         + "it; if this cannot wait, first remove all but one of them, which then serves only its own network"
     case .sharingRefused: String(error.message.dropLast())
     case .lastProcess:
-      "this is the only process that stores the domain; add another process first"
+      "this is the only node that stores the domain; add another node first"
     case .operationReused: "another request, or other data, was stored with this operation id; run it again"
     case .operationTooOld, .sessionUnknown: "the result is unknown; check, and run it again if necessary"
     case .credentialRefused where error.metadata["restored"] != nil:
-      "the process refuses your credential: it was replaced or removed, or the node has the data from before the restore "
+      "the node refuses your credential: it was replaced or removed, or the node has the data from before the restore "
         + "of \(error.metadata["restored"] ?? ""); 'btrpc doctor' tells which"
     case .credentialRefused:
-      "the process refuses your credential: it was replaced or removed, or has expired; ask for a new one"
+      "the node refuses your credential: it was replaced or removed, or has expired; ask for a new one"
     case .noBackups: error.message.hasSuffix(".") ? String(error.message.dropLast()) : error.message
     case .localFile, .profile: error.message
     case .noKey where error.metadata["path"] != nil: error.message
-    case .noKey: "the processes there have no key for this: the directory is cut off from them, or has a new key"
+    case .noKey: "the nodes there have no key for this: the directory is key-isolated, or has a new key"
     case .generationFrozen: "this is being moved to another cluster; try again in a moment"
     case .drainRefused: Self.drainRefusal(error.metadata["cause"], error.metadata["processes"])
     case .backupDamaged:
@@ -215,17 +215,17 @@ package enum ErrorText {
   private static func drainRefusal(_ cause: String?, _ processes: String?) -> String {
     switch cause {
     case "NOT_DELEGATED":
-      "the directory has no cluster of its own; to remove processes that are still in it, use 'btrpc process remove'"
+      "the directory has no cluster of its own; to remove nodes that are still in it, use 'btrpc node remove'"
     // Earlier releases also report NESTED if a subdirectory has only credentials of processes left.
     case "NESTED":
-      "a directory below it has processes of its own; drain that directory first, and then remove its processes with "
-        + "'btrpc process remove'; see 'btrpc process list'"
+      "a directory below it has nodes of its own; drain that directory first, and then remove its nodes with "
+        + "'btrpc node remove'; see 'btrpc node list'"
     case "PROCESSES":
-      "processes below it must be removed first: "
-        + (processes ?? "").split(separator: ",").map { "'btrpc process remove \(ShellWord.quoted(String($0)))'" }
+      "nodes below it must be removed first: "
+        + (processes ?? "").split(separator: ",").map { "'btrpc node remove \(ShellWord.quoted(String($0)))'" }
         .joined(separator: ", ")
     case "NO_KEY":
-      "it is cut off from its parent directory, whose processes cannot read it; join it again first, with 'btrpc grant "
+      "it is key-isolated, so the nodes of its parent directory cannot read it; undo that first, with 'btrpc grant "
         + "--parent'"
     case "SECTOR_SIZE":
       "the cluster above it has another sector size, and cannot take its data over; move its files with 'btrpc mv'"
@@ -241,12 +241,12 @@ package enum ErrorText {
     return switch error.code {
     case .deadlineExceeded:
       "no answer\(error.metadata["address"].map { " from \($0)" } ?? "") in time; if you asked for a change, "
-        + "it may have been made; see --timeout, and 'btrpc cluster status' for failed processes"
+        + "it may have been made; see --timeout, and 'btrpc cluster status' for failed nodes"
     case .unimplemented where error.metadata["directory"] != nil:
       "some nodes cannot be reached, and the others do not serve this call; see 'btrpc doctor'"
-    case .unimplemented: "the process does not know this call; is it older than this program?"
-    case .unavailable: "the process does not answer: \(message)\(details); try again"
-    case .internalError, .unknown: "the process failed: \(message)\(details); see its log"
+    case .unimplemented: "the node does not know this call; is it older than this program?"
+    case .unavailable: "the node does not answer: \(message)\(details); try again"
+    case .internalError, .unknown: "the node failed: \(message)\(details); see its log"
     default: "\(message)\(details)"
     }
   }

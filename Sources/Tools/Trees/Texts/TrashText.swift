@@ -116,7 +116,7 @@ package enum TrashText {
     case .gone(let path): "\(path): the item has just left the trash: it was deleted, moved or restored"
     case .cannotExchange(let path):
       Explanation(
-        "\(path): nothing was restored, as the process runs an earlier release",
+        "\(path): nothing was restored, as the node runs an earlier release",
         remedy: "upgrade it, or name another path with --to")
     case .interrupted(let path, let cause):
       "\(path): only a part was restored: \(ErrorText.text(for: cause)); restore it again for the rest"

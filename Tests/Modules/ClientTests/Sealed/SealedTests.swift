@@ -249,7 +249,7 @@ struct SealedTests {
     try await self.withScene(acceptor: acceptor) { scene in
       try scene.putRoot([])
       let error = await scene.failure("/proj/file")
-      #expect(error?.reason == .dataLoss && error?.message.contains("not a process of /") == true)
+      #expect(error?.reason == .dataLoss && error?.message.contains("not a node of /") == true)
       let report = try await StoredFileVerifier(scene.client).verify(.init(generation: 1, inode: 2))
       #expect(report.findings.map(\.part) == ["acceptance"])
     }
@@ -269,7 +269,7 @@ struct SealedTests {
       let cut = FileKey.random()
       try scene.store.put(4, entries: [scene.entry("file", 5, .file, cut)], key: cut)
       try scene.store.put(5, .file, [5], key: cut)
-      #expect(await scene.failure("/proj/cut/file")?.message.contains("cut off") == true)
+      #expect(await scene.failure("/proj/cut/file")?.message.contains("key-isolated") == true)
       try scene.store.put(4, entries: [scene.entry("file", 5, .file, cut)], key: cut, readers: [scene.own])
       #expect(try await scene.read("/proj/cut/file") == [5])
       // The readcap was revoked after the client had requested it.

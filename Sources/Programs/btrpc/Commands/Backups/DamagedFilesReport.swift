@@ -20,7 +20,7 @@ enum DamagedFilesReport {
     guard let loss = self.summary(backup) ?? lostFiles else {
       return backup.mayBeStale ? "it may lack recent changes" : "nothing is missing"
     }
-    let missing = "\(loss) is missing, which no process had any more"
+    let missing = "\(loss) is missing, which no node had any more"
     return backup.mayBeStale ? "it may lack recent changes; \(missing)" : "only \(missing)"
   }
 
@@ -31,7 +31,7 @@ enum DamagedFilesReport {
     guard !backup.damagedFiles.isEmpty else { return [] }
     let paths = try await self.paths(of: Set(backup.damagedFiles), client)
     var lines = [
-      "the backup lacks data that no process has any more; restore these files from an earlier backup or another copy:"
+      "the backup lacks data that no node has any more; restore these files from an earlier backup or another copy:"
     ]
     lines += backup.damagedFiles.map { id in
       "  " + (paths[id].map { "\($0) (\(id))" } ?? "\(id), which has no name that you may list")

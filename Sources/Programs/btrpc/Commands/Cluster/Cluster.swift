@@ -49,7 +49,7 @@ struct ClusterTransfer: ClientCommand {
 
   @Option(
     help: ArgumentHelp(
-      "The new leader (default: the node whose log is most up to date).", valueName: "process"),
+      "The new leader (default: the node whose log is most up to date).", valueName: "node"),
     completion: RemotePath.completion, transform: RemotePath.parse)
   var to: RemotePath?
 
@@ -72,7 +72,7 @@ struct ClusterTransfer: ClientCommand {
   }
 
   private func explained(_ error: BlocktreeError) -> any Error {
-    let target = self.to?.pathInDomain ?? "another process"
+    let target = self.to?.pathInDomain ?? "another node"
     switch (error.reason, error.metadata["cause"]) {
     case (.notFound?, _): return CommandFailure("\(target): this is not a member of the cluster")
     case (.transferFailed?, "UNDER_WAY"?):
@@ -80,7 +80,7 @@ struct ClusterTransfer: ClientCommand {
     case (.transferFailed?, "UNFIT"?):
       return CommandFailure(
         (self.to.map { "\($0.pathInDomain) cannot lead, as it has no vote or cannot write" }
-          ?? "no other process can lead: none has a vote, answers and can write")
+          ?? "no other node can lead: none has a vote, answers and can write")
           + "; see 'btrpc cluster status'")
     case (.transferFailed?, "TIMEOUT"?):
       return CommandFailure("\(target) did not take over in time; the former leader still leads")

@@ -62,7 +62,7 @@ struct ClusterRaiseFormat: ClientCommand {
     try CommandOutput.printLine("the cluster has format level \(level)")
     guard unconfirmed != [] else { return }
     CommandOutput.flushQuietly()
-    let processes = unconfirmed?.joined(separator: ", ") ?? "the processes"
+    let processes = unconfirmed?.joined(separator: ", ") ?? "the nodes"
     CommandOutput.printError(
       Terminal.escaped(
         "btrpc: \(processes) did not confirm the level, and may still start with an earlier release; "
@@ -96,14 +96,14 @@ struct ClusterRaiseFormat: ClientCommand {
   static func explained(_ error: BlocktreeError) -> any Error {
     guard error.reason == .formatLevelRefused else { return error }
     let named = error.metadata["processes"]?.replacing(",", with: ", ")
-    let processes = named ?? "some processes"
+    let processes = named ?? "some nodes"
     switch error.metadata["cause"] {
     case "TOO_OLD"?:
       return CommandFailure("nothing was changed: \(processes) must first get a newer release")
     case "UNREACHABLE"?:
-      return CommandFailure("nothing was changed: no answer from \(processes); start all processes of the cluster")
+      return CommandFailure("nothing was changed: no answer from \(processes); start all nodes of the cluster")
     case "CHANGING"?:
-      return CommandFailure("nothing was changed: a process is being added or removed; try again when that is done")
+      return CommandFailure("nothing was changed: a node is being added or removed; try again when that is done")
     default: return error
     }
   }

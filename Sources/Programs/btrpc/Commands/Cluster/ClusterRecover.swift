@@ -25,7 +25,7 @@ struct ClusterRecover: ClientCommand {
       DETAILS:
       If other nodes come back, they discard their data as soon as one of them reaches the recovered node, and copy \
       its data. They keep the old store beside the new one, as generation-1.superseded-... Lost nodes stay on the list \
-      of members until 'btrpc process remove'.
+      of members until 'btrpc node remove'.
 
       If the recovered node's store is later rolled back to before the recovery, the node refuses to start. Move the \
       store away, and let the node rejoin. If it is the only node, restore a backup. If you have no backup, keep the \
@@ -67,7 +67,7 @@ struct ClusterRecover: ClientCommand {
       for line in table.lines { try CommandOutput.printLine(line) }
       return try CommandOutput.printLine(
         Terminal.escaped(
-          "nothing was changed; to make \(survey.survivor.process) the only process of the cluster, add --root-key"))
+          "nothing was changed; to make \(survey.survivor.process) the only node of the cluster, add --root-key"))
     }
     if !self.options.json { for line in table.lines { try CommandOutput.printLine(line) } }
     guard table.objections.isEmpty || self.acceptLoss else {
@@ -141,7 +141,7 @@ struct RecoveryTable {
     case .leaderKnown(let process, let leader) where leader == process: "\(process) leads"
     case .leaderKnown(let process, let leader): "\(process) says that \(leader) leads"
     case .majorityAnswers(let count, let all):
-      "\(count) of \(all) processes answer, which is a majority: they continue by themselves when they reach each "
+      "\(count) of \(all) nodes answer, which is a majority: they continue by themselves when they reach each "
         + "other, unless 'btrpc doctor' says that one refuses another"
     case .longerLog(let process): "\(process) has a longer log"
     case .laterLife(let process, let incarnation):

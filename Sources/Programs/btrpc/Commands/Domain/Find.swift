@@ -54,7 +54,7 @@ struct FindProcessesOptions: ParsableArguments {
     let found = result.found
     if found.isStale {
       CommandOutput.printNote(
-        "this may be stale, as some processes cannot be asked", about: found.directory ?? self.scope.text)
+        "this may be stale, as some nodes cannot be asked", about: found.directory ?? self.scope.text)
     }
     let header = ["Path", "Services", "Addresses"]
     let rows = found.processes.map {
@@ -63,7 +63,7 @@ struct FindProcessesOptions: ParsableArguments {
     if !rows.isEmpty { for line in Format.table([header] + rows) { try CommandOutput.printLine(line) } }
     if rows.isEmpty {
       CommandOutput.flushQuietly()
-      CommandOutput.printError("btrpc: no process hosts this service there")
+      CommandOutput.printError("btrpc: no node hosts this service there")
       throw ExitCode.failure
     }
   }
@@ -185,20 +185,20 @@ struct FindReport: Encodable {
   /// The steps as text.
   static func lines(_ steps: [FindStep]) -> [String] {
     steps.map { step in
-      let who = step.process ?? "the processes of \(step.directory)"
+      let who = step.process ?? "the nodes of \(step.directory)"
       let text =
         switch step.event {
-        case .asking(true): "asking the known processes of \(step.directory)"
-        case .asking(false): "asking the processes of \(step.directory), as redirected"
+        case .asking(true): "asking the known nodes of \(step.directory)"
+        case .asking(false): "asking the nodes of \(step.directory), as redirected"
         case .redirected(let to, let count, let lifetime):
-          "\(who) redirects to \(to), with \(count) \(count == 1 ? "process" : "processes"), for "
+          "\(who) redirects to \(to), with \(count) \(count == 1 ? "node" : "nodes"), for "
             + Format.duration(lifetime)
-        case .unreachable(let error): "the processes of \(step.directory) cannot be reached: \(error)"
+        case .unreachable(let error): "the nodes of \(step.directory) cannot be reached: \(error)"
         case .answered: "\(who) has answered"
         case .remembered(let lifetime):
-          "no process is asked: the answer, about \(step.directory), is cached for \(Format.duration(lifetime))"
+          "no node is asked: the answer, about \(step.directory), is cached for \(Format.duration(lifetime))"
         case .fallback(let to):
-          "no processes further down are known; the nearest ones are in \(to), as an earlier answer said"
+          "no nodes further down are known; the nearest ones are in \(to), as an earlier answer said"
         }
       return Terminal.escaped(text)
     }

@@ -260,7 +260,7 @@ struct MessageServe: ClientCommand {
     let notice = Task {
       try await Task.sleep(for: .seconds(self.options.timeout.seconds))
       CommandOutput.printError(
-        Terminal.escaped("btrpc: no process of \(self.scope.text) has accepted the service yet; still trying"))
+        Terminal.escaped("btrpc: no node of \(self.scope.text) has accepted the service yet; still trying"))
     }
     defer { notice.cancel() }
     try await race {

@@ -49,7 +49,7 @@ struct ServicesCommand: ClientCommand {
     guard !list.unlistedProcesses.isEmpty else { return }
     CommandOutput.flushQuietly()
     for process in list.unlistedProcesses {
-      CommandOutput.printNote("cannot list the programs of this process", about: process)
+      CommandOutput.printNote("cannot list the programs of this node", about: process)
     }
     throw ExitCode.failure
   }

@@ -15,7 +15,7 @@ struct TasksCommand: ClientCommand {
         btrpc tasks /projects --wait
         btrpc --json tasks | jq '.[] | select(.state == "waiting") | .problem'
 
-      'btrpc revoke', 'btrpc rekey' and 'btrpc process drain' leave work that the nodes do in the background. So does \
+      'btrpc revoke', 'btrpc rekey' and 'btrpc node drain' leave work that the nodes do in the background. So does \
       taking other users' files out of a shared folder. This command shows the running and recently finished tasks at \
       or below a path. Only the owner of the path or of / can do this.
 
@@ -66,19 +66,19 @@ struct TasksCommand: ClientCommand {
   }
 }
 
-/// `btrpc process drain`: takes a directory back from its cluster.
+/// `btrpc node drain`: takes a directory back from its cluster.
 struct ClusterDrain: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "drain",
     abstract: "Move a directory's data from its own cluster to the parent's cluster.",
     discussion: """
       EXAMPLES:
-        btrpc process drain /site-b --wait
-        btrpc process drain /site-b --cancel
+        btrpc node drain /site-b --wait
+        btrpc node drain /site-b --cancel
 
       Use this before you remove the last nodes of a directory. The parent's nodes move the data in the background; \
       'btrpc tasks' shows the progress. You can read and write files meanwhile, and writes pause only briefly at the \
-      end. Afterwards, remove each node with 'btrpc process remove'.
+      end. Afterwards, remove each node with 'btrpc node remove'.
 
       Only the owner of the directory or of / can do this.
 

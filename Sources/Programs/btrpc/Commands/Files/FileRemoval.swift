@@ -36,8 +36,8 @@ struct FileRemoval: Sendable {
       return outcome
     } catch let error as TreeRemoval.DelegatedDirectory {
       throw CommandFailure(
-        "\(path): nothing was removed, as \(error.path) has a cluster of its own; run 'btrpc process drain "
-          + "\(ShellWord.quoted(error.path.text))', and then remove its processes with 'btrpc process remove'")
+        "\(path): nothing was removed, as \(error.path) has a cluster of its own; run 'btrpc node drain "
+          + "\(ShellWord.quoted(error.path.text))', and then remove its nodes with 'btrpc node remove'")
     }
   }
 

@@ -84,7 +84,7 @@ struct QuotaSet: ClientCommand {
       return
     }
     throw CommandFailure(
-      "\(self.target): nothing was changed: devices and symbolic links own no files; name the person instead")
+      "\(self.target): nothing was changed: devices and symbolic links own no files; name the user instead")
   }
 
   private struct Limit: Encodable {
@@ -164,8 +164,8 @@ struct QuotaSet: ClientCommand {
     }
     if error.reason == .wrongGeneration {
       return CommandFailure(
-        "\(path): nothing was changed: this directory existed before the processes that serve it; limit the directory "
-          + "that contains these processes")
+        "\(path): nothing was changed: this directory existed before the nodes that serve it; limit the directory "
+          + "that contains these nodes")
     }
     return PathFailure(path: path, error: error)
   }

@@ -25,7 +25,7 @@ struct Rm: ClientCommand {
       A removed user's files and permissions stay with the user's path. The next user with this path inherits them.
 
       With -r, files that you may not remove are reported, and the rest is removed. A directory stays untouched if a \
-      directory below it has a cluster of its own. Run 'btrpc process drain' for that directory first.
+      directory below it has a cluster of its own. Run 'btrpc node drain' for that directory first.
 
       A directory goes to the trash as one item if you may remove everything in it, and otherwise file by file. Its \
       own trash setting applies, not its parent's. If its own trash still has files, only --permanent deletes it at \

@@ -60,7 +60,7 @@ struct SetTrashRetention: ClientCommand {
       try await client.setAttributes(path, AttributeChanges(trash: self.time.rule))
     }
     guard info.trash ?? .asAbove == self.time.rule else {
-      throw CommandFailure("\(path): nothing was changed, as the process runs a release that has no trash; upgrade it")
+      throw CommandFailure("\(path): nothing was changed, as the node runs a release that has no trash; upgrade it")
     }
     if self.options.json { try JSONOutput.print(FileJSON(path: path, info: info)) }
   }

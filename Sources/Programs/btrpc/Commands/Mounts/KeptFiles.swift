@@ -63,7 +63,7 @@ struct KeptFiles: Sendable {
       try await LocalFile.onThread { try copy.removeAll() }
     }
     guard !isReachable, try await !LocalFile.onThread({ copy.isEmpty }) else { throw failure }
-    self.tell("no process can be reached; the folder shows the kept files")
+    self.tell("no node can be reached; the folder shows the kept files")
     return copy
   }
 

@@ -6,15 +6,15 @@ internal import ArgumentParser
 internal import BlocktreeClient
 internal import Trust
 
-/// `btrpc process list`
+/// `btrpc node list`
 struct ProcessList: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "list",
     abstract: "List the nodes and programs below a directory.",
     discussion: """
       EXAMPLES:
-        btrpc process list
-        btrpc --json process list /site-b | jq -r '.[].addresses[]'
+        btrpc node list
+        btrpc --json node list /site-b | jq -r '.[].addresses[]'
 
       The list shows the services and addresses in each credential, whether the node is running or not. To see which \
       nodes are up, use 'btrpc cluster status'. If a site does not answer, the command lists the other nodes, names \

@@ -5,21 +5,22 @@ internal import ArgumentParser
 internal import BlocktreeClient
 internal import Trust
 
-/// `btrpc process`
+/// `btrpc node`
 struct ProcessCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "process",
+    commandName: "node",
     abstract: "Add, list and remove the nodes of the domain.",
     discussion: """
       EXAMPLES:
-        btrpc process invite /node2
-        btrpc process list
-        btrpc process remove /node2
+        btrpc node invite /node2
+        btrpc node list
+        btrpc node remove /node2
 
-      A node is a running btnode. The command is called 'process' because it also manages other programs that have a \
-      credential, such as your own services.
+      A node is a running btnode. The commands 'add', 'list' and 'remove' also manage other programs that have a \
+      credential, such as your own services. 'btrpc process' is an alias of 'btrpc node'.
       """,
-    subcommands: [ProcessInvite.self, ProcessAdd.self, ProcessList.self, ProcessRemove.self, ClusterDrain.self])
+    subcommands: [ProcessInvite.self, ProcessAdd.self, ProcessList.self, ProcessRemove.self, ClusterDrain.self],
+    aliases: ["process"])
 }
 
 /// `btrpc user`
@@ -46,7 +47,7 @@ struct CredentialTerms: ParsableArguments {
 
   @Flag(
     help: """
-      Replace an existing credential, which locks out the holder of its keys. Also allow the path of a removed person, \
+      Replace an existing credential, which locks out the holder of its keys. Also allow the path of a removed user, \
       whose files and permissions the new one inherits.
       """)
   var replace = false
@@ -68,7 +69,7 @@ struct CredentialTerms: ParsableArguments {
     } catch let error as BlocktreeError where error.reason == .alreadyExists && !self.replace {
       throw CommandFailure(
         "\(path): the name is taken; to give the credential new keys and lock out the old ones, use --replace"
-          + (isPerson ? "; to add a further device of this person, use --device NAME" : ""))
+          + (isPerson ? "; to add a further device of this user, use --device NAME" : ""))
     } catch let error as BlocktreeError {
       throw PathFailure(path: path.text, error: error, concernsNewPath: true)
     }
@@ -100,7 +101,7 @@ struct CredentialTerms: ParsableArguments {
     if let request, let new = try? CredentialRequest(pemRepresentation: request), new.verifyingKey == own { return }
     throw CommandFailure(
       "\(path): this is your own credential, and replacing it like this would also lock out your authority to add "
-        + "people and machines; make a new profile with both, with 'btrpc user add \(path) --replace --create-profile "
+        + "users and machines; make a new profile with both, with 'btrpc user add \(path) --replace --create-profile "
         + "DIR', and move it to the other machine")
   }
 }
@@ -167,22 +168,25 @@ struct IssueOptions: ParsableArguments {
   }
 }
 
-/// `btrpc process add`
+/// `btrpc node add`
 struct ProcessAdd: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "add",
     abstract: "Issue a credential for a new node, from its request.",
     discussion: """
       EXAMPLES:
-        btrpc process add /node2 --services sector,filesystem --request node2.request
-        btrpc process add /vault/disk1 --services sector --request - -o disk1.join
+        btrpc node add /node2 --services sector,filesystem --request node2.request
+        btrpc node add /vault/disk1 --services sector --request - -o disk1.join
 
-      Use this instead of 'btrpc process invite' in scripts, or if you must carry files between the machines. First \
+      Use this instead of 'btrpc node invite' in scripts, or if you must carry files between the machines. First \
       run 'btnode request' on the new machine. This command signs the request with your profile's intermediate CA, \
       stores the credential in the domain, and prints a join package. Give that to 'btnode join' on the new machine.
 
       DETAILS:
       If the node has the filesystem service, its address is also added to your profile.
+
+      The command also issues credentials for programs that are not nodes, such as your own services. Name their \
+      services with --services.
       """)
 
   @OptionGroup var options: GlobalOptions

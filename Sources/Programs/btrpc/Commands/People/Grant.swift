@@ -91,7 +91,7 @@ struct Grant: ClientCommand {
         throw ValidationError("--parent takes no principal and no other options.")
       }
     } else if self.principal == nil {
-      throw ValidationError("Name a principal, or use --parent.")
+      throw ValidationError("Name a user or program, or use --parent.")
     }
     guard !(self.key && self.group) else { throw ValidationError("A group cannot have a key.") }
     if self.key, let permission, permission.bits & 4 == 0 {
@@ -189,7 +189,7 @@ struct Revoke: ClientCommand {
         throw ValidationError("--parent takes no principal and no other options.")
       }
     } else if self.principal == nil {
-      throw ValidationError("Name a principal, or use --parent.")
+      throw ValidationError("Name a user or program, or use --parent.")
     }
   }
 

@@ -82,21 +82,21 @@ struct InviteOptions: ParsableArguments {
     } else {
       try CommandOutput.printLine("\(package.path) has joined")
     }
-    // In `btrpc process invite | btnode setup`, the reader may have exited by now. The invitation has still succeeded.
+    // In `btrpc node invite | btnode setup`, the reader may have exited by now. The invitation has still succeeded.
     CommandOutput.flushQuietly()
     return package
   }
 }
 
-/// `btrpc process invite`
+/// `btrpc node invite`
 struct ProcessInvite: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "invite",
     abstract: "Add a node on another machine, with a short invitation code.",
     discussion: """
       EXAMPLES:
-        btrpc process invite /node2
-        btrpc process invite /vault/disk1 --services sector
+        btrpc node invite /node2
+        btrpc node invite /vault/disk1 --services sector
 
       The command prints a code, and waits until you enter it in 'btnode setup' on the new machine. The code is valid \
       for one node, and Ctrl-C cancels it.
@@ -106,7 +106,7 @@ struct ProcessInvite: ClientCommand {
 
       DETAILS:
       Both machines must be able to reach the node whose address is in the code. This machine issues the credential, \
-      like 'btrpc process add', so the keys of your intermediate CA never leave it.
+      like 'btrpc node add', so the keys of your intermediate CA never leave it.
 
       With --json, the code and the result are printed on one line each.
       """)

@@ -8,15 +8,15 @@ internal import Support
 internal import Trees
 internal import Trust
 
-/// `btrpc process remove`
+/// `btrpc node remove`
 struct ProcessRemove: ClientCommand {
   static let configuration: CommandConfiguration = CommandConfiguration(
     commandName: "remove",
     abstract: "Remove a node from the domain.",
     discussion: """
       EXAMPLES:
-        btrpc process remove /node2
-        btrpc process remove /node2 --keys-only
+        btrpc node remove /node2
+        btrpc node remove /node2 --keys-only
 
       First, the node leaves its cluster. This fails if too few of the other nodes are running. Then its credential is \
       removed: all nodes refuse it and close its connections, and it is deleted from your profile. The data on its \
@@ -30,6 +30,8 @@ struct ProcessRemove: ClientCommand {
       Removing another node later does not make up for --keys-only. That removal encrypts only the files that the \
       other node could read, and files that were moved out of a directory with key holders, whose earlier readers are \
       unknown. To encrypt a directory again, use 'btrpc rekey'.
+
+      The command also removes programs that have a credential but are not nodes, such as your own services.
       """,
     aliases: ["rm"])
 

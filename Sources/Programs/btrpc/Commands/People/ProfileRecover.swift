@@ -70,7 +70,7 @@ struct ProfileRecover: AsyncParsableCommand {
         "\(result.formerOwner) no longer owns /, but is not locked out; for that, use 'btrpc user remove', after "
           + "'btrpc chown' of its directory if you may not write there")
     }
-    CommandOutput.printNote("after a theft, check 'btrpc user list', 'btrpc process list' and 'btrpc access /'")
+    CommandOutput.printNote("after a theft, check 'btrpc user list', 'btrpc node list' and 'btrpc access /'")
   }
 
   private func replaceCutOffKeys(of owner: String) async throws {
@@ -85,7 +85,7 @@ struct ProfileRecover: AsyncParsableCommand {
   }
 
   private static func advice(after error: BlocktreeError) -> String {
-    if error.code == .alreadyExists { return "name a free path with --owner, or replace a person there with --replace" }
+    if error.code == .alreadyExists { return "name a free path with --owner, or replace a user there with --replace" }
     if error.code == .permissionDenied { return "this needs the address of a member of /, with this release or later" }
     return OwnerProfileRecovery.isRefusal(error)
       ? "if the owner's path cannot be used, name a new one directly in / with --owner"

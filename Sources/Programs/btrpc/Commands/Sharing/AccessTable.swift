@@ -40,7 +40,7 @@ struct AccessTable: Encodable {
     let absent: AbsentPeople = await AbsentPeople(among: self.holders + self.inside.map(\.holder), client)
     self.holders = self.holders.map(absent.marking)
     for index in self.inside.indices { self.inside[index].holder = absent.marking(self.inside[index].holder) }
-    if !report.callerMayManage { self.notes.append("Links by other people may be hidden from you.") }
+    if !report.callerMayManage { self.notes.append("Links by other users may be hidden from you.") }
     do {
       let links: [WebLink] = client.profile.path == nil ? [] : try await client.webLinks(around: report.path)
       self.links = links.filter(\.isUsable).map {

@@ -61,12 +61,14 @@ struct ShareAddCommand: ClientCommand {
   @Argument(help: "An existing directory.", completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath
 
-  @Argument(help: "Users, such as /ann.", completion: RemotePath.completion, transform: RemotePath.parse)
+  @Argument(
+    help: ArgumentHelp("Users, such as /ann.", valueName: "users"), completion: RemotePath.completion,
+    transform: RemotePath.parse)
   var people: [RemotePath]
 
   func validate() throws {
     guard !self.manager || self.people.count == 1 && !self.readOnly else {
-      throw ValidationError("With --manager, name one person, and leave out --read-only.")
+      throw ValidationError("With --manager, name one user, and leave out --read-only.")
     }
   }
 
@@ -103,7 +105,9 @@ struct ShareRemoveCommand: ClientCommand {
   @Argument(help: "A shared folder.", completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath
 
-  @Argument(help: "Members, such as /ann.", completion: RemotePath.completion, transform: RemotePath.parse)
+  @Argument(
+    help: ArgumentHelp("Members, such as /ann.", valueName: "users"), completion: RemotePath.completion,
+    transform: RemotePath.parse)
   var people: [RemotePath]
 
   func run(_ client: Client) async throws {

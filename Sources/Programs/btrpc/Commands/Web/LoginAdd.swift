@@ -38,11 +38,13 @@ struct LoginAdd: AsyncParsableCommand {
   @Flag(
     help: """
       Replace an existing login. Its password, its sessions and its links stop working. With --create, also allow the \
-      path of a removed person, whose files and permissions the new one inherits.
+      path of a removed user, whose files and permissions the new one inherits.
       """)
   var replace: Bool = false
 
-  @Argument(help: "The users.", completion: RemotePath.completion, transform: RemotePath.parse)
+  @Argument(
+    help: ArgumentHelp("The users.", valueName: "users"), completion: RemotePath.completion,
+    transform: RemotePath.parse)
   var people: [RemotePath]
 
   /// The checked steps for one person.
@@ -55,7 +57,7 @@ struct LoginAdd: AsyncParsableCommand {
 
   func validate() throws {
     guard Set(self.people.map { Array($0.pathInDomain.utf8) }).count == self.people.count else {
-      throw ValidationError("Name each person only once.")
+      throw ValidationError("Name each user only once.")
     }
   }
 
@@ -99,13 +101,13 @@ struct LoginAdd: AsyncParsableCommand {
     let resumes: Bool = store.isUnfinished(credentialPath)
     var creates: Bool = self.create
     if !creates, isNew || resumes {
-      let question: String = isNew ? "\(person) does not exist. Add this person" : "Finish adding \(person)"
+      let question: String = isNew ? "\(person) does not exist. Add this user" : "Finish adding \(person)"
       creates = try await self.confirm("\(question), with the private folder \(PrivateFolder(person: person).path)?")
     }
     guard creates || !isNew else {
       throw BlocktreeError(
         code: .notFound,
-        message: "\(person) is not a person of the domain; use --create to add the person, with a private folder")
+        message: "\(person) is not a user of the domain; use --create to add the user, with a private folder")
     }
     let replaces: Bool = self.replace || creates && resumes
     if !isNew { try await self.requireFreeName(of: path, replaces: replaces, devices) }

@@ -104,7 +104,9 @@ struct LoginRemove: AsyncParsableCommand {
   @Option(help: ArgumentHelp("Remove only this login (default: all of the user, on all servers).", valueName: "name"))
   var device: String?
 
-  @Argument(help: "The users.", completion: RemotePath.completion, transform: RemotePath.parse)
+  @Argument(
+    help: ArgumentHelp("The users.", valueName: "users"), completion: RemotePath.completion,
+    transform: RemotePath.parse)
   var people: [RemotePath]
 
   func run() async throws {

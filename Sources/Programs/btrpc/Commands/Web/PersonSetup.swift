@@ -53,12 +53,12 @@ struct PersonSetup {
         try await Devices(self.client).addPerson(self.folder.person, refusesFormerPath: !allowsFormerPath)
       } catch let error as BlocktreeError where error.reason == .formerPrincipal {
         throw CommandFailure(
-          "\(self.folder.person): this path belonged to a removed person, whose files and permissions a new one would "
+          "\(self.folder.person): this path belonged to a removed user, whose files and permissions a new one would "
             + "inherit; use --create --replace to allow it, or choose another name")
       } catch {
         throw PathFailure(path: self.folder.person, error: error, concernsNewPath: true)
       }
-      CommandOutput.printNote("made the person \(self.folder.person)")
+      CommandOutput.printNote("made the user \(self.folder.person)")
     }
     try await withErrorPath(self.folder.path) {
       switch self.folderState {

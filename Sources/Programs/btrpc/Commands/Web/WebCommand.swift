@@ -64,7 +64,7 @@ struct WebCommand: AsyncParsableCommand {
   @Flag(help: "Print the address without opening a browser.")
   var noBrowser = false
 
-  @OptionGroup(title: "For several people") var listening: WebListenOptions
+  @OptionGroup(title: "For several users") var listening: WebListenOptions
 
   @Argument(help: "The directory to open (default: /).", completion: RemotePath.completion, transform: RemotePath.parse)
   var path: RemotePath?

@@ -97,7 +97,7 @@ struct WebListenOptions: ParsableArguments {
 
   private func print(_ status: PublicServer.Status, _ store: LoginStore, json: Bool) throws {
     if status.loginCount == 0 {
-      CommandOutput.printNote("\(store.directory) has no logins yet; add them with 'btrpc login add PERSON'")
+      CommandOutput.printNote("\(store.directory) has no logins yet; add them with 'btrpc login add USER'")
     }
     let (page, webDAV) = ("\(status.origin)/", "\(status.origin)/dav/")
     if json {

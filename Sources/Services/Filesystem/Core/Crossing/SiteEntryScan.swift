@@ -189,7 +189,7 @@ package struct SiteEntryScan: Sendable {
 
   private static func problem(_ outcomes: [FileID: EntryCopies.Outcome], at path: TreePath) -> String? {
     if outcomes.values.contains(.wasCutOff) {
-      return "files in \(path) were cut off, and stay closed until you repeat 'btrpc revoke --parent'"
+      return "files in \(path) were key-isolated, and stay closed until you repeat 'btrpc revoke --parent'"
     }
     let lost: [FileID] = outcomes.filter { $0.value == .lost }.keys.sorted()
     guard let first = lost.first else { return nil }
