@@ -88,13 +88,18 @@ package struct AttributeOperations: Sendable {
     let file: AttributesPart = known.record.attributes.part
     let isWritable: Bool = file.type == .file && self.core.permits(.write, of: known.record, at: place, for: caller)
     let owner: TreePath? = isWritable ? file.rules.owner : caller.path
+    let (trash, isOwn) = (self.trashLedger.usage, volume.generation == self.core.sectors.generation)
+    // This cluster's quotas do not count the files of a site, or those that are older than this site.
+    let isCounted: Bool =
+      isOwn && (file.servedByGeneration == volume.generation || file.fileID.generation == volume.generation)
     let limits: [Quota]
     do {
-      limits = try await self.core.member?.quotas.possiblyStaleQuotas(covering: file.fileID, owner: owner) ?? []
+      limits =
+        isCounted
+        ? try await self.core.member?.quotas.possiblyStaleQuotas(covering: file.fileID, owner: owner) ?? [] : []
     } catch {
       throw FilesystemError(error, sectorSize: self.core.sectors.sectorSize)
     }
-    let (trash, isOwn) = (self.trashLedger.usage, volume.generation == self.core.sectors.generation)
     return FilesystemInfo(
       totalBytes: usage.usedBytes + usage.freeBytes, usedBytes: usage.usedBytes, freeBytes: usage.freeBytes,
       usedInodes: usage.inodes, freeInodes: usage.freeBytes / UInt64(volume.sectorSize), sectorSize: volume.sectorSize,

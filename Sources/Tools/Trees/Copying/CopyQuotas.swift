@@ -125,12 +125,14 @@ package struct CopyQuotas: Sendable {
     return entries.filter { paths.insert(self.directory.appending($0.name)).inserted }
   }
 
-  /// Whether a limit certainly belongs to the cluster that stores the copy. For a storage-only site, a node above
-  /// answers, and reports the limits of its own cluster.
+  /// Whether a limit certainly belongs to the cluster that stores the copy. A node of release 1.3 reports
+  /// the limits of its own cluster, also for a storage-only site below, and for files that are older than its site.
   private func applies(_ limit: SpaceLimit) async throws -> Bool {
     if case .owner(let owner) = limit.scope, !self.isCaller(owner) { return false }
-    guard limit.directoryInode == nil, self.generation != Self.rootGeneration else { return true }
+    if self.generation == Self.rootGeneration { return true }
     let way: [(path: RemotePath, info: FileInfo?)] = await self.client.files(along: self.directory)
+    guard let destination = way.last?.info, self.storesEntries(of: destination) else { return false }
+    if limit.directoryInode != nil { return true }
     guard let above = way.last(where: { $0.info?.servedByGeneration == self.generation })?.path.parent,
       try await !self.client.statFilesystem(above.text).limits.contains(limit)
     else { return false }

@@ -120,6 +120,22 @@ struct TravellingSettingsTests {
     }
   }
 
+  @Test("A node reports no limit for files that another cluster stores", arguments: [false, true])
+  func foreignFiles(siteOnlyStores: Bool) async throws {
+    try await DelegatedSite.with(services: siteOnlyStores ? [.sector] : [.sector, .filesystem]) { root in
+      try await root.makeDirectory("/site/old")
+    } _: { site in
+      let (filesystem, cluster) = siteOnlyStores ? (site.rootFilesystem, site.root) : (site.siteFilesystem, site.site)
+      try await filesystem.makeDirectory("/site/new")
+      _ = try await cluster.formatLevels.raiseFormatLevel(to: .quotas) { _, _ in .newest }
+      try await cluster.quotas.setQuota(ofOwner: try #require(InProcessDomain.owner.path), limit: 99 * Self.sector)
+      for (name, isOwn) in [("/site/old", siteOnlyStores), ("/site/new", !siteOnlyStores), ("/site", !siteOnlyStores)] {
+        let limits = try await filesystem.statFilesystem(path(name), for: InProcessDomain.owner).limits
+        #expect(limits.count == (isOwn ? 1 : 0), "\(name)")
+      }
+    }
+  }
+
   @Test("A new cluster gets only the limit of its directory and those of owners")
   func delegatedLimits() async throws {
     try await self.withSite { site, _ in
