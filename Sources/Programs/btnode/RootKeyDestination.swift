@@ -13,6 +13,10 @@ struct RootKeyDestination: ParsableArguments {
         + "the node's directory).", valueName: "file"), completion: .file())
   var path: String?
 
+  func validate() throws {
+    if self.path == "-" { throw ValidationError("--root-key-to needs a file; it cannot write to standard output.") }
+  }
+
   /// Gives the new key to the user who has called `sudo`, and returns advice on keeping it.
   func handOver(besides directory: NodeDirectory) -> String {
     guard let path else {

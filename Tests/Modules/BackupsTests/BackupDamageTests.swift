@@ -41,6 +41,15 @@ struct BackupDamageTests {
     try await self.store.location.write(bytes.dropLast(), to: StoredBackup.relativePath(of: piece))
   }
 
+  @Test("a store that vanishes while it is read is not called damaged")
+  func vanishingStore() async throws {
+    let (id, _) = try await self.add(second: 1)
+    let reader = try BackupFileReader("\(self.scratch.path)/kept/\(id).backup")
+    try FileManager.default.moveItem(atPath: "\(self.scratch.path)/kept", toPath: "\(self.scratch.path)/away")
+    let error = #expect(throws: BlocktreeError.self) { try reader.next() }
+    #expect(error?.reason != .backupDamaged && error?.message.contains("its disk is mounted") == true)
+  }
+
   @Test("each reader records damage, which is known until the piece is stored again", arguments: 0..<3)
   func remembered(reader: Int) async throws {
     let (id, piece) = try await self.add(second: 1)

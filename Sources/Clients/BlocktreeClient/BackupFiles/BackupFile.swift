@@ -349,13 +349,16 @@ package final class BackupFileReader {
   package var storedBackup: StoredBackup? { self.separatePiecesReader?.backup }
 
   /// Reads a file of the store; nil if it is missing or too large, or the disk cannot read it.
+  ///
+  /// - Throws: if the backup's own file is gone, too. An unplugged disk must not pass for lost data.
   package func readPieceFile(_ file: String) throws -> [UInt8]? {
     do {
       let bytes: [UInt8]? = try LocalFile.readWholeIfSmall("\(self.folder)/\(file)", limit: BackupPiece.byteCountMax)
       self.progress?.add(UInt64(bytes?.count ?? 0))
       return bytes
     } catch let error as BlocktreeError where error.code == .notFound || error.isBackupDamage {
-      return nil
+      guard (try? LocalFile.describe(self.path, followsLink: true)) == nil else { return nil }
+      throw Self.wrongFileError(self.path, "cannot be read any more; check that its disk is mounted, and try again")
     }
   }
 

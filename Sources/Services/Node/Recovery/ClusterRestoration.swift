@@ -417,6 +417,9 @@ package struct ClusterRestoration: Sendable {
       NodeError.malformed(
         path, why: BackupFault.sentence(of: error))
     case let error as BlocktreeError: NodeError.restoreFailed(error.message)
+    case SnapshotImportError.store(.noSpace):
+      NodeError.restoreFailed(
+        "the disk of \(place) is too full for the restored data; make room, and repeat the command")
     case SnapshotImportError.store(let error): NodeError.store(place, error)
     case SnapshotImportError.invalid(let fault): NodeError.malformed(path, why: fault.rawValue)
     case let error as StoreError: NodeError.store(place, error)

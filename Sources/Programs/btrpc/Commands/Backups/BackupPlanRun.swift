@@ -200,6 +200,9 @@ struct BackupPlanRun: Sendable {
         self.report(
           trialResult?.problem.map { "damaged: \($0)" }
             ?? "restored \(id) as a trial: \(DamagedFilesReport.trialResult(backup.summary))")
+      } else if let problem = trialResult?.problem {
+        self.report(
+          "the last trial failed: \(problem); to repair it now, run 'btrpc backup create' and 'btrpc backup verify'")
       }
       var memory = BackupPlan.LastResults()
       memory.generation = generation
