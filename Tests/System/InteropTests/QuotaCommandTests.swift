@@ -84,7 +84,7 @@ struct QuotaCommandTests {
       mover mv /moves/team/b /moves/a; grep 'still count for /payer,' notes
       mover share end /moves/team
       grep '/reader can still read /moves/team/c/f' notes; grep 'still count for /payer,' notes
-      btrpc tasks --wait /moves || true
+      (! btrpc tasks --wait /moves); (! btrpc tasks --wait /moves)
       btrpc doctor > findings || true; grep 'handover of /moves/team .* still count for /payer' findings
       btrpc quota set --owner /mover off; btrpc tasks --wait /moves
       mover mv /moves/a /moves/d; (! grep 'still count' notes)

@@ -13,13 +13,14 @@ struct TasksCommand: ClientCommand {
       EXAMPLES:
         btrpc tasks
         btrpc tasks /projects --wait
-        btrpc --json tasks | jq '.[] | select(.state == "waiting") | .problem'
+        btrpc --json tasks | jq '.[] | select(.problem) | .problem'
 
       'btrpc revoke', 'btrpc rekey' and 'btrpc node drain' leave work that the nodes do in the background. So does \
       taking other users' files out of a shared folder. This command shows the running and recently finished tasks at \
-      or below a path. Only the owner of the path or of / can do this.
+      or below a path, except those of sites further down. Only the owner of the path or of / can do this.
 
-      With --wait, it returns when all running tasks have ended, with exit status 1 if any is incomplete.
+      With --wait, it returns when all running tasks have ended. The exit status is 1 if any of them is incomplete, or \
+      if files that have left a shared folder do not fit their new owner's quota.
       """)
 
   @OptionGroup var options: GlobalOptions
@@ -62,6 +63,11 @@ struct TasksCommand: ClientCommand {
         for note in task.notes { CommandOutput.printNote(note, about: task.path) }
       }
     }
+    if let directory = try? (self.path ?? RemotePath(text: "/")).treePathCheckingDomain(in: client.profile) {
+      await UncoveredClusters.printNote(below: [directory], client, advice: "name a site to see its tasks")
+    }
+    // A handover that does not fit is listed as finished, but its work remains.
+    if self.taskWaitFlags.wait { ended += tasks.filter { $0.kind == .handover } }
     if ended.contains(where: \.endedIncomplete) { throw ExitCode.failure }
   }
 }
