@@ -29,15 +29,11 @@ enum ListingGaps {
     if LookupFailure(error) == .unknown { self.report(ErrorText.sentence(for: error), at: path) }
   }
 
-  /// Reports a path that the result of a walk lacks, also a private one.
-  static func report(_ error: BlocktreeError, at path: RemotePath) {
+  /// Reports a path that the result of a walk lacks, also a private one. A path that has vanished counts, too,
+  /// because it may have been moved to a place that the walk has passed.
+  @Sendable static func report(_ path: RemotePath, _ error: BlocktreeError) {
     FailureOutput.print(PathFailure(path: path.text, error: error))
     ContinueOnError.hasFailedPath.set()
-  }
-
-  /// Ignores a path that was removed during the walk.
-  @Sendable static func reportUnlessAbsent(_ path: RemotePath, _ error: BlocktreeError) {
-    if LookupFailure(error) != .absent { self.report(error, at: path) }
   }
 
   /// The target of a symbolic link; nil if it cannot be read.

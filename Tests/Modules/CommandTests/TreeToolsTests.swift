@@ -72,6 +72,37 @@ struct TreeToolsTests {
     }
   }
 
+  @Test("a directory that is moved during a search is named, and makes the result incomplete")
+  func movedDirectory() async throws {
+    // The output fills the pipe, so the walk waits in the top directory until the move is done.
+    try await self.succeed(
+      """
+      mkdir -p wide/sub; touch wide/sub/file wide/$(printf %0200d 0){1..1000}; btrpc put -r wide /
+      status=0
+      btrpc search '' /wide 2> said | { head -c 1; btrpc mv /wide/sub /wide/moved; cat; } > out || status=$?
+      cat said; test $status = 1; grep /wide/sub said
+      """)
+  }
+
+  @Test("errors of mv and ln name the path that is missing")
+  func missingOperand() async throws {
+    try await self.succeed(
+      """
+      blames() { ends 1 btrpc --json "${@:2}"; grep -F "\\"path\\":\\"$1\\"" said; }
+      blames /nope ln /nope /t/new; blames /nope/new ln /t/hard /nope/new
+      blames /nope mv /nope /t/new; blames /nope/new mv /t/hard /nope/new
+      """)
+  }
+
+  @Test("--json says that a failed command may have done its work under a lock")
+  func failureUnderLock() async throws {
+    try await self.succeed(
+      """
+      ends 1 btrpc --json lock /t/lock -- false; grep -F '"mayBeDone":true' said
+      ends 1 btrpc --json lock /nope/lock -- true; grep -F '"mayBeDone":false' said
+      """)
+  }
+
   @Test("a private directory is named, and makes the result incomplete")
   func privateDirectory() async throws {
     try await self.succeed(
@@ -90,6 +121,10 @@ struct TreeToolsTests {
     try await self.succeed(
       """
       ends 0 btrpc diff t /t; test ! -s out; grep 'no differences; 6 files are equal' said
+      grep '1 symbolic link leads out of the tree.*t/far' said
+      ln -s ../../hard t/Docs/deep/near; ln -s ../../../t t/Docs/deep/up; btrpc put -r t /
+      ends 0 btrpc diff t /t; grep '2 symbolic links lead out of the tree.*t/Docs/deep/up' said
+      status=0; btrpc --json diff t /t > /dev/full || status=$?; test $status = 1
       ln -s t alias; ends 0 btrpc diff alias /t; ends 0 btrpc diff t/hard /t/hard
       flip() { cp -p "$1" old; printf 'flipped!' | dd of="$1" bs=1 seek=$2 conv=notrunc; touch -r old "$1"; }
       flip t/Docs/deep/film 2999992; flip t/hard 50

@@ -32,6 +32,7 @@ enum CommandOutput {
 
   /// Writes the buffered output. Call it before other code writes to the same descriptor, and at the end.
   static func flush() throws {
+    if let failure = self.postponedFailure.withLock({ exchange(&$0, with: nil) }) { throw failure }
     let bytes = self.buffer.withLock { buffer in
       defer { buffer.removeAll(keepingCapacity: true) }
       return buffer
@@ -43,8 +44,15 @@ enum CommandOutput {
     throw CommandFailure("standard output: \(String(cString: strerror(errno)))")
   }
 
-  static func flushQuietly() { try? self.flush() }
+  /// Leaves an error to the next ``flush()``, so that lost output still fails the command. A reader that has left is
+  /// no error.
+  static func flushQuietly() {
+    do { try self.flush() } catch {
+      if !(error is PipeClosed) { self.postponedFailure.withLock { $0 = error } }
+    }
+  }
 
+  private static let postponedFailure: Mutex<(any Error)?> = Mutex(nil)
   private static let buffer = Mutex<[UInt8]>([])
 
   /// Prints a line on standard error.

@@ -43,7 +43,6 @@ enum FailureOutput {
     } else if cause is CancellationError {
       (failure.code, failure.mayBeDone) = ("CANCELLED", true)
     }
-    if self.mayBeDone.load(ordering: .relaxed) { failure.mayBeDone = true }
     self.print(failure)
   }
 
@@ -59,6 +58,8 @@ enum FailureOutput {
   static func leaveToChild() { self.hasPrinted.store(true, ordering: .relaxed) }
 
   private static func print(_ failure: Failure) {
+    var failure: Failure = failure
+    if self.mayBeDone.load(ordering: .relaxed) { failure.mayBeDone = true }
     self.hasPrinted.store(true, ordering: .relaxed)
     CommandOutput.printError((try? JSONOutput.text(failure, pretty: false)) ?? failure.message)
   }

@@ -32,7 +32,10 @@ package final class TreeComparison: Sendable {
   private let isMounted: @Sendable (LocalFile.Identity) -> Bool
   private let report: @Sendable (Difference, _ local: String, RemotePath) throws -> Void
   private let counts: Mutex<(equal: Int, excluded: Int)> = Mutex((0, 0))
+  private let outwardLinks: Mutex<(count: Int, first: String)?> = Mutex(nil)
 
+  /// The local symbolic links whose targets are outside the tree, so that equal links prove no copy of them.
+  package var linksOutOfTree: (count: Int, first: String)? { self.outwardLinks.withLock { $0 } }
   /// The files and symbolic links that are equal on both sides.
   package var equalCount: Int { self.counts.withLock { $0.equal } }
   /// An excluded directory counts once.
@@ -132,14 +135,24 @@ package final class TreeComparison: Sendable {
     case (.directory, .directory): return true
     case (.file, .file): isEqual = file.size == info.size ? try await self.haveSameBytes(pair, size: info.size) : false
     case (.symbolicLink, .symbolicLink):
-      isEqual = MachineLinkTarget.areEquivalent(
-        try await LocalFile.onThread { try LocalFile.readSymbolicLink(pair.local) },
-        try await self.walk.client.readSymbolicLink(pair.remote.text))
+      let target: String = try await LocalFile.onThread { try LocalFile.readSymbolicLink(pair.local) }
+      isEqual = MachineLinkTarget.areEquivalent(target, try await self.walk.client.readSymbolicLink(pair.remote.text))
+      if Self.leavesTree(target, fromDepth: pair.depth) {
+        self.outwardLinks.withLock { $0 = (($0?.count ?? 0) + 1, min($0?.first ?? pair.local, pair.local)) }
+      }
     default: isEqual = false
     }
     self.progress.addFile()
     if isEqual { self.counts.withLock { $0.equal += 1 } } else { try self.report(.different, pair.local, pair.remote) }
     return false
+  }
+
+  /// Judges by the text alone, because the target may be in a mount that hangs. An absolute target never leads into
+  /// the copy, and `..` after a name can lead anywhere, because that name may be a link.
+  private static func leavesTree(_ target: String, fromDepth depth: Int) -> Bool {
+    let names: [String] = RemotePath.names(in: target).filter { $0 != "." }
+    let upCount: Int = names.prefix { $0 == ".." }.count
+    return target.utf8.first == UInt8(ascii: "/") || upCount >= depth || names.dropFirst(upCount).contains("..")
   }
 
   /// Reads both files to their ends, because either can have changed since it was described.

@@ -86,7 +86,6 @@ package final class TreeUsage: Sendable {
   {
     let info: FileInfo = try await withErrorPath(self.top.text) { try await client.stat(self.top.text) }
     let walk: DirectoryWalk = DirectoryWalk(from: self.top, client) { path, error in
-      if LookupFailure(error) == .absent { return }
       let isNew: Bool = self.state.withLock { $0.gaps.insert(path).inserted }
       self.change(self.folder(of: path)) { $0.isComplete = false }
       if isNew { reportGap(path, error) }
@@ -130,7 +129,7 @@ package final class TreeUsage: Sendable {
             below += entries.filter { $0.type == .directory }.map { (directory.appending($0.name), true) }
             self.add(entries, in: directory, isInTrash: true, walk)
           }
-        } catch let error as BlocktreeError where LookupFailure(error) == .closed {
+        } catch let error as BlocktreeError where LookupFailure(error) != .unknown {
           self.noteTrashFailure(error, at: directory, walk)
         }
       }
@@ -138,6 +137,8 @@ package final class TreeUsage: Sendable {
   }
 
   private func noteTrashFailure(_ error: BlocktreeError, at directory: RemotePath, _ walk: DirectoryWalk) {
+    // A trash disappears with its last item.
+    if LookupFailure(error) == .absent { return }
     guard LookupFailure(error) == .closed else { return walk.reportGap(directory, error) }
     self.change(self.folder(of: directory)) { $0.hasHiddenTrash = true }
   }

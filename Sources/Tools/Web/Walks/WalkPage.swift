@@ -80,7 +80,10 @@ struct WalkPage: Sendable {
     } catch {
       notes.append(.text("This is incomplete: " + self.site.audience.sentence(for: error, about: self.path.text)))
     }
-    for (failure, reason) in [(LookupFailure.closed, "you may not see"), (.unknown, "cannot be read now")] {
+    let reasons: [(LookupFailure, String)] = [
+      (.closed, "you may not see"), (.unknown, "cannot be read now"), (.absent, "were moved or deleted meanwhile"),
+    ]
+    for (failure, reason) in reasons {
       guard let (first, count) = gaps.withLock({ $0[failure] }) else { continue }
       let others: String = count == 1 ? "" : " and \(count - 1) more"
       notes.append(.all(.text("This leaves out files that \(reason), in "), .name(first.text), .text(others + ".")))

@@ -53,6 +53,7 @@ enum MessageReport {
       return row
     }
     if asJSON { try JSONOutput.print(rows) } else { for row in rows { try self.printLines(of: row) } }
+    if rows.contains(where: { $0.error?.mayBeDone ?? true }) { FailureOutput.noteMayBeDone() }
     if rows.contains(where: { $0.error != nil }) { throw ExitCode.failure }
   }
 

@@ -56,7 +56,7 @@ struct Diff: ClientCommand {
     let output: Mutex<(array: JSONArrayWriter, count: Int)> = Mutex((JSONArrayWriter(), 0))
     let walk: DirectoryWalk = DirectoryWalk(from: self.path, client) { path, error in
       progress.finish()
-      ListingGaps.report(error, at: path)
+      ListingGaps.report(path, error)
     }
     let comparison: TreeComparison = TreeComparison(
       walk, exclusions: exclusions, progress: progress, isMounted: mounts.contains
@@ -82,11 +82,16 @@ struct Diff: ClientCommand {
     if comparison.excludedCount > 0 {
       CommandOutput.printNote("--exclude has left out \(Self.text(comparison.excludedCount, "entry", "entries"))")
     }
+    if let (count, first) = comparison.linksOutOfTree {
+      let links: String = Self.text(count, "symbolic link leads", "symbolic links lead")
+      CommandOutput.printNote(
+        "warning: \(links) out of the tree, to files that were not compared; the first is \(first)")
+    }
     let equal: String = Self.text(comparison.equalCount, "file is equal", "files are equal")
     let found: String = count == 0 ? "no differences" : Self.text(count, "difference", "differences")
     if ContinueOnError.hasFailedPath.isSet {
       CommandOutput.printNote("not everything could be compared; in the rest, \(equal), with \(found)")
-    } else if !self.quiet {
+    } else if !self.quiet, !isJSON {
       CommandOutput.printNote("\(found); \(equal)")
     }
     if count > 0 { throw ExitCode.failure }

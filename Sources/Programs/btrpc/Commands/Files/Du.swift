@@ -61,7 +61,7 @@ struct Du: ClientCommand {
     var rows: [Row] = []
     try await self.forEach(self.paths.isEmpty ? [RemotePath(text: "/")] : self.paths) { top in
       let usage: TreeUsage = TreeUsage(of: top, depthMax: self.summarize ? 0 : self.maxDepth ?? .max)
-      try await usage.count(client, reportGap: ListingGaps.reportUnlessAbsent)
+      try await usage.count(client, reportGap: ListingGaps.report)
       rows += usage.totals.map { path, total in
         Row(
           path: path.text, bytes: total.files.byteCount, files: total.files.fileCount,

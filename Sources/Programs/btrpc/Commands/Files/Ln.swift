@@ -55,6 +55,11 @@ struct Ln: ClientCommand {
     let info = try await withErrorPath(place.text) {
       do {
         return try await self.make(place.text, client)
+      } catch let error as BlocktreeError where [.notFound, .isDirectory].contains(error.reason) && !self.symbolic {
+        guard let target = RemotePath(argument: self.target)?.text else { throw error }
+        let file: FileInfo = try await withErrorPath(target) { try await client.stat(target, followsLink: false) }
+        if file.type == .directory, error.reason == .isDirectory { throw PathFailure(path: target, error: error) }
+        throw error
       } catch let error as BlocktreeError where error.reason == .alreadyExists && self.force {
         if !self.symbolic, let target = RemotePath(argument: self.target),
           target.pathInDomain.utf8.elementsEqual(place.pathInDomain.utf8)

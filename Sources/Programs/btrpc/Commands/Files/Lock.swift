@@ -81,7 +81,8 @@ struct LockCommand: ClientCommand {
       try await client.withLockedFile(
         self.path.text, kind, creating: self.shared ? nil : 0o644, patience: patience
       ) { token in
-        try await command.run(words, environment: ["BLOCKTREE_LOCK_TOKEN": "\(token)"])
+        FailureOutput.noteMayBeDone()
+        return try await command.run(words, environment: ["BLOCKTREE_LOCK_TOKEN": "\(token)"])
       }
     }
     if status != 0 { throw ExitCode(status) }

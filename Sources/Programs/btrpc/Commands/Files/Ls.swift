@@ -101,7 +101,7 @@ struct Ls: ClientCommand {
       return below
     }
     try await self.forEach(paths) { top in
-      let walk: DirectoryWalk = DirectoryWalk(from: top, client, reportGap: ListingGaps.reportUnlessAbsent)
+      let walk: DirectoryWalk = DirectoryWalk(from: top, client, reportGap: ListingGaps.report)
       var pending: [RemotePath] = try await withErrorPath(top.text) { try await list(top) }
       while let path = pending.popLast() { try await walk.reportingGap(at: path) { pending += try await list(path) } }
     }

@@ -74,8 +74,15 @@ struct Mv: ClientCommand {
         throw CommandFailure("\(source): this was not moved, as it would overwrite \(path), which was just written")
       }
       let (info, isCopy) = try await withErrorPath(source.text, label: "\(source) to \(path)") {
-        try await CrossClusterMove(client: client, replaces: !self.noClobber, note: CommandOutput.printNote)
-          .run(source, to: path, acceptsReaders: self.acceptsMoreReaders)
+        do {
+          return try await CrossClusterMove(client: client, replaces: !self.noClobber, note: CommandOutput.printNote)
+            .run(source, to: path, acceptsReaders: self.acceptsMoreReaders)
+        } catch let error as BlocktreeError where error.reason == .notFound {
+          guard let parent = path.parent, (try? await client.isDirectory(parent, required: false)) == false else {
+            throw error
+          }
+          throw PathFailure(path: path.text, error: error, concernsNewPath: true)
+        }
       }
       if isCopy, self.printsCopiedFiles { CommandOutput.printNote("copied \(source) to \(path), and removed it") }
       if info.share?.isAutomatic == true {

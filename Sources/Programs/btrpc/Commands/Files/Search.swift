@@ -54,7 +54,7 @@ struct SearchCommand: ClientCommand {
     )
     let hasFound: LatchingFlag = LatchingFlag()
     let array: Mutex<JSONArrayWriter> = Mutex(JSONArrayWriter())
-    try await DirectoryWalk(from: top, client, reportGap: ListingGaps.reportUnlessAbsent)
+    try await DirectoryWalk(from: top, client, reportGap: ListingGaps.report)
       .forEachPage(includesInfo: false) { directory, entries in
         for entry in entries where filter.matches(entry.name) {
           hasFound.set()
