@@ -6,7 +6,7 @@ SHELL := /bin/bash
 
 # Debian packages for builds, and further ones for tests and benchmarks.
 BUILD_PACKAGES := libc-ares-dev libnghttp2-dev libsqlite3-dev pkg-config zlib1g-dev
-SHIPPED_PACKAGES := $(BUILD_PACKAGES) binutils libstdc++-12-dev
+SHIPPED_PACKAGES := $(BUILD_PACKAGES) binutils git libstdc++-12-dev
 # `make test` needs these for the C client and its summary. Debian 12, Debian 13 and Ubuntu 24.04 must all have them.
 TEST_PACKAGES := gcc libprotobuf-c-dev libssl-dev openssl protobuf-c-compiler python3
 SYSTEM_TEST_PACKAGES := cadaver chromium curl dnsmasq-base dpkg-dev e2fsprogs fio fuse3 g++ git golang-goprotobuf-dev \
@@ -18,6 +18,7 @@ MOUNT_TEST_PACKAGES := bonnie++ dbench stress-ng
 LINT_PACKAGES := git protobuf-compiler python3 python3-venv
 PACKAGE_PACKAGES := dpkg-dev git python3 xz-utils
 PACKAGE_TEST_PACKAGES := debootstrap gcc libc6-dev systemd-container
+IMAGE_TEST_PACKAGES := curl debootstrap iproute2 iptables netavark podman runc
 BENCH_PACKAGES := curl golang-go golang-google-grpc-dev openssl
 CLUSTER_BENCH_PACKAGES := golang-etcd-server-dev golang-go golang-google-grpc-dev openssl python3 python3-venv
 # sshd is only unpacked, so the library that it needs, libwrap0, is listed here.
@@ -186,10 +187,20 @@ release: ## Builds the programs as they are shipped, without assertions and with
 	$(build-shipped) btnode btrpc
 
 .PHONY: package
-package: ## Makes a Debian package and an archive, with programs that need the C library alone, in .build/package.
+package: ## Makes a Debian package, an archive for other systems, and their checksums, in .build/package.
 	@scripts/install-packages $(SHIPPED_PACKAGES) $(PACKAGE_PACKAGES)
 	$(build-shipped) btnode btrpc
 	scripts/package $(SHIPPED) .build/shipped/checkouts .build/package
+
+# The base of the container image. Empty for the default in packaging/Containerfile.
+BASE ?=
+
+.PHONY: image
+image: release ## Builds the container image `blocktree` with podman, docker or buildah, or with ENGINE=NAME.
+	@scripts/install-packages $(PACKAGE_PACKAGES)
+	scripts/package --compression none $(SHIPPED) .build/shipped/checkouts .build/image
+	rm -r .build/image/symbols
+	scripts/build-image .build/image/blocktree-*.tar $(BASE)
 
 # The steps of `make release-check` to run. Empty for all.
 STEPS ?=
@@ -205,6 +216,14 @@ package-tools:
 .PHONY: test-package
 test-package: package-tools ## Installs, upgrades, removes and purges that package on a fresh Debian, with systemd, in a container.
 	scripts/test-package .build/package/blocktree_*.deb
+
+.PHONY: image-tools
+image-tools:
+	@scripts/install-packages $(PACKAGE_PACKAGES) $(IMAGE_TEST_PACKAGES)
+
+.PHONY: test-image
+test-image: ## Builds an image from the programs of `make release` on a fresh Debian, and follows docs/containers.md.
+	scripts/release-check image
 
 ##@ Benchmarks
 
