@@ -14,6 +14,8 @@ package struct SectorStatus: Hashable, Sendable {
   package let usedBytes: UInt64
   /// Bytes of data files on the disk.
   package let allocatedBytes: UInt64
+  /// The free part of the data files that can take sectors. Free slots for tree nodes cannot.
+  package let reusableBytes: UInt64
   /// Bytes by which data files can still grow.
   package let bytesAvailableForData: UInt64
   /// The number of inodes that have a record.
@@ -43,7 +45,7 @@ extension SectorCluster {
     let used = allocated - min(free, allocated)
     return SectorStatus(
       appliedIndex: status.appliedIndex.rawValue, logBytes: UInt64(status.logBytes), usedBytes: used,
-      allocatedBytes: allocated,
+      allocatedBytes: allocated, reusableBytes: bytes(status.sectorSlotsFree + status.sectorSlotsReclaimable, 0),
       bytesAvailableForData: status.bytesAvailableForData, inodes: inodeCount, allocatedInodeNumberCount: nextInode - 1)
   }
 

@@ -1,8 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import Inodes
+import SectorStore
+import Sectors
 import TestClusters
 import TestDomains
+import TestSupport
 import Testing
 import Trust
 
@@ -83,6 +86,18 @@ struct SmallThingsTests {
     try await InProcessDomain.withFilesystem { _, filesystem in
       let room = try await filesystem.statFilesystem(.root, for: InProcessDomain.owner)
       #expect(room.freeInodes > 0 && room.freeInodes <= room.freeBytes / UInt64(room.sectorSize))
+    }
+  }
+
+  @Test("Free slots for tree nodes do not count as free space")
+  func freeTreeNodes() async throws {
+    try await InProcessDomain.withFilesystem { _, filesystem in
+      try await filesystem.put("/large", pattern(1, 1 << 20))
+      let cluster = try #require(filesystem.member)
+      let (slots, status) = (cluster.store.status(), cluster.status())
+      #expect(slots.nodeSlotsFree > 0)
+      let reusable = UInt64(slots.sectorSlotsFree + slots.sectorSlotsReclaimable) * 4_096
+      #expect(VolumeUsage(status).freeBytes == status.bytesAvailableForData + reusable)
     }
   }
 

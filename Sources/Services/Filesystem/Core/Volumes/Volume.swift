@@ -133,6 +133,12 @@ package struct VolumeUsage: Hashable, Sendable {
     // `statFilesystem` adds the number of free inodes, which is at most that of free sectors.
     self.inodes = min(inodes, .max / 2)
   }
+
+  init(_ status: SectorStatus) {
+    self.init(
+      usedBytes: status.usedBytes, allocatedBytes: status.usedBytes + status.reusableBytes,
+      diskFreeBytes: status.bytesAvailableForData, inodes: status.inodes)
+  }
 }
 
 /// The result of ``Volume/pinFile(_:version:)``. If the volume supports that, the version stays readable as long as
@@ -204,12 +210,7 @@ extension SectorCluster: Volume {
     try await self.tasks.setTask(id, value)
   }
 
-  package func usage() async throws(SectorError) -> VolumeUsage {
-    let status = self.status()
-    return VolumeUsage(
-      usedBytes: status.usedBytes, allocatedBytes: status.allocatedBytes, diskFreeBytes: status.bytesAvailableForData,
-      inodes: status.inodes)
-  }
+  package func usage() async throws(SectorError) -> VolumeUsage { VolumeUsage(self.status()) }
 
   package func appliedFormatLevel() async throws(SectorError) -> FormatLevel { self.formatLevel }
 
