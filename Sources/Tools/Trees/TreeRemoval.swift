@@ -74,7 +74,7 @@ package struct TreeRemoval: Sendable {
     } catch let error as BlocktreeError {
       guard [.isDirectory, .notEmpty].contains(error.reason) else { throw PathFailure(path: path.text, error: error) }
       guard directories == .all else {
-        throw CommandFailure("\(path): this is a directory", remedy: "use -r to remove it with all that is in it")
+        throw CommandFailure(about: path, "this is a directory", remedy: "use -r to remove it with all that is in it")
       }
       try await self.requireNoClusters(atOrBelow: path)
       return try await self.removeDirectory(

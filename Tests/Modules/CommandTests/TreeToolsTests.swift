@@ -84,13 +84,14 @@ struct TreeToolsTests {
       """)
   }
 
-  @Test("errors of mv and ln name the path that is missing")
+  @Test("errors in JSON name the path that is wrong")
   func missingOperand() async throws {
     try await self.succeed(
       """
       blames() { ends 1 btrpc --json "${@:2}"; grep -F "\\"path\\":\\"$1\\"" said; }
       blames /nope ln /nope /t/new; blames /nope/new ln /t/hard /nope/new
       blames /nope mv /nope /t/new; blames /nope/new mv /t/hard /nope/new
+      blames /t rm /t; blames /t/hard search a /t/hard
       """)
   }
 

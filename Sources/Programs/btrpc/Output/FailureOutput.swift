@@ -35,7 +35,7 @@ enum FailureOutput {
     CommandOutput.flushQuietly()
     guard self.isJSON else { return CommandOutput.printError(ErrorText.line(for: error)) }
     var failure: Failure = Failure(code: "UNKNOWN", message: ErrorText.message(for: error))
-    failure.path = (error as? PathFailure)?.path
+    failure.path = (error as? PathFailure)?.path ?? (error as? CommandFailure)?.path
     let cause: any Error = PathFailure.cause(of: error)
     if let status = cause as? BlocktreeError ?? (cause as? StatusFailure)?.status {
       (failure.code, failure.reason) = (status.code.description, status.reason?.rawValue)

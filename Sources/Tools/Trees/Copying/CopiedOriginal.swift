@@ -21,7 +21,7 @@ struct CopiedOriginal: Sendable {
       new.owner == old.owner
       ? new.mode == old.mode && new.access == old.access : new.isHandedOver(since: old, to: client)
     guard hasSameRules, new.share == old.share, new.group == old.group, new.isCutOff == old.isCutOff
-    else { throw CommandFailure("\(self.path): its permissions changed during the move; \(advice)") }
+    else { throw CommandFailure(about: self.path, "its permissions changed during the move; \(advice)") }
   }
 
   /// Removes an original that is not a directory. Throws `fileChanged` if the copy lacks a change.

@@ -167,7 +167,7 @@ package struct CrossClusterMove: Sendable {
   }
 
   private static func moveIntoItselfError(_ source: RemotePath) -> CommandFailure {
-    CommandFailure("\(source): a directory cannot be moved into itself")
+    CommandFailure(about: source, "a directory cannot be moved into itself")
   }
 
   // MARK: Copying
@@ -212,7 +212,7 @@ package struct CrossClusterMove: Sendable {
           source.appending(entry.name), to: destination.appending(entry.name), &copied, inside, top: top ?? made.id)
       }
       return try await self.copier.completeDirectory(made, at: destination, like: source, info)
-    default: throw CommandFailure("\(source): files of the type \(info.type) cannot be moved to another cluster")
+    default: throw CommandFailure(about: source, "files of the type \(info.type) cannot be moved to another cluster")
     }
     copied.append(CopiedOriginal(path: source, info: original, copyPath: destination, copy: copy, isCopyNew: true))
     return copy

@@ -407,7 +407,7 @@ package struct DownloadCopy: Sendable {
   }
 
   private static func isDirectory(_ path: RemotePath) -> CommandFailure {
-    CommandFailure("\(path): this is a directory; use -r to copy it")
+    CommandFailure(about: path, "this is a directory; use -r to copy it")
   }
 
   /// The files that need a copy.

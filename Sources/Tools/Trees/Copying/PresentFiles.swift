@@ -67,7 +67,7 @@ package struct PresentFiles: Sendable {
   }
 
   private static func unknownTime(_ path: RemotePath) -> CommandFailure {
-    CommandFailure("\(path): nothing was copied here, because --keep-newer cannot find out which files are newer")
+    CommandFailure(about: path, "nothing was copied here, because --keep-newer cannot find out which files are newer")
   }
 
   /// Nil after an error that concerns only this file.

@@ -166,7 +166,7 @@ package struct TreeCopy: Sendable {
     let info: FileInfo = try await self.stat(original)
     if info.type == .directory {
       guard self.isRecursive else {
-        throw CommandFailure("\(source): this is a directory", remedy: "use -r to copy it")
+        throw CommandFailure(about: source, "this is a directory", remedy: "use -r to copy it")
       }
       let above: [FileInfo] = await self.client.ancestors(of: destination)
       if original.isSameOrAncestor(of: destination) || above.contains(where: { $0.id == info.id }) {
@@ -184,7 +184,7 @@ package struct TreeCopy: Sendable {
     guard try await self.copier.existingFile(path)?.type == .symbolicLink else { return path }
     let info: FileInfo = try await withErrorPath(path.text) { try await self.client.stat(path.text) }
     guard let last = await self.client.files(along: path).last, last.info?.id == info.id else {
-      throw CommandFailure("\(path): this symbolic link cannot be followed; name its target")
+      throw CommandFailure(about: path, "this symbolic link cannot be followed; name its target")
     }
     return last.path
   }
@@ -257,7 +257,7 @@ package struct TreeCopy: Sendable {
       switch info.type {
       case .file: try await self.copier.copyFile(source, info, to: path)
       case .symbolicLink: try await self.copier.copySymbolicLink(source, info, to: path)
-      default: throw CommandFailure("\(source): files of the type \(info.type) cannot be copied")
+      default: throw CommandFailure(about: source, "files of the type \(info.type) cannot be copied")
       }
     }
     guard self.replacesFiles, !item.isInNewDirectory, let present = try await self.copier.existingFile(destination)
@@ -294,7 +294,7 @@ package struct TreeCopy: Sendable {
   }
 
   private static func intoItselfError(_ source: RemotePath) -> CommandFailure {
-    CommandFailure("\(source): a directory cannot be copied into itself")
+    CommandFailure(about: source, "a directory cannot be copied into itself")
   }
 }
 

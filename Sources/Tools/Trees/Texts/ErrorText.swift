@@ -31,9 +31,16 @@ package struct PathFailure: Error {
 /// An error that this program itself has detected.
 package struct CommandFailure: Error {
   package let explanation: Explanation
+  /// The file that the explanation names, for programs that read errors.
+  package private(set) var path: String?
 
   /// - Parameter remedy: advice that needs the command line, for an error that the web page can show, too.
   package init(_ fact: String, remedy: String? = nil) { self.explanation = Explanation(fact, remedy: remedy) }
+
+  package init(about path: RemotePath, _ fact: String, remedy: String? = nil) {
+    self.init("\(path): \(fact)", remedy: remedy)
+    self.path = path.text
+  }
 
   package var message: String { self.explanation.description }
 }

@@ -64,7 +64,7 @@ struct Ln: ClientCommand {
         if !self.symbolic, let target = RemotePath(argument: self.target),
           target.pathInDomain.utf8.elementsEqual(place.pathInDomain.utf8)
         {
-          throw CommandFailure("\(place): this is the file itself; nothing was changed")
+          throw CommandFailure(about: place, "this is the file itself; nothing was changed")
         }
         return try await client.makeAndRename(place) { try await self.make($0.text, client) }
       }

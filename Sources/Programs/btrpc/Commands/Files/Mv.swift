@@ -71,7 +71,7 @@ struct Mv: ClientCommand {
       guard let name = source.name else { throw CommandFailure("the root cannot be moved") }
       let path = intoDirectory ? destination.appending(name) : destination
       guard !written.contains(Array(path.pathInDomain.utf8)) else {
-        throw CommandFailure("\(source): this was not moved, as it would overwrite \(path), which was just written")
+        throw CommandFailure(about: source, "this was not moved, as it would overwrite \(path), which was just written")
       }
       let (info, isCopy) = try await withErrorPath(source.text, label: "\(source) to \(path)") {
         do {
@@ -117,7 +117,7 @@ extension Client {
     } catch {
       throw PathFailure(path: path.text, error: error)
     }
-    if required || path.endsWithSlash { throw CommandFailure("\(path): this is not a directory") }
+    if required || path.endsWithSlash { throw CommandFailure(about: path, "this is not a directory") }
     return false
   }
 }
