@@ -86,6 +86,7 @@ struct QuotaCommandTests {
       grep '/reader can still read /moves/team/c/f' notes; grep 'still count for /payer,' notes
       (! btrpc tasks --wait /moves); (! btrpc tasks --wait /moves)
       btrpc doctor > findings || true; grep 'handover of /moves/team .* still count for /payer' findings
+      mover mv /moves/team /moves/former; (! btrpc tasks --wait /moves/former)
       btrpc quota set --owner /mover off; btrpc tasks --wait /moves
       mover mv /moves/a /moves/d; (! grep 'still count' notes)
       """)

@@ -25,7 +25,10 @@ final class HandoverSchedule: Sendable {
   private let attempts: Mutex<[FileID: Attempt]> = Mutex([:])
 
   /// A folder that cannot be read now, or whose manager has too many tasks, waits for the next call.
-  func addDueTasks(to table: TaskTable, in core: Filesystem) async {
+  ///
+  /// - Parameter followsMoves: whether to begin again if a folder has moved, so that its task has the present path.
+  ///   Finding a path reads directories, so only listings ask for it.
+  func addDueTasks(to table: TaskTable, in core: Filesystem, followsMoves: Bool = false) async {
     guard let member = core.member, let folders = try? Set(ShareIndex(member).handovers()) else { return }
     let marked: Set<FileID> = folders.union(self.sites.folders)
     self.attempts.withLock { attempts in
@@ -34,7 +37,9 @@ final class HandoverSchedule: Sendable {
         attempts[folder] = nil
       }
     }
-    for folder in folders.sorted() { try? await self.addTaskIfDue(for: folder, to: table, in: core) }
+    for folder in folders.sorted() {
+      try? await self.addTaskIfDue(for: folder, to: table, in: core, followsMoves: followsMoves)
+    }
   }
 
   /// Adds the tasks for storage-only sites. This can wait long for a site.
@@ -51,26 +56,29 @@ final class HandoverSchedule: Sendable {
     self.attempts.withLock { if $0[folder]?.task === task { $0[folder]?.cost = cost } }
   }
 
-  private func addTaskIfDue(for folder: FileID, to table: TaskTable, in core: Filesystem) async throws {
+  private func addTaskIfDue(for folder: FileID, to table: TaskTable, in core: Filesystem, followsMoves: Bool = false)
+    async throws
+  {
     let volume: any Volume = try await core.volumes.volume(of: folder)
     guard let record = try await volume.possiblyStaleRecord(folder), let share = record.attributes.part.share,
       share.isHandingOver, let parent = record.links.part.parents.first
     else { return self.sites.remove(folder) }
     let version: Version = record.attributes.part.version
     let free: UInt64 = try await HandoverCost.freeByteCount(of: share.manager, at: folder, in: core)
-    func isDue(_ attempts: [FileID: Attempt]) -> Bool {
+    func isDue(_ attempts: [FileID: Attempt], at path: TreePath? = nil) -> Bool {
       guard let last = attempts[folder] else { return true }
       if table.unfinishedTasks.contains(where: { $0 === last.task }) { return false }
       // A node that stops leading drops its tasks unfinished.
       return last.task.figures.state != .finished || last.version != version || last.cost?.isCovered(by: free) == true
-        || .now - last.start > last.pause
+        || .now - last.start > last.pause || path != nil && path != last.task.record.path
     }
-    guard self.attempts.withLock({ isDue($0) }), let path = try await core.currentPathBelowHome(of: folder, in: parent)
+    guard followsMoves || self.attempts.withLock({ isDue($0) }),
+      let path = try await core.currentPathBelowHome(of: folder, in: parent)
     else { return }
     let task: TaskRecord = TaskRecord(
       kind: .handover, path: path, file: folder, started: core.now(), taskOwner: TaskQuotaOwner(share.manager))
     self.attempts.withLock { attempts in
-      guard isDue(attempts), table.reserve(task, .share) else { return }
+      guard isDue(attempts, at: path), table.reserve(task, .share) else { return }
       if let last = attempts[folder] { table.forget(last.task) }
       attempts[folder] = Attempt(task: table.note(task), version: version)
     }

@@ -117,7 +117,7 @@ package struct TaskQueue: Sendable {
     try await self.core.requireLeadingMember()
     try await self.core.requireFileOrRootOwner(of: path, caller)
     self.loadTasks()
-    await self.loadHandovers()
+    await self.handovers.addDueTasks(to: self.table, in: self.core, followsMoves: true)
     return Array(self.table.all.filter { path.isSameOrAncestor(of: $0.record.path) }.prefix(1_000))
   }
 

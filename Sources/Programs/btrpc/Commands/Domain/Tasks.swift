@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Inodes
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
+internal import Trust
 
 /// `btrpc tasks`
 struct TasksCommand: ClientCommand {
@@ -66,9 +68,11 @@ struct TasksCommand: ClientCommand {
     if let directory = try? (self.path ?? RemotePath(text: "/")).treePathCheckingDomain(in: client.profile) {
       await UncoveredClusters.printNote(below: [directory], client, advice: "name a site to see its tasks")
     }
-    // A handover that does not fit is listed as finished, but its work remains.
+    // A handover that does not fit is listed as finished, but its work remains, unless the folder is deleted.
     if self.taskWaitFlags.wait { ended += tasks.filter { $0.kind == .handover } }
-    if ended.contains(where: \.endedIncomplete) { throw ExitCode.failure }
+    if ended.contains(where: { $0.endedIncomplete && !($0.kind == .handover && $0.isInTrash) }) {
+      throw ExitCode.failure
+    }
   }
 }
 
@@ -221,6 +225,10 @@ struct TaskWaitFlags: ParsableArguments {
 extension BackgroundTask {
   /// Whether the task ended before all was done.
   var endedIncomplete: Bool { self.state == .cancelled || self.problem != nil }
+
+  fileprivate var isInTrash: Bool {
+    (try? TreePath(parsing: self.path))?.components.contains(where: \.isInTrash) ?? false
+  }
 }
 
 /// A task as printed by the commands.
