@@ -47,6 +47,11 @@ struct BTNode: AsyncParsableCommand {
       } else {
         try command.run()
       }
+      // A node that has served well must not look crashed to its supervisor.
+      if let failure = Output.failure, !(command is Run) {
+        Output.error("btnode: the command has finished, but its output is lost: \(failure)")
+        Glibc.exit(1)
+      }
     } catch let error where error is NodeError || error is InvitationError {
       // Some of the text may come from an untrusted server.
       let shown = "\(error)".unicodeScalars.filter {

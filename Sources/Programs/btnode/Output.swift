@@ -2,6 +2,7 @@
 
 private import Glibc
 internal import Support
+private import Synchronization
 
 /// Writes lines to standard output and standard error, without buffering.
 enum Output {
@@ -11,5 +12,14 @@ enum Output {
 
   static func error(_ text: String) { self.write(text + "\n", to: STDERR_FILENO) }
 
-  private static func write(_ text: String, to file: Int32) { _ = writeAll(Array(text.utf8), to: file) }
+  /// Why output was lost, unless its reader has merely left. The command finishes its work first, and then fails.
+  static var failure: String? { self.firstFailure.withLock { $0 } }
+
+  private static let firstFailure: Mutex<String?> = Mutex(nil)
+
+  private static func write(_ text: String, to file: Int32) {
+    guard !writeAll(Array(text.utf8), to: file), file == STDOUT_FILENO, errno != EPIPE else { return }
+    let reason: String = String(cString: strerror(errno))
+    self.firstFailure.withLock { $0 = $0 ?? reason }
+  }
 }

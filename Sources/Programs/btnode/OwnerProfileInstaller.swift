@@ -72,8 +72,8 @@ struct OwnerProfileInstaller {
       try? files.createDirectory(
         atPath: parent, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
     }
-    // This fails if the target is on another disk.
-    return rename(self.directory.profile, target) == 0 ? LocationWithAdvice(path: target) : self.unmovedLocation(target)
+    if rename(self.directory.profile, target) == 0 { return LocationWithAdvice(path: target) }
+    return errno == EXDEV ? try await self.moveProfile(to: nil, target) : self.unmovedLocation(target)
   }
 
   /// Returns an unused path: the usual one, or that with a number.
@@ -88,17 +88,18 @@ struct OwnerProfileInstaller {
       advice: "btrpc uses another profile by default, \(usual); to use this one, name it with --profile.")
   }
 
-  /// Moves the profile to another user's folder. The files are written with that user's rights, so that root changes
-  /// nothing in the folder.
-  private func moveProfile(to user: String, _ target: String) async throws -> LocationWithAdvice {
+  /// Moves the profile by copying it, to another disk or another user's folder. The files are written with that user's
+  /// rights, so that root changes nothing in the folder.
+  private func moveProfile(to user: String?, _ target: String) async throws -> LocationWithAdvice {
     let script = """
-      tar --create --directory "$1" . | runuser --user "$2" -- sh -c '
+      tar --create --directory "$1" . | ${2:+runuser --user "$2" --} sh -c '
         umask 077 && mkdir -p "${1%/*}" && mkdir "$1" && tar --extract --no-same-owner --directory "$1"' sh "$3" &&
         sync && diff --recursive "$1" "$3"
       """
     let environment = self.environment.map { "\($0.key)=\($0.value)" }
     let shell = try NodeChildProcess(
-      "/bin/sh", ["-c", script, "sh", self.directory.profile, user, target], environment: environment, log: "/dev/null")
+      "/bin/sh", ["-c", script, "sh", self.directory.profile, user ?? "", target], environment: environment,
+      log: "/dev/null")
     guard try await shell.end(within: .seconds(30)) == .exited(0) else { return self.unmovedLocation(target) }
     try? FileManager.default.removeItem(atPath: self.directory.profile)
     return LocationWithAdvice(path: target)

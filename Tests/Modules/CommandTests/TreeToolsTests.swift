@@ -91,7 +91,7 @@ struct TreeToolsTests {
       blames() { ends 1 btrpc --json "${@:2}"; grep -F "\\"path\\":\\"$1\\"" said; }
       blames /nope ln /nope /t/new; blames /nope/new ln /t/hard /nope/new
       blames /nope mv /nope /t/new; blames /nope/new mv /t/hard /nope/new
-      blames /t rm /t; blames /t/hard search a /t/hard
+      blames /t ln /t /new; blames /t rm /t; blames /t/hard search a /t/hard
       """)
   }
 
@@ -164,6 +164,18 @@ struct TreeToolsTests {
       ends 0 btrpc put --keep-newer plan /t; grep 'previous version' said
       mkdir links; ln -s "$PWD/plan" links/plan; btrpc mkdir "/$(cut -d/ -f2 <<< "$PWD")"
       ends 0 btrpc put -r links /; grep 'does not exist in the domain' said
+      """)
+  }
+
+  @Test("btnode fails if its output is lost, and moves the owner's profile to another disk")
+  func nodeSetup() async throws {
+    try await self.succeed(
+      """
+      status=0; btnode request --dir asking --listen 127.0.0.1:1 > /dev/full || status=$?; test $status = 1
+      other=$(mktemp --directory --tmpdir=/dev/shm); trap 'rm -r "$other"' EXIT
+      export BLOCKTREE_PROFILE=$other/profile; unset SUDO_USER SUDO_UID
+      ends 0 btnode setup --new --dir node --listen 127.0.0.1:0; test -s $other/profile/profile.json -a ! -e node/profile
+      ends 64 btnode setup --new --dir second --root-key-to -
       """)
   }
 

@@ -2,6 +2,7 @@
 
 internal import BlocktreeClient
 internal import BlocktreeSchema
+private import Glibc
 internal import SectorStore
 internal import Support
 
@@ -18,7 +19,8 @@ struct UnfinishedRestore: Sendable {
 
   /// Why a directory that is missing or empty cannot be used as a node.
   static func error(forMissingNodeAt directory: String) -> NodeError {
-    [OwnerOnlyFiles.incompletePath(beside: directory), "\(directory)/\(InPlaceDirectoryCreation.temporaryName)"]
+    if access(directory, X_OK) != 0, errno == EACCES { return .foreignOwner(directory) }
+    return [OwnerOnlyFiles.incompletePath(beside: directory), "\(directory)/\(InPlaceDirectoryCreation.temporaryName)"]
       .first { OwnerOnlyFiles.exists("\($0)/\(self.nameInNewDirectory)") }.map { .unfinishedRestore($0) }
       ?? .notANode(directory)
   }
