@@ -341,6 +341,10 @@ struct BackupVerify: AsyncParsableCommand {
       try JSONOutput.print(report)
     } else if let problem = report.problem {
       try CommandOutput.printLine(Terminal.escaped(problem))
+      if !damage.backups.isEmpty {
+        CommandOutput.printNote(
+          "stored data is damaged or missing; 'btrpc backup create' repairs it if the cluster still has it")
+      }
     } else {
       let state: String = report.isComplete ? "all backups are complete" : "the backup is incomplete"
       try CommandOutput.printLine(
