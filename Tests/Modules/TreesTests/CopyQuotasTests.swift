@@ -70,6 +70,29 @@ struct CopyQuotasTests {
       """)
   }
 
+  @Test("Replacing a tree needs spare space for only one file", arguments: [100, 3_000])
+  func replacement(kibibytes: Int) async throws {
+    try await self.run(
+      """
+      fill() { for name in {1..6}; do head -c \(kibibytes)K /dev/urandom > v/$name; done; }
+      mkdir v; fill; btrpc put -r v /q; btrpc quota set /q \(kibibytes * 15 / 2)K
+      fill; btrpc put -r v /q; btrpc diff v /q/v
+      fill; mkdir v/new; btrpc put -r v /; btrpc cp -r /v /q; btrpc diff v /q/v
+      btrpc quota set /q \(kibibytes * 13 / 2)K
+      fails_with 'the limit of' btrpc cp -r /v /q; btrpc diff v /q/v
+      """)
+  }
+
+  @Test("A pipe that does not fit is not read again")
+  func pipe() async throws {
+    try await self.run(
+      """
+      btrpc quota set /q 300K
+      fails_with 'the limit of' btrpc put part <(cat large) /q
+      btrpc ls /q | diff - <(echo part)
+      """)
+  }
+
   @Test("A user's quota counts that user's files in other folders, and not those of other users")
   func owner() async throws {
     try await self.run(

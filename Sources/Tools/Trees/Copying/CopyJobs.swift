@@ -34,6 +34,8 @@ struct CopyJobs<SmallFile: Sendable> {
   private let streamCountMax: Int
   /// Sizes the batches of an upload, behind which other writers wait in the log; nil for a download.
   private let pacer: Pacer?
+  private let retries: SpaceRetries?
+  private var addedFileCount: Int = 0
   private var batch: [SmallFile] = []
   private var batchByteCount: UInt64 = 0
   private var window: BatchWindow = BatchWindow()
@@ -42,7 +44,11 @@ struct CopyJobs<SmallFile: Sendable> {
   private var runningBatches: [Int: RunningBatch] = [:]
   private var streamCount: Int = 0
 
-  init(isUpload: Bool = false, streamCountMax: Int = CopyLimits.streamCountMax, copyBatch: @escaping CopyBatch) {
+  init(
+    isUpload: Bool = false, streamCountMax: Int = CopyLimits.streamCountMax, retries: SpaceRetries? = nil,
+    copyBatch: @escaping CopyBatch
+  ) {
+    self.retries = retries
     self.streamCountMax = streamCountMax
     self.pacer = isUpload ? Pacer() : nil
     self.copyBatch = copyBatch
@@ -51,6 +57,7 @@ struct CopyJobs<SmallFile: Sendable> {
   mutating func add(_ file: SmallFile, byteCount: UInt64, to group: inout Group) async throws {
     let limit: UInt64 = min(CopyLimits.batchByteCountMax, UInt64(self.pacer?.windowByteCount ?? .max))
     if self.batchByteCount + byteCount > limit { try await self.startBatch(in: &group) }
+    self.addedFileCount += 1
     self.batch.append(file)
     self.batchByteCount += byteCount
     if self.batch.count == CopyLimits.batchFileCountMax { try await self.startBatch(in: &group) }
@@ -58,6 +65,7 @@ struct CopyJobs<SmallFile: Sendable> {
 
   mutating func add(to group: inout Group, _ copyFile: @escaping @Sendable () async throws -> Void) async throws {
     while self.streamCount >= self.streamCountMax, try await self.waitForOne(in: &group) {}
+    self.addedFileCount += 1
     self.streamCount += 1
     group.addTask {
       try await copyFile()
@@ -96,8 +104,17 @@ struct CopyJobs<SmallFile: Sendable> {
       && self.startedFileCount + self.batch.count - oldest <= CopyLimits.runningFileCountMax
   }
 
-  /// Returns false if no task is running.
+  /// Waits for one task, or for all tasks and the retries if a file lacked space. Returns false if no task is running.
   private mutating func waitForOne(in group: inout Group) async throws -> Bool {
+    guard try await self.collectTask(in: &group) else { return false }
+    if let retries, !retries.isEmpty {
+      while try await self.collectTask(in: &group) {}
+      try await retries.run(hadCompetition: self.addedFileCount > 1)
+    }
+    return true
+  }
+
+  private mutating func collectTask(in group: inout Group) async throws -> Bool {
     guard let ended = try await group.next() else { return false }
     if let ended, let batch = self.runningBatches.removeValue(forKey: ended.firstFile) {
       self.window.record(byteCount: batch.byteCount, runningCount: batch.runningCount, time: ended.time)

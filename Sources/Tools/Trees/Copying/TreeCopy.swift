@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import BlocktreeClient
+private import Synchronization
 internal import Trust
 
 /// Copies files and trees within the domain. One task walks the trees, and several others copy files.
@@ -44,7 +45,8 @@ package struct TreeCopy: Sendable {
     var size: UInt64?
     var shares: CopiedShares
     var boundary: ShareBoundary = ShareBoundary()
-    var isInNewDirectory: Bool = false
+    /// Whether the destination is known not to exist, for example in a new directory.
+    var isNew: Bool = false
     /// Whether the original is protected by its directory, and the copy's directory is more open.
     var becomesPrivate: Bool = false
     /// The top directories of the original and the copy. If the walk meets one again, the trees overlap.
@@ -58,6 +60,8 @@ package struct TreeCopy: Sendable {
     /// False for an existing directory that was read-only like its original, and is writable during the copy.
     let isNew: Bool
   }
+
+  private typealias OpenedDirectory = (unfinished: UnfinishedDirectory?, entries: [Item])
 
   /// Copies each source to its destination. A value can run only once. Throws only cancellation.
   package func run(_ pairs: [(source: RemotePath, destination: RemotePath)]) async throws {
@@ -73,8 +77,9 @@ package struct TreeCopy: Sendable {
   private func copy(_ pairs: [(source: RemotePath, destination: RemotePath)]) async throws {
     var directories: [UnfinishedDirectory] = []
     try await withThrowingTaskGroup(of: EndedBatch?.self) { group in
-      var jobs: CopyJobs<Item> = CopyJobs(isUpload: true, streamCountMax: Self.streamCountMax) { items, sharesStream in
-        _ = try await self.performTogether(items, sharesStream: sharesStream) { try await $0.copyFile($1) }
+      let retries: SpaceRetries = SpaceRetries { try self.fail($0) }
+      var jobs: CopyJobs<Item> = CopyJobs(isUpload: true, streamCountMax: Self.streamCountMax, retries: retries) {
+        _ = try await self.performTogether($0, sharesStream: $1) { try await $0.attemptFile($1, retries) }
       }
       var destinations: Set<RemotePath> = []
       var tops: [Item] = []
@@ -88,7 +93,7 @@ package struct TreeCopy: Sendable {
         }
       }
       do { try await self.requireSpace(for: tops) } catch { return try self.fail(error) }
-      try await self.walk(tops, &directories, &jobs, &group)
+      try await self.walk(tops, &directories, retries, &jobs, &group)
       try await jobs.waitForAll(in: &group)
     }
     // Deeper directories come first, because the mode of a directory may close it.
@@ -115,22 +120,30 @@ package struct TreeCopy: Sendable {
   }
 
   private func walk(
-    _ items: [Item], _ directories: inout [UnfinishedDirectory], _ jobs: inout CopyJobs<Item>,
-    _ group: inout CopyJobs<Item>.Group
+    _ items: [Item], _ directories: inout [UnfinishedDirectory], _ retries: SpaceRetries,
+    _ jobs: inout CopyJobs<Item>, _ group: inout CopyJobs<Item>.Group
   ) async throws {
     for item in items where !item.isDirectory {
       if let size = item.size, size <= CopyLimits.smallFileByteCountMax {
         try await jobs.add(item, byteCount: size, to: &group)
       } else {
-        try await jobs.add(to: &group) {
-          do { try await self.copyFile(item) } catch { try self.fail(error) }
-        }
+        try await jobs.add(to: &group) { try await self.attemptFile(item, retries) }
       }
     }
     for page in items.filter(\.isDirectory).pages {
-      let opened = try await self.performTogether(page) { try await $0.openDirectory($1) }
+      let attempts: [(item: Item, opened: OpenedDirectory?)] = try await self.performTogether(page) { copy, item in
+        do { return (item, try await copy.openDirectory(item)) } catch let error where SpaceRetries.isLackOfSpace(error)
+        {
+          return (item, nil)
+        }
+      }
+      // The running transfers may hold the space for a new directory.
+      let refused: [Item] = attempts.filter { $0.opened == nil }.map(\.item)
+      if !refused.isEmpty { try await jobs.waitForAll(in: &group) }
+      let opened: [OpenedDirectory] =
+        try await attempts.compactMap(\.opened) + self.performTogether(refused) { try await $0.openDirectory($1) }
       directories += opened.compactMap(\.unfinished)
-      try await self.walk(opened.flatMap(\.entries), &directories, &jobs, &group)
+      try await self.walk(opened.flatMap(\.entries), &directories, retries, &jobs, &group)
     }
   }
 
@@ -203,7 +216,7 @@ package struct TreeCopy: Sendable {
   }
 
   /// Lists a directory, and makes or finds its copy. Only the caller may use a new one until it is complete.
-  private func openDirectory(_ item: Item) async throws -> (unfinished: UnfinishedDirectory?, entries: [Item]) {
+  private func openDirectory(_ item: Item) async throws -> OpenedDirectory {
     let info: FileInfo = try await self.describe(item)
     if item.tops.contains(info.id) { throw Self.intoItselfError(item.source) }
     let entries: [DirectoryEntry] = try await withErrorPath(item.source.text) {
@@ -213,7 +226,7 @@ package struct TreeCopy: Sendable {
     var inside: Item = item
     var isOpened: Bool = false
     let copy: FileInfo
-    let mayMerge: Bool = self.mergesDirectories && !item.isInNewDirectory
+    let mayMerge: Bool = self.mergesDirectories && !item.isNew
     let existing: FileInfo? = mayMerge ? try await self.copier.existingFile(item.destination) : nil
     let present: FileInfo? = existing?.type == .directory ? existing : nil
     inside.boundary = try await item.boundary.entering(
@@ -231,7 +244,7 @@ package struct TreeCopy: Sendable {
       copy = try await withErrorPath(item.destination.text, isNew: true) {
         try await self.client.makeDirectory(item.destination.text, mode: 0o700)
       }
-      (inside.isInNewDirectory, inside.becomesPrivate) = (true, false)
+      (inside.isNew, inside.becomesPrivate) = (true, false)
     }
     if item.tops.isEmpty { inside.tops = [info.id, copy.id] }
     let items: [Item] = entries.map { entry in
@@ -250,7 +263,30 @@ package struct TreeCopy: Sendable {
     }
   }
 
-  private func copyFile(_ item: Item) async throws {
+  /// Copies a file or symbolic link, and leaves its error to `retries`.
+  private func attemptFile(_ item: Item, _ retries: SpaceRetries) async throws {
+    let counted: Atomic<UInt64> = Atomic(0)
+    let attempt: @Sendable (inout Item) async throws -> Void = { item in
+      var copy: TreeCopy = self
+      let position: Atomic<UInt64> = Atomic(0)
+      // A retry counts only the bytes that the first attempt has not reached.
+      copy.copier.countBytes = { byteCount in
+        let reached: UInt64 = position.wrappingAdd(byteCount, ordering: .relaxed).newValue
+        let (before, after): (UInt64, UInt64) = counted.max(reached, ordering: .relaxed)
+        self.copier.countBytes(after - before)
+      }
+      try await copy.copyFile(&item)
+    }
+    var first: Item = item
+    do { try await attempt(&first) } catch {
+      try retries.handle(error, byteCount: item.size ?? 0) { [first] in
+        var second: Item = first
+        try await attempt(&second)
+      }
+    }
+  }
+
+  private func copyFile(_ item: inout Item) async throws {
     let (source, destination): (RemotePath, RemotePath) = (item.source, item.destination)
     let info: FileInfo = try await self.describe(item)
     func make(_ path: RemotePath) async throws -> FileInfo {
@@ -260,8 +296,12 @@ package struct TreeCopy: Sendable {
       default: throw CommandFailure(about: source, "files of the type \(info.type) cannot be copied")
       }
     }
-    guard self.replacesFiles, !item.isInNewDirectory, let present = try await self.copier.existingFile(destination)
-    else { return self.report(.copied(destination, try await make(destination))) }
+    guard self.replacesFiles, !item.isNew, let present = try await self.copier.existingFile(destination)
+    else {
+      // A retry must not inherit the attributes of an unfinished copy.
+      item.isNew = true
+      return self.report(.copied(destination, try await make(destination)))
+    }
 
     let linked: FileInfo? = info.type == .symbolicLink ? try? await self.client.stat(source.text) : nil
     guard present.id != info.id, present.id != linked?.id else {

@@ -23,6 +23,7 @@ package struct UploadCopy: Sendable {
   /// Whether a process is too old to replace files by name. Then their contents are overwritten.
   private let isReplacementUnsupported = LatchingFlag()
   private let copiedNames = CopiedNames()
+  private let retries: SpaceRetries
   private var linkTargets: UploadedLinkTargets
 
   package init(
@@ -35,6 +36,7 @@ package struct UploadCopy: Sendable {
     self.isRecursive = isRecursive
     self.keepsAttributes = keepsAttributes
     self.selection = selection
+    self.retries = SpaceRetries { try results.reportError($0) }
     self.linkTargets = UploadedLinkTargets(client, copying: [])
   }
 
@@ -154,7 +156,9 @@ package struct UploadCopy: Sendable {
     }
     if pairs.count > 1 { deferredSteps.written = [] }
     try await withThrowingTaskGroup(of: EndedBatch?.self) { group in
-      var jobs = CopyJobs<Item>(isUpload: true) { try await self.copyBatch($0, sharesStream: $1) }
+      var jobs = CopyJobs<Item>(isUpload: true, retries: self.retries) {
+        try await self.copyBatch($0, sharesStream: $1)
+      }
       for page in pairs.pages {
         var items: [Item] = try await self.scan.describeTops(page, &deferredSteps.presentFiles)
         deferredSteps.markSplitLinks(in: &items)
@@ -261,9 +265,17 @@ package struct UploadCopy: Sendable {
     if item.isSmallFile || item.description.kind == .symbolicLink {
       try await jobs.add(item, byteCount: item.isSmallFile ? item.description.size : 0, to: &group)
     } else {
-      try await jobs.add(to: &group) { try await self.copyFile(item) }
+      try await jobs.add(to: &group) {
+        do { try await self.copyFile(item) } catch { try self.retryOrReport(error, of: item) }
+      }
     }
     self.recordLosses(of: item)
+  }
+
+  private func retryOrReport(_ error: any Error, of item: Item) throws {
+    // A pipe cannot be read again.
+    guard item.description.kind != .other else { return try self.results.reportError(error) }
+    try self.retries.handle(error, byteCount: item.description.size) { try await self.copyFile(item) }
   }
 
   private func recordLosses(of item: Item) {
@@ -280,7 +292,12 @@ package struct UploadCopy: Sendable {
     // A file of an earlier source keeps the name.
     if deferredSteps.written?.contains(item.remote) == true { try await jobs.waitForAll(in: &group) }
     let (info, isNew) = try await withErrorPath(item.remote.text, isNew: true) {
-      if let creation = item.creation { try creation.get() } else { try await self.makeDirectory(item) }
+      do {
+        return if let creation = item.creation { try creation.get() } else { try await self.makeDirectory(item) }
+      } catch let error where SpaceRetries.isLackOfSpace(error) {
+        try await jobs.waitForAll(in: &group)
+        return try await self.makeDirectory(item)
+      }
     }
     if deferredSteps.enclosingCopies.contains(where: { self.isSameFile(item.description.identity, $0) }) {
       throw CommandFailure("\(item.local): this is the destination in a mounted folder; it was not copied into itself")
@@ -443,7 +460,7 @@ package struct UploadCopy: Sendable {
     } catch {
       // This fails if the names are in different clusters, the file has too many names, or its copy has failed.
       let needsCopy: Bool = !(item.isUnchanged && item.hasPresentMode)
-      if needsCopy { try await self.copyFile(item) }
+      do { if needsCopy { try await self.copyFile(item) } } catch { try self.results.reportError(error) }
       guard self.hasCurrentContent(item) else { return }
       self.results.recordUncopied(.hardLink, of: item.local)
       if needsCopy, item.isLinkedReadOnly { try await self.setAttributes(item) }
@@ -463,7 +480,7 @@ package struct UploadCopy: Sendable {
       do {
         if let copied = try copy.get() { try self.record(copied, of: item) } else { try await self.copyFile(item) }
       } catch {
-        try self.results.reportError(error)
+        try self.retryOrReport(error, of: item)
       }
     }
   }
@@ -484,13 +501,15 @@ package struct UploadCopy: Sendable {
 
   private func copyFile(_ item: Item) async throws {
     let (local, remote) = (item.local, item.remote)
+    let countBytes: @Sendable (UInt64) -> Void = self.progress.makeFileCallback()
+    let copied: Copied
     do {
-      let copied: Copied = try await self.writing(item) {
+      copied = try await self.writing(item) {
         if let (item, content) = try await LocalFile.onThread({ try self.readSmall(item) }) {
           return try await self.copySmall(content, of: item)
         }
         try await self.requireSizeWithinLimits(item)
-        let options = CopyOptions(keepsAttributes: self.keepsAttributes, progress: self.progress.makeFileCallback())
+        let options = CopyOptions(keepsAttributes: self.keepsAttributes, progress: countBytes)
         var copied = try await self.client.uploadFile(
           fromFile: local, to: remote.text, options: options, takesName: self.replacesByName(item),
           in: item.pair.directory, modeMask: self.modeMask)
@@ -499,10 +518,11 @@ package struct UploadCopy: Sendable {
         }
         return copied
       }
-      try self.record(copied, of: item)
     } catch {
-      try self.results.reportError(error)
+      countBytes(0)
+      throw error
     }
+    try self.record(copied, of: item)
   }
 
   /// Refuses a file that is larger than a whole limit on space. This saves the transfer, and a cluster of an
@@ -564,7 +584,6 @@ package struct UploadCopy: Sendable {
   }
 
   private func copySmallFile(_ bytes: [UInt8], of item: Item) async throws -> FileInfo {
-    defer { self.progress.add(UInt64(bytes.count)) }
     let path = item.remote.text
     let modified = self.keepsAttributes ? CopiedAttributes(item.description).modified : nil
     let mode = try await UploadedMode(
@@ -575,6 +594,7 @@ package struct UploadCopy: Sendable {
       await mode.restoreFormerPermissions(at: path, self.client)
       throw error
     }
+    self.progress.add(UInt64(bytes.count))
     return try await mode.complete(info, at: path, modified: modified, self.client)
   }
 
