@@ -10,6 +10,8 @@ internal import Trust
 /// A call occupies a stream until it ends. These calls take at most half the streams of each connection, so that short
 /// calls, renewals and health checks always find one.
 final class CallLanes: Sendable {
+  /// A call waits this long for a dial, times its lane's number, before it looks for a free stream again. If thousands
+  /// of calls looked every second, a slow machine's event loop would never get to the sockets.
   private static let dialWait: Duration = .seconds(1)
   private static let retryPause: Duration = .milliseconds(250)
 
@@ -32,6 +34,7 @@ final class CallLanes: Sendable {
     near connection: NodeConnection, timeout: Duration? = nil, _ call: (NodeConnection) async throws -> Result
   ) async throws -> Result {
     let node: TreePath = connection.peer.path
+    let limit: Duration? = timeout ?? self.defaultTimeout
     var start: ContinuousClock.Instant?
     while true {
       do {
@@ -39,13 +42,14 @@ final class CallLanes: Sendable {
         defer { self.leave(lane, of: node) }
         if lane == 0 { return try await call(connection) }
         start = start ?? .now
-        if let further = await self.connection(lane, to: node) { return try await call(further) }
+        let wait: Duration = min(Self.dialWait * lane, limit ?? Self.dialWait * lane)
+        if let further = await self.connection(lane, to: node, within: wait) { return try await call(further) }
       }
       guard connection.isUsable else {
         throw BlocktreeError(
           code: .unavailable, reason: .callNotBegun, message: "The connection has closed.", retry: .elsewhere)
       }
-      if let start, let limit = timeout ?? self.defaultTimeout, start + limit <= .now {
+      if let start, let limit, start + limit <= .now {
         throw BlocktreeError(
           code: .resourceExhausted, reason: .busy, message: "Too many calls are waiting at \(node).", retry: .later)
       }
@@ -68,10 +72,10 @@ final class CallLanes: Sendable {
     }
   }
 
-  private func connection(_ lane: Int, to node: TreePath) async -> NodeConnection? {
+  private func connection(_ lane: Int, to node: TreePath, within wait: Duration) async -> NodeConnection? {
     if let open = self.pool.openConnection(toProcess: node, lane: lane) { return open.connection }
     guard let address = self.pool.openConnection(toProcess: node)?.address else { return nil }
-    return try? await withTimeout(Self.dialWait) {
+    return try? await withTimeout(wait) {
       try await self.pool.connection(to: address, expecting: node, lane: lane)
     }
   }

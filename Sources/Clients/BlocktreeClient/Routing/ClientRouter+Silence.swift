@@ -3,6 +3,7 @@
 internal import BlocktreeSchema
 internal import GRPCCore
 internal import Links
+internal import Support
 private import Synchronization
 internal import Transport
 
@@ -157,17 +158,23 @@ extension NodeConnection {
     }
   }
 
+  /// The timeout of a health check passes in this many steps on the event loop. A backlog in this program then delays
+  /// the timeout as it delays the answer, and is not blamed on the node.
+  private static var probeStepCount: Int { 30 }
+
   fileprivate func isAlive(within patience: Duration) async -> Bool {
-    var options = CallOptions.defaults
-    options.timeout = await self.patience(patience)
-    let health = Grpc_Health_V1_Health.Client(wrapping: self.client)
-    do {
-      _ = try await health.check(.init(), options: options)
-      return true
-    } catch {
-      // Any other error is an answer, or comes from a connection that is already closed.
-      return (error as? RPCError)?.code != .deadlineExceeded
+    let step: Duration = await self.patience(patience) / Self.probeStepCount
+    let isLate: Bool? = try? await self.onEventLoop {
+      try await race {
+        _ = try await Grpc_Health_V1_Health.Client(wrapping: self.client).check(.init())
+        return false
+      } against: {
+        for _ in 0..<Self.probeStepCount { try await Task.sleep(for: step) }
+        return true
+      }
     }
+    // An error is an answer, or comes from a connection that is already closed.
+    return isLate != true
   }
 }
 

@@ -1,13 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import BlocktreeClient
 import Foundation
+import NIOCore
+import NIOPosix
 import Synchronization
 import TestDomains
 import TestSupport
 import Testing
+import Transport
 import Trust
 
+@testable import BlocktreeClient
 @testable import ClientFixtures
 
 @Suite("Timeouts", .timeLimit(.minutes(15)))
@@ -37,6 +40,26 @@ struct SilenceTests {
       }
       #expect(error?.metadata["address"] == "\(silent.address)", "\(name): \(String(describing: error))")
       #expect(error?.message.contains("in time") ?? false, "\(name): \(String(describing: error))")
+    }
+  }
+
+  @Test("A client that is too busy to read an answer does not take its node for silent")
+  func busyClient() async throws {
+    try await MockCluster.run(1) { cluster in
+      let (node, group) = (cluster.members[0], MultiThreadedEventLoopGroup(numberOfThreads: 1))
+      defer { group.shutdownGracefully { _ in } }
+      let dialer = Dialer(try TransportSecurity(root: cluster.domain.root, identity: nil), group: group)
+      try await dialer.withConnection(to: node.address) { connection in
+        node.freeze()
+        #expect(await !connection.respondsOrTransfersData(within: .milliseconds(100)))
+
+        let timeout = await connection.patience(.seconds(3))
+        group.next().scheduleTask(in: .milliseconds(200)) {
+          node.thaw()
+          Thread.sleep(forTimeInterval: timeout / .seconds(1) + 1)
+        }
+        #expect(await connection.respondsOrTransfersData(within: .seconds(3)))
+      }
     }
   }
 
