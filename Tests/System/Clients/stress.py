@@ -107,9 +107,13 @@ def waiting_calls(domain: ReplicatedDomain, programs: Programs) -> None:
     calls = [relay.Call.future(messages.CallRequest(actor=actor, timeout_ms=600_000)) for _ in range(300)]
     calls += [locks.HoldLock(HoldLockRequest(path="/kept")) for _ in range(20)]
     watch = channel.unary_stream("/grpc.health.v1.Health/Watch")
-    watches = [watch(b"") for _ in range(4095 - 2 - len(calls))]
-    for each in watches:
-        next(each)
+    watches: list[Any] = []
+    while missing := 4095 - 2 - len(calls) - len(watches):
+        # On a busy machine, a single burst can occupy the endpoint for longer than the lock's lease.
+        burst = [watch(b"") for _ in range(missing if IS_LONG else min(missing, 256))]
+        for each in burst:
+            next(each)
+        watches += burst
     files.Stat(fs.StatRequest(path="/"), timeout=HANG_SECONDS)
     renewal = fs.KeepFilesRequest(open_files=[files.OpenFile(fs.OpenFileRequest(path="/kept")).open_file])
     next(last := watch(b""))
