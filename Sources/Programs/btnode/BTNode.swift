@@ -48,10 +48,11 @@ struct BTNode: AsyncParsableCommand {
         try command.run()
       }
       // A node that has served well must not look crashed to its supervisor.
-      if let failure = Output.failure, !(command is Run) {
-        Output.error("btnode: the command has finished, but its output is lost: \(failure)")
-        Glibc.exit(1)
-      }
+      if !(command is Run) { Self.failIfOutputIsLost() }
+    } catch let error where Self.exitCode(for: error) == .success && !(error is ExitCode) {
+      // Help or the version. The parser would ignore a failed write.
+      Output.line(Self.fullMessage(for: error))
+      Self.failIfOutputIsLost()
     } catch let error where error is NodeError || error is InvitationError {
       // Some of the text may come from an untrusted server.
       let shown = "\(error)".unicodeScalars.filter {
@@ -66,5 +67,11 @@ struct BTNode: AsyncParsableCommand {
       Output.error("\(Self.fullMessage(for: error))\n\(suggestion)")
       Glibc.exit(ExitCode.validationFailure.rawValue)
     }
+  }
+
+  private static func failIfOutputIsLost() {
+    guard let failure = Output.failure else { return }
+    Output.error("btnode: the command has finished, but its output is lost: \(failure)")
+    Glibc.exit(1)
   }
 }

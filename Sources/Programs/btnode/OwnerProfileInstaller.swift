@@ -93,7 +93,8 @@ struct OwnerProfileInstaller {
   private func moveProfile(to user: String?, _ target: String) async throws -> LocationWithAdvice {
     let script = """
       tar --create --directory "$1" . | ${2:+runuser --user "$2" --} sh -c '
-        umask 077 && mkdir -p "${1%/*}" && mkdir "$1" && tar --extract --no-same-owner --directory "$1"' sh "$3" &&
+        umask 077 && mkdir -p "${1%/*}" && mkdir "$1" || exit 1
+        tar --extract --no-same-owner --directory "$1" || { rm -r "$1"; exit 1; }' sh "$3" &&
         sync && diff --recursive "$1" "$3"
       """
     let environment = self.environment.map { "\($0.key)=\($0.value)" }

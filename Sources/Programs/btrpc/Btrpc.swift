@@ -96,6 +96,19 @@ struct Btrpc: AsyncParsableCommand {
     }
   }
 
+  /// Prints help or the version. The parser would ignore a failed write.
+  private static func exit(printing text: String) -> Never {
+    do {
+      try CommandOutput.write(text + "\n")
+      try CommandOutput.flush()
+    } catch is PipeClosed {
+    } catch {
+      FailureOutput.print(error)
+      Glibc.exit(1)
+    }
+    Glibc.exit(0)
+  }
+
   static func main() async {
     // Ignore these signals: the failed write reports a closed pipe or an exceeded file size limit.
     signal(SIGPIPE, SIG_IGN)
@@ -116,8 +129,9 @@ struct Btrpc: AsyncParsableCommand {
       Glibc.exit(1)
     } catch {
       CommandOutput.flushQuietly()
-      // The parser handles usage errors, help and requested exit statuses.
+      // The parser handles usage errors and requested exit statuses.
       let code = self.exitCode(for: error)
+      if code == .success, !(error is ExitCode) { self.exit(printing: self.fullMessage(for: error)) }
       if FailureOutput.isJSON, code == .validationFailure, !(error is ExitCode) {
         FailureOutput.printUsageError(self.message(for: error))
         Glibc.exit(code.rawValue)

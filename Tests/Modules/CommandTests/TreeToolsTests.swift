@@ -172,6 +172,7 @@ struct TreeToolsTests {
     try await self.succeed(
       """
       status=0; btnode request --dir asking --listen 127.0.0.1:1 > /dev/full || status=$?; test $status = 1
+      for words in {btnode,btrpc}' '--{help,version}; do status=0; $words > /dev/full || status=$?; test $status = 1; done
       other=$(mktemp --directory --tmpdir=/dev/shm); trap 'rm -r "$other"' EXIT
       export BLOCKTREE_PROFILE=$other/profile; unset SUDO_USER SUDO_UID
       ends 0 btnode setup --new --dir node --listen 127.0.0.1:0; test -s $other/profile/profile.json -a ! -e node/profile
