@@ -83,6 +83,17 @@ struct CopyQuotasTests {
       """)
   }
 
+  @Test("A file that does not fit an inner quota does not stop the retries of other files")
+  func innerQuota() async throws {
+    try await self.run(
+      """
+      fill() { for name in {1..6}; do head -c 3000K /dev/urandom > v/b/$name; done; }
+      mkdir -p v/a v/b; fill; btrpc put -r v /q; btrpc quota set /q 22500K; btrpc quota set /q/v/a 50K
+      fill; cp part v/a; btrpc put -r v /
+      fails_with 'the limit of' btrpc cp -r /v /q; btrpc diff v/b /q/v/b
+      """)
+  }
+
   @Test("A pipe that does not fit is not read again")
   func pipe() async throws {
     try await self.run(

@@ -96,6 +96,16 @@ struct TreeCopyTests {
     }
   }
 
+  @Test("The cleanup waits for a temporary file only after a cancellation", arguments: [false, true])
+  func lateTemporaryFile(isCancelled: Bool) async {
+    let attempts = Atomic(0)
+    await TemporaryFileRemoval.run(mayAppearLater: isCancelled) {
+      if attempts.add(1, ordering: .relaxed).newValue == 1 { throw BlocktreeError(code: .notFound, message: "None.") }
+    }
+    let count = attempts.load(ordering: .relaxed)
+    #expect(count == (isCancelled ? 2 : 1))
+  }
+
   @Test("A copy opens nothing, and continues after an unreadable file")
   func rights() async throws {
     try await EmbeddedCluster.with { cluster in

@@ -16,9 +16,9 @@ final class SpaceRetries: Sendable {
 
   private let fail: @Sendable (any Error) throws -> Void
   private let refusals: Mutex<[Refusal]> = Mutex([])
-  /// The size of the smallest file that did not fit alone. Retrying larger ones would only slow down a failing copy.
-  /// It is no `Atomic`, whose `min` compares unsigned numbers as signed ones in Swift 6.3.
-  private let hopelessByteCount: Mutex<UInt64> = Mutex(.max)
+  /// For each quota, the size of the smallest file that did not fit alone. Retrying larger ones would only slow down a
+  /// failing copy.
+  private let hopelessByteCounts: Mutex<[SpaceLimit.Scope?: UInt64]> = Mutex([:])
 
   /// - Parameter fail: reports the final error of one file.
   init(fail: @escaping @Sendable (any Error) throws -> Void) { self.fail = fail }
@@ -32,7 +32,7 @@ final class SpaceRetries: Sendable {
 
   /// Queues a retry if it may help, and otherwise reports the error.
   func handle(_ error: any Error, byteCount: UInt64, retry: @escaping @Sendable () async throws -> Void) throws {
-    guard Self.isLackOfSpace(error), self.mayFit(byteCount) else { return try self.fail(error) }
+    guard Self.isLackOfSpace(error), self.mayFit(byteCount, after: error) else { return try self.fail(error) }
     self.refusals.withLock { $0.append(Refusal(error: error, byteCount: byteCount, retry: retry)) }
   }
 
@@ -42,10 +42,14 @@ final class SpaceRetries: Sendable {
   func run(hadCompetition: Bool) async throws {
     for refusal in self.refusals.withLock({ exchange(&$0, with: []) }).sorted(by: { $0.byteCount < $1.byteCount }) {
       do {
-        guard hadCompetition, self.mayFit(refusal.byteCount) else { throw refusal.error }
+        guard hadCompetition, self.mayFit(refusal.byteCount, after: refusal.error) else { throw refusal.error }
         try await refusal.retry()
       } catch {
-        if Self.isLackOfSpace(error) { self.hopelessByteCount.withLock { $0 = min($0, refusal.byteCount) } }
+        if Self.isLackOfSpace(error) {
+          self.hopelessByteCounts.withLock {
+            $0.merge([Self.quota(of: error): refusal.byteCount], uniquingKeysWith: min)
+          }
+        }
         // The first attempt may have created the file, and lacked space only for its attributes.
         let isNameTaken: Bool = (PathFailure.cause(of: error) as? BlocktreeError)?.reason == .alreadyExists
         try self.fail(isNameTaken ? refusal.error : error)
@@ -53,5 +57,12 @@ final class SpaceRetries: Sendable {
     }
   }
 
-  private func mayFit(_ byteCount: UInt64) -> Bool { self.hopelessByteCount.withLock { byteCount < $0 } }
+  private func mayFit(_ byteCount: UInt64, after error: any Error) -> Bool {
+    self.hopelessByteCounts.withLock { byteCount < $0[Self.quota(of: error), default: .max] }
+  }
+
+  /// Nil for a full disk.
+  private static func quota(of error: any Error) -> SpaceLimit.Scope? {
+    (PathFailure.cause(of: error) as? BlocktreeError)?.exceededSpaceLimit
+  }
 }
