@@ -138,6 +138,7 @@ def change(browser, _):
     browser.press("Enter", 13, "\r")
     browser.wait("[...document.querySelectorAll('a.name')].some(a => a.textContent === 'new one')")
     browser.open(browser.run("location.origin") + f"/files{WEB}/new%20one/?about")
+    browser.wait("document.querySelector('#walked')?.textContent.includes('0 files')")
     browser.type(".changes input[name=name]", "renamed")
     browser.press("Enter", 13, "\r")
     browser.wait("[...document.querySelectorAll('a.name')].some(a => a.textContent === 'renamed')")
