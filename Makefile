@@ -88,8 +88,8 @@ lint: ## Runs all static checks.
 	@scripts/install-packages $(LINT_PACKAGES) $(GO_PACKAGES)
 	@scripts/install-python
 	@$(MAKE) --no-print-directory --jobs=$$(nproc) --output-sync check-schema check-format check-go check-python \
-		check-browser check-defects check-english check-imports check-int128 check-lines check-links check-paths \
-		check-optimizer check-promises
+		check-browser check-defects check-english check-imports check-int128 check-lines check-links check-manifest \
+		check-paths check-optimizer check-promises
 	scripts/generate-reference --check
 	scripts/check-generated
 
@@ -409,6 +409,11 @@ check-lines: ## Checks that comments and pages keep to 120 characters in a line.
 check-links: ## Checks that links between the files of the project lead somewhere.
 	@scripts/install-packages $(LINT_PACKAGES)
 	scripts/check-links
+
+.PHONY: check-manifest
+check-manifest: ## Checks that builds without make get only the compiler settings that our code needs.
+	@scripts/install-packages $(LINT_PACKAGES)
+	scripts/check-manifest
 
 .PHONY: check-optimizer
 check-optimizer: ## Checks that our workaround for dropped stores works with this compiler.

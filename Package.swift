@@ -7,6 +7,12 @@ import PackageDescription
 // `@testable import`.
 let forTests = Context.environment["BLOCKTREE_FOR_TESTS"] != nil
 
+// Checks that only tidy our code. `scripts/swift` turns them on. Other builds must not get them, because an update of a
+// dependency or another build mode can make them fail.
+let tidyChecks: [SwiftSetting] =
+  Context.environment["BLOCKTREE_TIDY_CHECKS"] == nil
+  ? [] : [.enableUpcomingFeature("ExistentialAny"), .enableUpcomingFeature("MemberImportVisibility")]
+
 // In Swift 6.3, LLVM can drop a store in an async function although only one later branch overwrites it. The value is
 // then undefined. This cost keeps LLVM's search for dead stores within one basic block. Our build scripts read this
 // line, and pass the option for the dependencies, too.
@@ -15,13 +21,12 @@ let safeStores: String = "-dse-memoryssa-otherbb-cost=1000"
 let settings: [SwiftSetting] =
   [
     .swiftLanguageMode(.v6),
-    .enableUpcomingFeature("ExistentialAny"),
     .enableUpcomingFeature("InternalImportsByDefault"),
-    .enableUpcomingFeature("MemberImportVisibility"),
     // Async functions run on their caller's executor, because waking another thread is slow.
     .enableUpcomingFeature("NonisolatedNonsendingByDefault"),
     .unsafeFlags(["-Xllvm", safeStores]),
-  ] + (forTests ? [.define("INJECTED_LIMITS"), .unsafeFlags(["-enable-testing", "-assert-config", "Debug"])] : [])
+  ] + tidyChecks
+  + (forTests ? [.define("INJECTED_LIMITS"), .unsafeFlags(["-enable-testing", "-assert-config", "Debug"])] : [])
 
 // SwiftPM indexes test modules to find XCTest tests. That needs no data about the modules that they import.
 let testSettings =

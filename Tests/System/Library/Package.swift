@@ -13,6 +13,10 @@ let package = Package(
         .product(name: "BlocktreeActors", package: "blocktree"),
         .product(name: "BlocktreeClient", package: "blocktree"),
         .product(name: "Raft", package: "blocktree"),
-      ])
+      ],
+      // Our libraries are built without these checks here, but must work in programs that enable them.
+      swiftSettings: ["ExistentialAny", "InternalImportsByDefault", "MemberImportVisibility"].map {
+        .enableUpcomingFeature($0)
+      })
   ]
 )
