@@ -70,12 +70,12 @@ build-basic-tests:
 	@scripts/install-packages $(BUILD_PACKAGES) $(TEST_PACKAGES)
 	scripts/build-tests $$(scripts/basic-modules)
 
-# With QUICK=1, slow random tests run only a few seeds. That is the default without a FILTER.
+# With QUICK=1, random tests use fixed seeds, and slow ones only a few. That is the default without a FILTER.
 QUICK ?= $(if $(value FILTER),0,1)
 
 .PHONY: test
 test: $(if $(value FILTER),build-tests,build-basic-tests)
-test: ## Runs the module tests and the end-to-end tests, or those that FILTER names. QUICK=0 runs all seeds.
+test: ## Runs the module tests and the end-to-end tests, or those that FILTER names. QUICK=0 draws new seeds.
 	BLOCKTREE_QUICK=$(QUICK) scripts/test '$(or $(value FILTER),--basic)'
 
 .PHONY: test-system
@@ -138,7 +138,7 @@ test-sanitized: ## Runs the tests of the transport and the store, and the end-to
 .PHONY: test-bench
 test-bench: test-tools ## Builds btbench, and tests that the benchmarks run.
 	BLOCKTREE_BENCHMARKS=1 scripts/build-tests BenchmarkTests
-	scripts/test '^BenchmarkTests\.'
+	BLOCKTREE_BENCHMARKS=1 scripts/test '^BenchmarkTests\.'
 
 .PHONY: test-mount
 test-mount: test-tools ## Runs real programs in mounted folders for an hour, to find rare faults.
@@ -238,7 +238,7 @@ bench-everyday: ## Builds for release, and measures everyday work and home lines
 	-@scripts/install-conda garage
 	$(build-shipped) btnode btrpc
 	PATH="$(CURDIR)/.build/conda/garage/bin:$(CURDIR)/.build/openssh-server/usr/sbin:$$PATH" \
-		$(BLOCKTREE_PYTHON) -B -m scripts.benchmarks.everyday --former $(FORMER) $(BENCH_OPTIONS)
+		"$$BLOCKTREE_PYTHON" -B -m scripts.benchmarks.everyday --former $(FORMER) $(BENCH_OPTIONS)
 
 .PHONY: bench-efficiency
 bench-efficiency: ## Builds for release, and measures the costs of small calls and uploads, relative to FORMER='NAME=DIR ...'.
@@ -247,7 +247,7 @@ bench-efficiency: ## Builds for release, and measures the costs of small calls a
 	@scripts/install-grpc
 	$(build-shipped) btnode btrpc
 	PATH="$(CURDIR)/.build/grpc:$$PATH" \
-		$(BLOCKTREE_PYTHON) -B -m scripts.benchmarks.efficiency --former $(FORMER) $(BENCH_OPTIONS)
+		"$$BLOCKTREE_PYTHON" -B -m scripts.benchmarks.efficiency --former $(FORMER) $(BENCH_OPTIONS)
 
 .PHONY: bench-upkeep
 bench-upkeep: ## Builds for release, and measures backups beside restic, starts, copies and a generated terabyte.
@@ -267,7 +267,7 @@ bench-calls: ## Builds for release, and measures one process beside grpc-go and 
 	@scripts/install-program nginx nginx
 	@scripts/install-grpc
 	$(build-btbench)
-	PATH=$(CURDIR)/.build/nginx/usr/sbin:$$PATH $(SHIPPED)/btbench --json .build/bench.json $(BENCH_OPTIONS)
+	PATH="$(CURDIR)/.build/nginx/usr/sbin:$$PATH" $(SHIPPED)/btbench --json .build/bench.json $(BENCH_OPTIONS)
 
 .PHONY: bench-cluster
 bench-cluster: ## Builds for release, and measures a cluster of three processes beside etcd.
@@ -420,7 +420,7 @@ check-optimizer: ## Checks that our workaround for dropped stores works with thi
 	scripts/check-optimizer
 
 .PHONY: check-paths
-check-paths: ## Checks that no file names a place of one machine.
+check-paths: ## Checks that no file names a place of one machine, or fails in a folder with a space.
 	@scripts/install-packages $(LINT_PACKAGES)
 	scripts/check-paths
 

@@ -209,7 +209,7 @@ struct BackupTreeTests {
       try bytes.write(to: url)
       defer { try? sound.write(to: url) }
       do {
-        let place = LocalBackupLocation(name == "saved" ? url.path() : "\(folder)/kept")
+        let place = LocalBackupLocation(name == "saved" ? url.path(percentEncoded: false) : "\(folder)/kept")
         let found = try await self.read("/file", in: self.tree(try await ReadableBackup.all(at: place).readable))
         #expect(found == plain, "seed \(random.seed), \(name) at \(index)")
         goodCount += 1

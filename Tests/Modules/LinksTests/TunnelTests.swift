@@ -3,6 +3,7 @@
 import NIOCore
 import NIOEmbedded
 import TestDomains
+import TestSupport
 import Testing
 import Transport
 import Trust
@@ -134,7 +135,7 @@ struct ReachabilityHistoryTests {
 @Suite("Permanent connections to other processes")
 struct UplinkTests {
   private let start = ContinuousClock.now
-  private var random = SystemRandomNumberGenerator()
+  private var random = SeededRandom()
 
   private static func place(_ path: String) throws -> KnownProcess {
     KnownProcess(path: try TreePath(parsing: path), addresses: [try NetworkAddress(parsing: "10.0.0.1:1")])

@@ -114,7 +114,7 @@ struct MonitoringFilesTests {
   }
 
   private static var promtool: String? {
-    let fetched = Built.package.appending(path: ".build/prometheus/usr/bin/promtool").path()
+    let fetched = Installed.path(".build/prometheus/usr/bin/promtool")
     return FileManager.default.isExecutableFile(atPath: fetched) ? fetched : try? Program.path(of: "promtool")
   }
 
@@ -122,8 +122,8 @@ struct MonitoringFilesTests {
     "Alerts fire when their cause exists, and only then",
     .needs("promtool"), arguments: ["alerts", "slow-alerts"])
   func firing(name: String) async throws {
-    let tests = Built.package.appending(path: "Tests/System/Monitoring/\(name).test.yml").path()
-    try await Program.succeed(#require(Self.promtool), ["check", "rules", Self.rules.path()])
+    let tests = Installed.path("Tests/System/Monitoring/\(name).test.yml")
+    try await Program.succeed(#require(Self.promtool), ["check", "rules", Self.rules.path(percentEncoded: false)])
     try await Program.succeed(#require(Self.promtool), ["test", "rules", tests])
   }
 

@@ -215,11 +215,11 @@ struct ReplicatedGroupTests {
   func transfer() async throws {
     let group = try await ReplicaGroup(3)
     defer { group.stop() }
-    var count = 0
+    var (count, random) = (0, SeededRandom())
     for round in UInt64(1)...10 {
       let old = try await group.leader()
       try await group.commit(put(round, 1))
-      let next = try #require(group.others(than: old).randomElement())
+      let next = try #require(group.others(than: old).randomElement(using: &random))
       let result = try await old.alive().driver.transferLeadership(to: next.id)
       guard result == .handedOver else { continue }
       count += 1

@@ -11,7 +11,7 @@ import Testing
   .needs("dnsmasq"))
 struct ResolverTests {
   private func addresses(_ text: String, at server: DNSServer) async throws -> [String] {
-    var random = SystemRandomNumberGenerator()
+    var random = SeededRandom()
     return try await server.resolver().processAddresses(of: name(text), using: &random).map {
       "\($0.ipAddress) \($0.port)"
     }
@@ -131,7 +131,7 @@ struct ResolverTests {
     let cases: [(port: UInt16, name: String, found: UInt16)] = [
       (server.port, "example.test", 7001), (server.port, host, 7777), (silent.port, host, 7777),
     ]
-    var random = SystemRandomNumberGenerator()
+    var random = SeededRandom()
     for (port, text, found) in cases {
       let timeout: Duration = port == silent.port ? .milliseconds(100) : .seconds(5)
       var configuration = try ResolverConfiguration.asking([port], attemptTimeout: timeout)
@@ -150,7 +150,7 @@ struct ResolverTests {
       [silent.port, server.port], attemptTimeout: .milliseconds(100))
     // On a busy machine, the second server can miss several attempts.
     configuration.attemptCount = 20
-    var random = SystemRandomNumberGenerator()
+    var random = SeededRandom()
     let addresses = try await Resolver(configuration).processAddresses(of: name("example.test"), using: &random)
     #expect(addresses == [ResolvedAddress(host: "192.0.2.1", port: 7777)])
   }
@@ -159,7 +159,7 @@ struct ResolverTests {
 @Suite("Lookups without a working server")
 struct UnansweredTests {
   private func lookUp(_ configuration: ResolverConfiguration) async throws -> [ResolvedAddress] {
-    var random = SystemRandomNumberGenerator()
+    var random = SeededRandom()
     return try await Resolver(configuration).processAddresses(of: name("example.test"), using: &random)
   }
 
@@ -205,7 +205,7 @@ struct UnansweredTests {
       await withThrowingTaskGroup(of: Void.self) { group in
         group.addTask {
           isAsked.continuation.yield()
-          var random = SystemRandomNumberGenerator()
+          var random = SeededRandom()
           _ = try await resolver.processAddresses(of: name("example.test"), using: &random)
         }
         for await _ in isAsked.stream { break }
@@ -274,7 +274,7 @@ struct UnansweredTests {
     await withThrowingTaskGroup(of: Void.self) { group in
       for _ in 0...Resolver.lookupCountMax {
         group.addTask {
-          var random = SystemRandomNumberGenerator()
+          var random = SeededRandom()
           _ = try await resolver.processAddresses(of: name("example.test"), using: &random)
         }
       }

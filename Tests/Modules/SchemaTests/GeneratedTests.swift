@@ -8,7 +8,7 @@ import Testing
 struct GeneratedTests {
   @Test("The generated sources match the schema")
   func isCurrent() async throws {
-    try await Program.succeed(Built.package.appending(path: "scripts/check-generated").path(), ["--digests"])
+    try await Program.succeed(Installed.path("scripts/check-generated"), ["--digests"])
   }
 
   @Test(
@@ -115,8 +115,7 @@ private struct PackageCopy {
 
   /// Whether `make generate` or `make soak` has built the generators.
   static var hasGenerators: Bool {
-    let generator = Built.package.appending(path: ".build/release/protoc-gen-grpc-swift-2")
-    return FileManager.default.isExecutableFile(atPath: generator.path())
+    FileManager.default.isExecutableFile(atPath: Installed.path(".build/release/protoc-gen-grpc-swift-2"))
   }
 
   init() throws {
@@ -129,28 +128,29 @@ private struct PackageCopy {
     }
     for name in Self.programs {
       try FileManager.default.createSymbolicLink(
-        atPath: self.url("bin/\(name)").path(), withDestinationPath: try Program.path(of: name))
+        atPath: self.path("bin/\(name)"), withDestinationPath: try Program.path(of: name))
     }
     try FileManager.default.createSymbolicLink(
       at: self.url(".build/release"), withDestinationURL: Built.package.appending(path: ".build/release"))
   }
 
   func url(_ path: String) -> URL { URL(filePath: self.folder.path).appending(path: path) }
+  private func path(_ path: String) -> String { "\(self.folder.path)/\(path)" }
 
   /// Runs the command that the build plugin plans.
   func provide(_ names: [String], hasProtoc: Bool) async throws -> Program.End {
     try await Program.run(
-      self.url("scripts/provide-generated").path(), [self.url("output").path()] + names,
-      environment: ["PATH": hasProtoc ? "/usr/bin:/bin" : self.url("bin").path()])
+      self.path("scripts/provide-generated"), [self.path("output")] + names,
+      environment: ["PATH": hasProtoc ? "/usr/bin:/bin" : self.path("bin")])
   }
 
   func expectCheckFails(naming path: String) async throws {
-    let end = try await Program.run(self.url("scripts/check-generated").path(), ["--digests"])
+    let end = try await Program.run(self.path("scripts/check-generated"), ["--digests"])
     #expect(end.status == 1 && end.errors.contains("/\(self.url(path).lastPathComponent)\n"), "\(end)")
   }
 
   func names(in folder: String) throws -> [String] {
-    try FileManager.default.contentsOfDirectory(atPath: self.url(folder).path()).sorted()
+    try FileManager.default.contentsOfDirectory(atPath: self.path(folder)).sorted()
   }
 
   func contents(of path: String) throws -> Data { try Data(contentsOf: self.url(path)) }
@@ -160,10 +160,10 @@ private struct PackageCopy {
   }
 
   func time(of path: String) throws -> Date? {
-    try FileManager.default.attributesOfItem(atPath: self.url(path).path())[.modificationDate] as? Date
+    try FileManager.default.attributesOfItem(atPath: self.path(path))[.modificationDate] as? Date
   }
 
   func setTime(of path: String, to date: Date) throws {
-    try FileManager.default.setAttributes([.modificationDate: date], ofItemAtPath: self.url(path).path())
+    try FileManager.default.setAttributes([.modificationDate: date], ofItemAtPath: self.path(path))
   }
 }

@@ -10,7 +10,7 @@ enum PackageFolder {
 
   /// Relative paths of all schema files, sorted.
   static func schemaPaths() throws -> [String] {
-    try FileManager.default.subpathsOfDirectory(atPath: Self.schema.path())
+    try FileManager.default.subpathsOfDirectory(atPath: Self.schema.path(percentEncoded: false))
       .filter { $0.hasSuffix(".proto") }
       .sorted()
   }

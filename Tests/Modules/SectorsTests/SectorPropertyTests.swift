@@ -48,7 +48,8 @@ struct SectorPropertyTests {
     var inodes: [TestInode] = []
     for _ in 0..<6 { inodes.append(try await test.makeFile(mode: 0o666)) }
     let history = History()
-    let crashAt = Int.random(in: 150...300)
+    var random = SeededRandom(seed: seed)
+    let crashAt = random.number(150...300)
     let group = try test.group
     await withTaskGroup(of: Void.self) { tasks in
       for committer in 0..<8 {

@@ -35,7 +35,7 @@ struct ShellScriptTests {
 
   @Test("The project's shell scripts ignore no failure")
   func projectScripts() async throws {
-    let folders = [".ci", "scripts", "Tests"].map { Installed.page($0).path() }
+    let folders = [".ci", "scripts", "Tests"].map { Installed.path($0) }
     for path in try await Program.succeed("grep", ["-rl", "^set -e"] + folders).lines {
       #expect(ShellScript.uncheckedLines(in: try String(contentsOfFile: path, encoding: .utf8)) == [], "\(path)")
     }

@@ -208,7 +208,7 @@ struct PoolTests {
   private func attempt(_ machine: inout PoolStateMachine, at now: ContinuousClock.Instant) async throws -> Duration? {
     let address = try NetworkAddress(host: "127.0.0.1", port: 1)
     let peer = ConnectionPool.Peer(address)
-    var random = SystemRandomNumberGenerator()
+    var random = SeededRandom()
     do {
       _ = try await withCheckedThrowingContinuation { continuation in
         switch machine.requestConnection(peer, machine.nextWaiterID(), continuation, now: now) {

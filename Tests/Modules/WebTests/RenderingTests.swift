@@ -199,6 +199,6 @@ struct RenderingTests {
       #expect(TextPreview.text(bytes, isWhole: false) == "\(character)\(character)")
     }
     #expect(TextPreview.text([0x7F, 0x45, 0x4C, 0x46, 0, 1], isWhole: true) == nil)
-    #expect(TextPreview.text((0..<99).map { _ in UInt8.random(in: 0x80...0xFF) }, isWhole: true) == nil)
+    #expect(TextPreview.text(Array(0x80...0xFF), isWhole: true) == nil)
   }
 }

@@ -13,6 +13,13 @@ package enum Built {
   package static let selectedPrograms: String? = ProcessInfo.processInfo.environment["BLOCKTREE_PROGRAMS"]
     .flatMap { $0.isEmpty ? nil : $0 }
 
+  /// The folder with the `btnode` and `btrpc` that tests start.
+  package static var programs: String {
+    get throws {
+      try URL(filePath: Program.path(of: "btnode")).deletingLastPathComponent().path(percentEncoded: false)
+    }
+  }
+
   /// The folders to search for programs of this package. The build puts them next to the executable with the tests.
   static var folders: [URL] {
     get throws {

@@ -66,7 +66,7 @@ package struct MountJobs: Sendable {
   /// For folders with the users of the machine.
   package static let localUsers = MountJobs("local-users")
 
-  private init(_ name: String) { self.script = Built.package.appending(path: "Tests/System/MountJobs/\(name)").path() }
+  private init(_ name: String) { self.script = Installed.path("Tests/System/MountJobs/\(name)") }
 
   /// The jobs that the environment selects by `MOUNT_JOBS`; none if the script fails.
   package var names: [String] {

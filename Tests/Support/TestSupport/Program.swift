@@ -247,7 +247,7 @@ package final class Program: Sendable {
     if let folder = Built.selectedPrograms, ["btnode", "btrpc"].contains(name) { return "\(folder)/\(name)" }
     // Programs that manage the network are in no ordinary user's PATH.
     let folders = try Built.folders + ["/usr/sbin", "/sbin", "/usr/bin", "/bin"].map { URL(filePath: $0) }
-    let places = folders.map { $0.appending(path: name).path() }
+    let places = folders.map { $0.appending(path: name).path(percentEncoded: false) }
     guard let found = places.first(where: { FileManager.default.isExecutableFile(atPath: $0) }) else {
       throw TestError("\(name) is neither built nor installed: name it in the test's `.needs`")
     }

@@ -32,7 +32,7 @@ package struct Requirements: SuiteTrait, TestTrait {
 
   private static func probe(_ name: String) async throws -> String? {
     let end: Program.End = try await Program.run(
-      Installed.page("scripts/has").path(), [name],
+      Installed.path("scripts/has"), [name],
       environment: ["BLOCKTREE_PYTHON": Installed.python, "BLOCKTREE_PROGRAMS": Built.selectedPrograms ?? ""])
     if end.status == 0 { return nil }
     guard end.status == 1, let reason = end.lines.first else { throw TestError("scripts/has \(name): \(end)") }

@@ -11,11 +11,8 @@ package struct SeededRandom: RandomNumberGenerator, Sendable {
     self.state = seed
   }
 
-  /// For a test without a seed argument: uses the seed of the environment, see ``Seeds``, or a new one, and prints it.
-  package init(for test: String = #function) {
-    self.init(seed: Seeds.wanted ?? .random(in: .min ... .max))
-    print("\(Seeds.variable)=\(self.seed): \(test)")
-  }
+  /// For a test without a seed argument: uses the seed of the run. Two such generators give the same numbers.
+  package init() { self.init(seed: Seeds.wanted ?? Seeds.run) }
 
   package mutating func next() -> UInt64 {
     self.state &+= 0x9e37_79b9_7f4a_7c15

@@ -3,17 +3,20 @@
 import Foundation
 package import Testing
 
-/// The seeds of random tests.
+/// The seeds of random tests. They all follow from the seed of the run, which `scripts/test` prints with each failure.
 ///
-/// `BLOCKTREE_SEED` in the environment makes all tests use this seed alone, to repeat a run that failed.
+/// `BLOCKTREE_SEED` in the environment makes all tests use this seed alone, to repeat one case of a test.
 /// `BLOCKTREE_SOAK=n` runs n times as many seeds as usual. Tests without a seed argument still run once.
-/// A slow test also names a `quick` number of seeds, which `make test` selects with `BLOCKTREE_QUICK=1`.
+/// A slow test also names a `quick` number of seeds, which applies unless `BLOCKTREE_QUICK=0`.
 package enum Seeds {
-  static let variable = "BLOCKTREE_SEED"
+  private static let variable = "BLOCKTREE_SEED"
+  private static let environment = ProcessInfo.processInfo.environment
 
-  static let wanted = ProcessInfo.processInfo.environment[Self.variable].flatMap { UInt64($0) }
+  static let wanted = Self.environment[Self.variable].flatMap { UInt64($0) }
+  /// The seed of this run. `scripts/test` draws a new one unless the run is quick.
+  static let run: UInt64 = Self.environment["BLOCKTREE_RUN_SEED"].flatMap { UInt64($0) } ?? 1
   private static let factor = Soak.factor ?? 1
-  private static let isQuick = !Soak.isOn && ProcessInfo.processInfo.environment["BLOCKTREE_QUICK"] == "1"
+  private static let isQuick = !Soak.isOn && Self.environment["BLOCKTREE_QUICK"] != "0"
 
   private static func count(_ usual: Int, quick: Int?) -> UInt64 {
     UInt64(self.isQuick ? quick ?? usual : usual * max(1, self.factor))
@@ -24,12 +27,11 @@ package enum Seeds {
     self.wanted.map { [$0] } ?? (1...self.count(count, quick: quick)).map { $0 }
   }
 
-  /// Seeds that differ in each run.
+  /// The numbers from the seed of the run.
   package static func random(_ count: Int, quick: Int? = nil) -> [UInt64] {
-    let start = UInt64.random(in: 0..<1 << 32)
-    return self.wanted.map { [$0] } ?? (0..<self.count(count, quick: quick)).map { start + $0 }
+    self.wanted.map { [$0] } ?? (0..<self.count(count, quick: quick)).map { self.run &+ $0 }
   }
 
-  /// A comment for a failure: how to repeat the test.
+  /// A comment for a failure: how to repeat only the case that failed.
   package static func again(_ seed: UInt64) -> Comment { "Again: this test with \(self.variable)=\(seed)" }
 }

@@ -33,7 +33,7 @@ package struct Shell {
   package func run(
     _ lines: String, trace: Bool = false, environment: [String: String] = [:]
   ) async throws -> Program.End {
-    let programs = try URL(filePath: Program.path(of: "btrpc")).deletingLastPathComponent().path()
+    let programs = try Built.programs
     let own = [
       "PATH": "\(programs):/usr/bin:/bin", "BLOCKTREE_PROFILE": self.profile, "LC_ALL": "C.UTF-8", "TZ": "UTC",
     ]

@@ -9,20 +9,21 @@ import Testing
 struct ClientScenarioTests {
   @Test("the clients for Swift, Python and Go, and the local endpoint, pass all scenarios")
   func table() async throws {
-    func path(_ name: String) -> String { Built.package.appending(path: name).path() }
     let python = Installed.python
-    let go = path(".build/go/go-driver")
-    try await Program.succeed(path("scripts/go"), ["build", "-o", go, path("Tests/System/Clients/drivers/go/main.go")])
+    let go = Installed.path(".build/go/go-driver")
+    try await Program.succeed(
+      Installed.path("scripts/go"), ["build", "-o", go, Installed.path("Tests/System/Clients/drivers/go/main.go")])
     let drivers = [
-      [try Program.path(of: "ClientDriver")], [python, path("Tests/System/Clients/drivers/python.py")], [go],
+      [try Program.path(of: "ClientDriver")], [python, Installed.path("Tests/System/Clients/drivers/python.py")], [go],
     ]
-    let programs = try URL(filePath: Program.path(of: "btnode")).deletingLastPathComponent().path()
+    let programs = try Built.programs
     let commands = drivers.map { words in words.map { "\"\($0)\"" }.joined(separator: " ") }
-    let endpoint = ["--endpoint", "\"\(python)\" \"\(path("Tests/System/Clients/drivers/endpoint.py"))\""]
+    let endpoint = ["--endpoint", "\"\(python)\" \"\(Installed.path("Tests/System/Clients/drivers/endpoint.py"))\""]
     let asMember = usually("refusals|names_once|all_sizes|kept|permanent|unchanged|locks|outage|offline", soak: ".")
     let end = try await Program(
       python,
-      [path("Tests/System/Clients/run.py"), "--programs", programs, "--member", asMember] + endpoint + commands,
+      [Installed.path("Tests/System/Clients/run.py"), "--programs", programs, "--member", asMember] + endpoint
+        + commands,
       environment: ["PYTHONDONTWRITEBYTECODE": "1", "GRPC_VERBOSITY": "NONE"]
     ).end(within: .seconds(18 * 60))
     let report = end.lines.filter { !$0.hasPrefix("ok ") }.joined(separator: "\n")
@@ -34,8 +35,8 @@ struct ClientScenarioTests {
     "the examples work at a site behind NAT, and a Ruby client's changes happen once through three killed leaders",
     .needs("grpc-ruby", "jq"))
   func examples() async throws {
-    let programs = try URL(filePath: Program.path(of: "btnode")).deletingLastPathComponent().path()
-    let script = Built.package.appending(path: "Tests/System/Clients/examples.py").path()
+    let programs = try Built.programs
+    let script = Installed.path("Tests/System/Clients/examples.py")
     let end = try await Program(
       Installed.python, [script, programs, usually("400", soak: "1000"), Program.path(of: "hello")],
       environment: ["PYTHONDONTWRITEBYTECODE": "1"], isStoppable: true
@@ -45,8 +46,8 @@ struct ClientScenarioTests {
 
   @Test("the local endpoint copes with a silent node and with waiting calls, and its locks exclude through failures")
   func stress() async throws {
-    let programs = try URL(filePath: Program.path(of: "btnode")).deletingLastPathComponent().path()
-    let script = Built.package.appending(path: "Tests/System/Clients/stress.py").path()
+    let programs = try Built.programs
+    let script = Installed.path("Tests/System/Clients/stress.py")
     let end = try await Program(
       Installed.python, [script, programs, usually("short", soak: "long")],
       environment: ["PYTHONDONTWRITEBYTECODE": "1", "GRPC_VERBOSITY": "NONE"], isStoppable: true

@@ -23,7 +23,7 @@ struct ClusterDiskTests {
     "a cluster goes on while one member's disk is full, and that member recovers when space is free again",
     arguments: usually([.leads], soak: Part.allCases))
   func fullDisk(_ part: Part) async throws {
-    let random = SeededRandom(for: "full disk, \(part)")
+    let random = SeededRandom()
     try await Self.underLoad(part, seed: random.seed) { cluster, load in
       let disk = try cluster.disk(of: Self.member)
       let files = LargeFiles(cluster)
@@ -64,7 +64,7 @@ struct ClusterDiskTests {
     "a cluster replaces a leader whose disk hangs, goes on without such a follower, and takes both back",
     arguments: usually([.leads], soak: Part.allCases))
   func hungDisk(_ part: Part) async throws {
-    var random = SeededRandom(for: "hung disk, \(part)")
+    var random = SeededRandom()
     try await Self.underLoad(part, seed: random.seed) { cluster, load in
       let disk = try cluster.disk(of: Self.member)
       for _ in 0..<usually(1, soak: 2) {

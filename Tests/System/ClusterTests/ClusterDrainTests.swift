@@ -45,7 +45,7 @@ struct ClusterDrainTests {
 
   @Test("clients read and write while a directory is taken back, and no file is lost with its former processes")
   func underLoad() async throws {
-    var random = SeededRandom(for: "drain")
+    var random = SeededRandom()
     try await DaemonCluster.with(3) { cluster in
       try await cluster.withClient { _ = try await $0.makeDirectory("/site") }
       let site = try await cluster.add(3, to: "/site")

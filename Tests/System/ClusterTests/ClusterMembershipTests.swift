@@ -23,7 +23,7 @@ struct ClusterMembershipTests {
 
   @Test("a cluster grows from one member to five under load, shrinks to one again, and loses nothing")
   func growAndShrink() async throws {
-    var random = SeededRandom(for: "grow and shrink")
+    var random = SeededRandom()
     try await EmbeddedCluster.with(1) { cluster in
       let workload = Workload(cluster, seed: random.seed)
       try await workload.prepare()
@@ -52,7 +52,7 @@ struct ClusterMembershipTests {
 
   @Test("no operation fails while a member is added and the leader is removed")
   func noFailures() async throws {
-    let random = SeededRandom(for: "no failures")
+    let random = SeededRandom()
     // The clients know both first members, and one of these stays.
     try await EmbeddedCluster.with(2) { cluster in
       let workload = Workload(cluster, seed: random.seed, failsNever: true)
@@ -71,7 +71,7 @@ struct ClusterMembershipTests {
 
   @Test("a cluster keeps a member that it needs for a majority, and lets it go when it is not needed any more")
   func neededMember() async throws {
-    let random = SeededRandom(for: "needed member")
+    let random = SeededRandom()
     try await DaemonCluster.with(3) { cluster in
       let workload = Workload(cluster, seed: random.seed)
       try await workload.prepare()
@@ -135,7 +135,7 @@ struct ClusterMembershipTests {
 
   @Test("a cluster is restored from a backup on a new machine, grows again, and goes on without that machine")
   func restore() async throws {
-    let random = SeededRandom(for: "restore")
+    let random = SeededRandom()
     try await DaemonCluster.with(3) { cluster in
       let workload = Workload(cluster, seed: random.seed)
       try await workload.prepare()

@@ -11,7 +11,7 @@ import Testing
 struct ClusterRecoveryTests {
   @Test("the third member goes on under load, loses nothing, and takes the lost members back as new ones")
   func recovered() async throws {
-    var random = SeededRandom(for: "recover")
+    var random = SeededRandom()
     try await DaemonCluster.with(3) { cluster in
       let workload = Workload(cluster, seed: random.seed)
       try await workload.prepare()

@@ -17,7 +17,7 @@ struct ClusterScrubTests {
 
   @Test("a scrub repairs sectors and tree nodes from the other members, and counts them")
   func healBlocks() async throws {
-    var random = SeededRandom(for: "heal blocks")
+    var random = SeededRandom()
     try await DaemonCluster.with(3) { cluster in
       let files = try await cluster.writeFiles(&random)
       let member = Int.random(in: 0..<3, using: &random)
@@ -40,7 +40,7 @@ struct ClusterScrubTests {
 
   @Test("a read that meets damage returns the data of another member, and repairs its own")
   func healReads() async throws {
-    var random = SeededRandom(for: "heal reads")
+    var random = SeededRandom()
     try await DaemonCluster.with(3) { cluster in
       let files = try await cluster.writeFiles(&random)
       let member = Int.random(in: 0..<3, using: &random)
@@ -53,7 +53,7 @@ struct ClusterScrubTests {
 
   @Test("a member with damaged sectors still gives complete backups and snapshots")
   func damagedDonor() async throws {
-    var random = SeededRandom(for: "damaged donor")
+    var random = SeededRandom()
     try await DaemonCluster.with(3) { cluster in
       let files = try await cluster.writeFiles(&random)
       let leader = try await cluster.leader()
@@ -74,7 +74,7 @@ struct ClusterScrubTests {
 
   @Test("'cluster scrub --wait' verifies all members under load, and repairs new damage")
   func command() async throws {
-    var random = SeededRandom(for: "cluster scrub")
+    var random = SeededRandom()
     try await ThreeMemberTests.underLoad(seed: random.seed) { cluster, load in
       try await load.progress(by: 40)
       let member = Int.random(in: 0..<3, using: &random)
@@ -90,7 +90,7 @@ struct ClusterScrubTests {
 
   @Test("a member repairs a damaged segment of its log, and can open its store again")
   func damagedLog() async throws {
-    var random = SeededRandom(for: "damaged log")
+    var random = SeededRandom()
     try await DaemonCluster.with(3) { cluster in
       let files = try await cluster.writeFiles(&random)
       let member = Int.random(in: 0..<3, using: &random)
@@ -113,7 +113,7 @@ struct ClusterScrubTests {
 
   @Test("a member whose store cannot be opened comes back as a new member, under load", arguments: Part.allCases)
   func damagedAtRest(_ part: Part) async throws {
-    var random = SeededRandom(for: "damaged at rest: \(part)")
+    var random = SeededRandom()
     try await ThreeMemberTests.underLoad(seed: random.seed) { cluster, load in
       try await load.progress(by: Int.random(in: 20...60, using: &random))
       let member = Int.random(in: 0..<3, using: &random)
@@ -158,7 +158,7 @@ struct ClusterScrubTests {
 
   @Test("a running member with a damaged index replaces its store, under load")
   func damagedIndex() async throws {
-    var random = SeededRandom(for: "damaged index")
+    var random = SeededRandom()
     try await ThreeMemberTests.underLoad(seed: random.seed) { cluster, load in
       try await load.progress(by: Int.random(in: 40...80, using: &random))
       // After a restart, no part of the index is in SQLite's write-ahead log.
@@ -229,7 +229,7 @@ struct ClusterScrubTests {
 
   @Test("a scrub names exactly the data that no member has any more, and all other data can be read")
   func lost() async throws {
-    var random = SeededRandom(for: "lost")
+    var random = SeededRandom()
     try await DaemonCluster.with(3) { cluster in
       let files = try await cluster.writeFiles(&random)
       let file = try #require(files.first { $0.bytes.count > 100_000 })
@@ -289,7 +289,7 @@ struct ClusterScrubTests {
 
   @Test("a backup and a new member lack only the data that no member has any more")
   func lostInCopies() async throws {
-    var random = SeededRandom(for: "lost in copies")
+    var random = SeededRandom()
     try await DaemonCluster.with(3) { cluster in
       let files = try await cluster.writeFiles(&random)
       let file = try #require(files.first { $0.bytes.count > 100_000 })

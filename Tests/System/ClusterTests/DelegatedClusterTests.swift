@@ -64,7 +64,7 @@ struct DelegatedClusterTests {
 
   @Test("no acknowledged file is lost, and each name leads to a file, when processes of both clusters are killed")
   func killed() async throws {
-    var random = SeededRandom(for: "killed in steps over two clusters")
+    var random = SeededRandom()
     try await DaemonCluster.with(3) { cluster in
       try await cluster.withClient { _ = try await $0.makeDirectory("/site") }
       try await cluster.add(3, to: "/site")

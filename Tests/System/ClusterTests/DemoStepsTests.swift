@@ -22,7 +22,7 @@ struct DemoStepsTests {
 
   @Test("four clusters serve one tree, which survives the loss of one process in each, and of one whole cluster")
   func tour() async throws {
-    var random = SeededRandom(for: "tour of four clusters")
+    var random = SeededRandom()
     try await DaemonCluster.with(3) { cluster in
       for site in Self.places.dropFirst() {
         try await cluster.withClient { _ = try await $0.makeDirectory(site) }

@@ -31,10 +31,10 @@ struct GoPackageTests {
   }
 
   private static func go(_ arguments: String...) async throws -> Program.End {
-    let programs = try URL(filePath: Program.path(of: "btnode")).deletingLastPathComponent().path()
+    let programs = try Built.programs
     let path = "\(programs):/usr/local/bin:/usr/bin:/bin"
     return try await Program(
-      Built.package.appending(path: "scripts/go").path(), arguments, environment: ["PATH": path]
+      Installed.path("scripts/go"), arguments, environment: ["PATH": path]
     ).end(within: .seconds(14 * 60))
   }
 }

@@ -11,7 +11,7 @@ import Testing
 struct HarnessTests {
   @Test("the checker finds that acknowledged writes are gone when a member comes back with an old disk")
   func oldDisk() async throws {
-    let random = SeededRandom(for: "old disk")
+    let random = SeededRandom()
     try await DaemonCluster.with { cluster in
       let workload = Workload(cluster, seed: random.seed)
       try await workload.prepare()

@@ -9,7 +9,7 @@ import Testing
 struct OneProcessTests {
   @Test("a single process loses no acknowledged change when it is killed under load")
   func killUnderLoad() async throws {
-    var random = SeededRandom(for: "kill")
+    var random = SeededRandom()
     try await DaemonCluster.with { cluster in
       let workload = Workload(cluster, seed: random.seed)
       try await workload.prepare()
@@ -27,7 +27,7 @@ struct OneProcessTests {
 
   @Test("a single process goes on where it was when it is paused and resumed under load", .soak)
   func pauseUnderLoad() async throws {
-    var random = SeededRandom(for: "pause")
+    var random = SeededRandom()
     try await DaemonCluster.with { cluster in
       let workload = Workload(cluster, seed: random.seed)
       try await workload.prepare()
@@ -47,7 +47,7 @@ struct OneProcessTests {
 
   @Test("clients notice only a delay when a single process is stopped and started under load")
   func restartUnderLoad() async throws {
-    var random = SeededRandom(for: "restart")
+    var random = SeededRandom()
     try await DaemonCluster.with { cluster in
       let workload = Workload(cluster, seed: random.seed, failsNever: true)
       try await workload.prepare()
@@ -68,7 +68,7 @@ struct OneProcessTests {
     "a single process loses nothing when its network to the clients is cut under load", .soak,
     .needs("network-namespaces"))
   func cutUnderLoad() async throws {
-    var random = SeededRandom(for: "cut")
+    var random = SeededRandom()
     try await DaemonCluster.with(on: .namespaces) { cluster in
       let workload = Workload(cluster, seed: random.seed)
       try await workload.prepare()

@@ -7,8 +7,8 @@ import Testing
 @Suite("Keys after restores", .needsMake, .needs("python"), .timeLimit(.minutes(20)), .timed)
 struct RestoredKeyTests {
   private func run(_ name: String, _ arguments: String...) async throws {
-    let programs = try URL(filePath: Program.path(of: "btnode")).deletingLastPathComponent().path()
-    let script = Built.package.appending(path: "Tests/System/Clients/\(name)").path()
+    let programs = try Built.programs
+    let script = Installed.path("Tests/System/Clients/\(name)")
     let end = try await Program(
       Installed.python, [script, programs] + arguments, environment: ["PYTHONDONTWRITEBYTECODE": "1"]
     ).end(within: .seconds(8 * 60))

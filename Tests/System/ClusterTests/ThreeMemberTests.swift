@@ -9,7 +9,7 @@ import Testing
 struct ThreeMemberTests {
   @Test("a cluster loses nothing when its leader is killed under load")
   func killLeader() async throws {
-    var random = SeededRandom(for: "kill the leader")
+    var random = SeededRandom()
     try await Self.underLoad(seed: random.seed) { cluster, load in
       for _ in 0..<usually(1, soak: 2) {
         try await load.progress(by: Int.random(in: 1...60, using: &random))
@@ -26,7 +26,7 @@ struct ThreeMemberTests {
 
   @Test("a cluster loses nothing when a follower is killed under load", .soak)
   func killFollower() async throws {
-    var random = SeededRandom(for: "kill a follower")
+    var random = SeededRandom()
     try await Self.underLoad(seed: random.seed) { cluster, load in
       for _ in 0..<usually(1, soak: 2) {
         try await load.progress(by: Int.random(in: 1...40, using: &random))
@@ -42,7 +42,7 @@ struct ThreeMemberTests {
 
   @Test("a cluster loses nothing when all members are killed at once under load")
   func killAll() async throws {
-    var random = SeededRandom(for: "kill all")
+    var random = SeededRandom()
     try await Self.underLoad(seed: random.seed) { cluster, load in
       for _ in 0..<usually(1, soak: 2) {
         try await load.progress(by: Int.random(in: 1...60, using: &random))
@@ -113,7 +113,7 @@ struct ThreeMemberTests {
 
   @Test("a cluster replaces a leader that hangs, and the former leader steps down when it runs again")
   func pauseLeader() async throws {
-    var random = SeededRandom(for: "pause the leader")
+    var random = SeededRandom()
     try await Self.underLoad(seed: random.seed) { cluster, load in
       for _ in 0..<usually(1, soak: 2) {
         try await load.progress(by: Int.random(in: 1...40, using: &random))
@@ -129,7 +129,7 @@ struct ThreeMemberTests {
 
   @Test("a cluster goes on while its processes are restarted one after the other under load")
   func rollingRestart() async throws {
-    var random = SeededRandom(for: "rolling restart")
+    var random = SeededRandom()
     try await Self.underLoad(seed: random.seed) { cluster, load in
       for member in cluster.members {
         try await load.progress(by: Int.random(in: 1...40, using: &random))
@@ -144,7 +144,7 @@ struct ThreeMemberTests {
 
   @Test("a cluster takes a process back whose disk was lost, under load")
   func lostDisk() async throws {
-    var random = SeededRandom(for: "lost disk")
+    var random = SeededRandom()
     try await Self.underLoad(seed: random.seed) { cluster, load in
       try await load.progress(by: Int.random(in: 1...40, using: &random))
       let member = Int.random(in: 0..<cluster.count, using: &random)
@@ -195,7 +195,7 @@ struct PartitionTests {
     "a cluster loses nothing when its leader is cut off under load, and recovers",
     arguments: usually([.fromMembers, .partial, .deaf], soak: Partition.allCases))
   func partition(_ partition: Partition) async throws {
-    var random = SeededRandom(for: "\(partition)")
+    var random = SeededRandom()
     try await ThreeMemberTests.underLoad(seed: random.seed, on: .namespaces) { cluster, load in
       try await load.progress(by: Int.random(in: 1...40, using: &random))
       let leader = try await cluster.leader()

@@ -37,7 +37,7 @@ struct UpgradeTests {
   @Test("a cluster loses nothing while its processes are upgraded, downgraded and upgraded again under load")
   func rollingUpgrade() async throws {
     let former = try #require(ReleasePrograms.former)
-    var random = SeededRandom(for: "upgrade")
+    var random = SeededRandom()
     try await DaemonCluster.with(3, release: former) { cluster in
       let load = Workload(cluster, seed: random.seed, failsNever: true, doesMore: true)
       try await load.prepare()

@@ -117,7 +117,7 @@ struct CTests {
     try await Program.succeed(
       "gcc",
       ["-std=c11", "-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror", "-I\(directory)", "-o", client]
-        + [Installed.page("Tests/System/EndToEndTests/c/client.c").path()] + sources
+        + [Installed.path("Tests/System/EndToEndTests/c/client.c")] + sources
         + flags.split(whereSeparator: \.isWhitespace).map(String.init)
     )
     return client

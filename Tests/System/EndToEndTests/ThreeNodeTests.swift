@@ -10,9 +10,9 @@ struct ThreeNodeTests {
   @Test("the demo gets a response from each of the four services, survives a killed leader, and leaves nothing behind")
   func demo() async throws {
     let scratch = try Scratch()
-    let programs = try URL(filePath: Program.path(of: "btnode")).deletingLastPathComponent().path()
+    let programs = try Built.programs
     let end = try await Program.succeed(
-      Installed.page("scripts/demo").path(), [programs], environment: ["TMPDIR": scratch.path, "HOME": scratch.path])
+      Installed.path("scripts/demo"), [programs], environment: ["TMPDIR": scratch.path, "HOME": scratch.path])
     let size = try Data(contentsOf: Installed.page("docs/design.md")).count
     let steps = end.output.components(separatedBy: "\n$ ").map { $0.split(separator: "\n", maxSplits: 1) }
     for (command, response) in [

@@ -131,9 +131,9 @@ struct JoinDomainCommandTests {
     try #require(commands.count == 3, "\(joined)")
     #expect(try await machine.end().status == 0)
     let script = commands.map { String($0.1) }.joined(separator: "\n").replacing("/disk", with: "/disk2")
-    let folder = try URL(filePath: Program.path(of: "btrpc")).deletingLastPathComponent().path()
+    let folder = try Built.programs
     let end = try await Program.run(
-      "/bin/sh", ["-ec", "cd \(self.scratch.path)\nPATH=\(folder):$PATH\n\(script)"], environment: self.home("owner"))
+      "/bin/sh", ["-ec", "cd \(self.scratch.path)\nPATH='\(folder)':$PATH\n\(script)"], environment: self.home("owner"))
     #expect(end.status == 0 && end.output == "joined as /disk2\n", "\(script)\n\(end)")
     try await process.stop()
   }

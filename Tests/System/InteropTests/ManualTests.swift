@@ -10,7 +10,7 @@ struct ManualTests {
   /// The README, and the pages in `docs` that have commands. A page does not run by itself if another page starts from
   /// all of its commands.
   static let pages: [String] = {
-    let names = (try? FileManager.default.contentsOfDirectory(atPath: Installed.page("docs").path())) ?? []
+    let names = (try? FileManager.default.contentsOfDirectory(atPath: Installed.path("docs"))) ?? []
     let paths: [String] = names.filter { $0.hasSuffix(".md") }.sorted().map { "docs/\($0)" }
     let all: [[ManualStep]] = paths.map { (try? ManualStep.all(of: Installed.page($0))) ?? [] }
     let needed = zip(paths, all).filter { _, steps in
@@ -45,8 +45,8 @@ struct ManualTests {
 
   @Test("the reference of commands has the present help")
   func commandReference() async throws {
-    let programs = try URL(filePath: Program.path(of: "btrpc")).deletingLastPathComponent().path()
-    let end = try await Program(Installed.page("scripts/generate-commands").path(), [programs]).end()
+    let programs = try Built.programs
+    let end = try await Program(Installed.path("scripts/generate-commands"), [programs]).end()
     let isCurrent = try end.output == String(contentsOf: Installed.page("docs/commands.md"), encoding: .utf8)
     #expect(isCurrent, "run `make command-reference`. \(end.errors)")
   }
@@ -54,7 +54,7 @@ struct ManualTests {
   @Test("the index names every page")
   func index() throws {
     let index = try String(contentsOf: Installed.page("docs/README.md"), encoding: .utf8)
-    let names = try FileManager.default.contentsOfDirectory(atPath: Installed.page("docs").path())
+    let names = try FileManager.default.contentsOfDirectory(atPath: Installed.path("docs"))
     #expect(names.filter { $0.hasSuffix(".md") && !index.contains("](\($0))") } == ["README.md"])
   }
 

@@ -19,11 +19,11 @@ struct PackageTests {
         cp "$(command -v $name)" built
         # Shipped programs have their symbols beside them.
         [ ! -e "$(command -v $name).debug" ] || cp "$(command -v $name).debug" built
-        for _ in 1 2; do '\(Installed.page("scripts/split-symbols").path())' built/$name; done
+        for _ in 1 2; do '\(Installed.path("scripts/split-symbols"))' built/$name; done
       done
       for place in \(usually("first", soak: "first second")); do
-        '\(Installed.page("scripts/package").path())' --compression none \\
-          built '\(Installed.page(".build/checkouts").path())' $place
+        '\(Installed.path("scripts/package"))' --compression none \\
+          built '\(Installed.path(".build/checkouts"))' $place
       done
       if \(Soak.isOn); then
         cmp first/*.deb second/*.deb
@@ -37,7 +37,7 @@ struct PackageTests {
       (cd package && md5sum --quiet --check DEBIAN/md5sums)
       for script in package/DEBIAN/{postinst,prerm,postrm}; do sh -n $script; done
       for name in btnode btrpc; do
-        commit=$(git -C '\(Installed.page("scripts").path())' rev-parse HEAD)
+        commit=$(git -C '\(Installed.path("scripts"))' rev-parse HEAD)
         [ "$(package/usr/bin/$name --version)" = "$name \(Release.version)+${commit:0:12}" ]
         bash -n package/usr/share/bash-completion/completions/$name
         grep --quiet "#compdef $name" package/usr/share/zsh/vendor-completions/_$name

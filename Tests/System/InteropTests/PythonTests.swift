@@ -87,7 +87,7 @@ extension OtherLanguageTests {
         wheel = importlib.metadata.distribution("blocktree")
         print(wheel.version, blocktree.__version__, wheel.read_text("licenses/LICENSE") == open(sys.argv[1]).read())
         """
-      let licence = Built.package.appending(path: "LICENSE").path()
+      let licence = Installed.path("LICENSE")
       let end = try await Program.succeed(Installed.python, ["-c", question, licence])
       #expect(end.lines == ["\(Release.version) \(Release.version) True"])
     }

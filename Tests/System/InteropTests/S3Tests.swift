@@ -15,7 +15,7 @@ struct S3Tests {
     let path = ProcessInfo.processInfo.environment["PATH"] ?? ""
     try await Shell(directory: scratch.path, profile: "\(Scene.current.directory)/node/profile").succeed(
       #"""
-      rclone=$(PATH='\#(Installed.page(".build/conda/rclone/bin").path()):\#(path)' command -v rclone)
+      rclone=$(PATH='\#(Installed.path(".build/conda/rclone/bin")):\#(path)' command -v rclone)
       export XDG_STATE_HOME=$PWD/state RCLONE_CONFIG=/dev/null
       btrpc mkdir /buckets
       mkdir buckets

@@ -70,8 +70,8 @@ struct BenchCommandTests {
     ])
   func scripts(command: String, row: String) async throws {
     let scratch = try Scratch()
-    let programs = try URL(filePath: Program.path(of: "btnode")).deletingLastPathComponent().path()
-    let python: [String] = ["-C", Installed.page("scripts").path(), Installed.python, "-B", "-m"]
+    let programs = try Built.programs
+    let python: [String] = ["-C", Installed.path("scripts"), Installed.python, "-B", "-m"]
     let options: [String] = ["--rounds", "1", "--programs", programs, "--dir", scratch.path]
     let end = try await Program.succeed("env", python + "benchmarks.\(command)".components(separatedBy: " ") + options)
     #expect(end.output.contains(row), "\(end)")

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import BlocktreeClient
+import TestSupport
 import Testing
 import Transport
 import Trust
@@ -305,7 +306,7 @@ struct ElectionRetryTests {
     _ schedule: inout RetrySchedule, _ pause: LeaderSearch.Pause, after error: BlocktreeError? = nil,
     wasSent: Bool = true, isRepeatable: Bool = false, at time: Duration = .zero
   ) -> Duration? {
-    var random = SystemRandomNumberGenerator()
+    var random = SeededRandom()
     return schedule.delay(
       after: error ?? self.declined, wasSent: wasSent, isRepeatable: isRepeatable, pause: pause, now: self.now + time,
       using: &random)

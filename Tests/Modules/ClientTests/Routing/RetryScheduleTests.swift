@@ -49,7 +49,7 @@ struct RetryScheduleTests {
 
   @Test("A call is not retried if it might be applied twice")
   func unsafe() {
-    var random = SystemRandomNumberGenerator()
+    var random = SeededRandom()
     var schedule = RetrySchedule(timeout: nil, patience: .seconds(1), now: self.now)
     #expect(
       schedule.delay(after: self.broken, wasSent: true, isRepeatable: false, now: self.now, using: &random) == nil)
@@ -62,7 +62,7 @@ struct RetryScheduleTests {
 
   @Test("A call is not retried if that cannot help")
   func final() {
-    var random = SystemRandomNumberGenerator()
+    var random = SeededRandom()
     var schedule = RetrySchedule(timeout: .seconds(60), patience: .seconds(60), now: self.now)
     for error in [
       BlocktreeError(code: .notFound, reason: .notFound, message: ""),
@@ -75,7 +75,7 @@ struct RetryScheduleTests {
 
   @Test("A retry waits as long as the process asks")
   func asked() {
-    var random = SystemRandomNumberGenerator()
+    var random = SeededRandom()
     var schedule = RetrySchedule(timeout: .seconds(60), patience: .zero, now: self.now)
     #expect(
       schedule.delay(after: self.busy, wasSent: true, isRepeatable: true, now: self.now, using: &random)
@@ -84,7 +84,7 @@ struct RetryScheduleTests {
 
   @Test("A process that has answered before gets more time than one that never did")
   func patience() {
-    var random = SystemRandomNumberGenerator()
+    var random = SeededRandom()
     var schedule = RetrySchedule(timeout: .seconds(60), patience: .zero, now: self.now)
     #expect(
       schedule.delay(after: self.broken, wasSent: false, isRepeatable: true, now: self.now, using: &random) == nil)
@@ -95,7 +95,7 @@ struct RetryScheduleTests {
 
   @Test("A transfer waits for the network for any number of rounds, but not after a round of refusals")
   func outage() {
-    var random = SystemRandomNumberGenerator()
+    var random = SeededRandom()
     var schedule = RetrySchedule(timeout: nil, patience: .zero, now: self.now)
     func retries(at second: Int, isSilent: Bool) -> Bool {
       if isSilent { schedule.waitForNetwork(until: self.now + .seconds(120)) }
@@ -109,7 +109,7 @@ struct RetryScheduleTests {
 
   @Test("Without a deadline the number of attempts is limited")
   func bounded() {
-    var random = SystemRandomNumberGenerator()
+    var random = SeededRandom()
     var schedule = RetrySchedule(timeout: nil, patience: .zero, now: self.now)
     var count = 1
     while schedule.delay(after: self.broken, wasSent: true, isRepeatable: true, now: self.now, using: &random) != nil {

@@ -53,8 +53,8 @@ struct Shop {
   /// A user who may not call.
   static let bob: String = "/salesman"
   static let service: [String] = ["--scope", "/site", "--service", "stock"]
-  static let client: String = Self.path(".build/go/shop-client")
-  private static let orderServer: String = Self.path(".build/go/shop-orders")
+  static let client: String = Installed.path(".build/go/shop-client")
+  private static let orderServer: String = Installed.path(".build/go/shop-orders")
   /// A place in the network for callers.
   static let callerPlace: Int = 5
   private static let serverPlace: Int = 4
@@ -64,13 +64,11 @@ struct Shop {
 
   var members: [Int] { self.cluster.site("/site") }
 
-  private static func path(_ name: String) -> String { Built.package.appending(path: name).path() }
-
   static func with(_ body: (Shop) async throws -> Void) async throws {
-    try await Program.succeed(self.path("Tests/System/Shop/generate"), [])
+    try await Program.succeed(Installed.path("Tests/System/Shop/generate"), [])
     for (program, source) in [(self.client, "client.go"), (self.orderServer, "orders/main.go")] {
       try await Program.succeed(
-        self.path("scripts/go"), ["build", "-o", program, self.path("Tests/System/Shop/\(source)")])
+        Installed.path("scripts/go"), ["build", "-o", program, Installed.path("Tests/System/Shop/\(source)")])
     }
     let placements: [Int: Namespaces.Placement] = [self.serverPlace: .translated(1)]
     try await DaemonCluster.with(1, on: .namespaces, spare: 5, placements, metrics: true) { cluster in
@@ -95,7 +93,7 @@ struct Shop {
 
   /// Starts a server behind the router.
   func start(_ kind: Server, at address: String) async throws -> Program {
-    let words = kind == .full ? [Installed.python, Self.path("Tests/System/Shop/server.py")] : [Self.orderServer]
+    let words = kind == .full ? [Installed.python, Installed.path("Tests/System/Shop/server.py")] : [Self.orderServer]
     let (program, arguments) = try self.cluster.command(at: Self.serverPlace, words[0], words.dropFirst() + [address])
     let server = try Program(program, arguments)
     try #require(await server.line() == "ready", "\(server.errors)")

@@ -51,9 +51,9 @@ struct ManualShell {
       ".build/release": programs,
     ]
     for (link, place) in links {
-      try files.createSymbolicLink(atPath: "\(folder)/\(link)", withDestinationPath: place.path())
+      try files.createSymbolicLink(atPath: "\(folder)/\(link)", withDestinationPath: place.path(percentEncoded: false))
     }
-    let tools = ["grpcurl", "rclone"].map { Installed.page(".build/conda/\($0)/bin").path() }.joined(separator: ":")
+    let tools = ["grpcurl", "rclone"].map { Installed.path(".build/conda/\($0)/bin") }.joined(separator: ":")
     self.bash = try Program(
       "bash", ["-c", "cd '\(folder)'\n\(Self.loop)"],
       environment: [
