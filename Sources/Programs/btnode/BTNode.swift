@@ -39,6 +39,7 @@ struct BTNode: AsyncParsableCommand {
     // The reader of our output may exit early. That must not end this program by a signal.
     signal(SIGPIPE, SIG_IGN)
     OpenFileLimit.raise()
+    SharedThreads.limit()
     do {
       var command = try Self.parseAsRoot(
         CommandSuggestion.withoutFutileHelp(Array(CommandLine.arguments.dropFirst()), of: Self.self))

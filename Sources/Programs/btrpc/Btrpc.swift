@@ -115,6 +115,7 @@ struct Btrpc: AsyncParsableCommand {
     signal(SIGXFSZ, SIG_IGN)
     // Commands that this program runs get these descriptors, and no others.
     _ = ChildDescriptors.inherited
+    SharedThreads.limit()
     if FstabMount.isInvokedByMount { Glibc.exit(await FstabMount.run(self.arguments)) }
     do {
       var command = try await self.asyncParseAsRoot(
