@@ -5,11 +5,11 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 
 # Debian packages for builds, and further ones for tests and benchmarks.
-BUILD_PACKAGES := libc-ares-dev libnghttp2-dev libsqlite3-dev pkg-config zlib1g-dev
-SHIPPED_PACKAGES := $(BUILD_PACKAGES) binutils git libstdc++-12-dev
+BUILD_PACKAGES := g++ git libc-ares-dev libnghttp2-dev libsqlite3-dev pkg-config zlib1g-dev
+SHIPPED_PACKAGES := $(BUILD_PACKAGES) binutils
 # `make test` needs these for the C client and its summary. Debian 12, Debian 13 and Ubuntu 24.04 must all have them.
 TEST_PACKAGES := gcc libprotobuf-c-dev libssl-dev openssl protobuf-c-compiler python3
-SYSTEM_TEST_PACKAGES := cadaver chromium curl dnsmasq-base dpkg-dev e2fsprogs fio fuse3 g++ git golang-goprotobuf-dev \
+SYSTEM_TEST_PACKAGES := cadaver chromium curl dnsmasq-base dpkg-dev e2fsprogs fio fuse3 golang-goprotobuf-dev \
 	groff-base iproute2 jq libgrpc++-dev libvips-tools litmus mount nftables nghttp2-client protobuf-compiler \
 	protobuf-compiler-grpc python3-venv rclone rsync ruby-grpc sqlite3 zsh
 # For generating and compiling the Go client.
@@ -114,6 +114,11 @@ generate: ## Regenerates the generated code and the API reference from Schema.
 command-reference: ## Regenerates docs/commands.md from the help of the programs of `make build`.
 	scripts/generate-commands .build/release > .build/commands.md
 	mv .build/commands.md docs/commands.md
+
+.PHONY: update-packages
+update-packages: ## Updates the Swift packages to the newest versions that Package.swift allows, and records these.
+	swift package update
+	scripts/pin-packages --record
 
 .PHONY: clean
 clean: ## Removes all that was built.
@@ -257,7 +262,7 @@ bench-upkeep: ## Builds for release, and measures backups beside restic, starts,
 
 .PHONY: bench-scale
 bench-scale: ## Builds for release, and counts the work in a domain with sites, at two sizes.
-	@scripts/install-packages $(SHIPPED_PACKAGES) $(UPKEEP_BENCH_PACKAGES) git
+	@scripts/install-packages $(SHIPPED_PACKAGES) $(UPKEEP_BENCH_PACKAGES)
 	$(build-shipped) btnode btrpc
 	python3 -B -m scripts.benchmarks.scale $(BENCH_OPTIONS)
 
@@ -337,6 +342,8 @@ simulate-defects: build-defective = scripts/swift build --package-path .build/de
 simulate-defects: ## Builds programs with deliberate bugs into .build/defects, and checks that simulated domains detect each.
 	@scripts/can-simulate
 	@scripts/install-packages $(BUILD_PACKAGES)
+	scripts/pin-packages swift package resolve
+	cp Package.resolved .build/defects-source
 	$(build-defective) btnode
 	$(build-defective) btrpc
 	$(build-defective) simulate-domain
