@@ -151,11 +151,24 @@ test-mount: test-tools ## Runs real programs in mounted folders for an hour, to 
 	scripts/build-tests
 	BLOCKTREE_SOAK=1 MOUNT_JOBS=all scripts/test '^(Cluster|Interop)Tests\.Mount'
 
+# The node that `make test-library` calls. Empty for that of `make build`.
+BTNODE ?=
+
 .PHONY: test-library
 test-library: ## Builds another package that depends on our libraries by version, and calls a node with it.
-	@scripts/install-packages $(BUILD_PACKAGES) git
-	scripts/swift build --product btnode
-	scripts/test-library .build/release/btnode
+	@scripts/install-packages $(BUILD_PACKAGES)
+	$(if $(BTNODE),,scripts/swift build --product btnode)
+	scripts/test-library '$(or $(BTNODE),.build/release/btnode)'
+
+.PHONY: test-plain
+test-plain: ## Runs plain `swift build`, `swift run btnode demo` and `swift test` in a new clone of the last commit.
+	@scripts/install-packages $(BUILD_PACKAGES) $(TEST_PACKAGES)
+	scripts/test-plain
+
+.PHONY: test-fresh
+test-fresh: ## Runs `make demo` and `make test` of the last commit on a minimal Debian 13, as a new user. Needs root.
+	@scripts/install-packages debootstrap git
+	scripts/test-fresh
 
 # A folder with btnode and btrpc of an earlier release, such as the .build/release that `make build` creates there.
 FORMER ?=
