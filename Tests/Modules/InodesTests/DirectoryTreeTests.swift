@@ -157,7 +157,9 @@ struct DirectoryTreeTests {
     return try Self.entry("\(number)-" + String(repeating: "x", count: length), number)
   }
 
-  @Test("Random changes leave the expected entries, also during a conversion", arguments: Seeds.random(4, quick: 1))
+  @Test(
+    "Random changes leave the expected entries, also during a conversion",
+    arguments: Seeds.random(usually(2, soak: 4), quick: 1))
   func model(seed: UInt64) throws {
     var random = SeededRandom(seed: seed)
     var directory = StoredDirectory()

@@ -52,7 +52,7 @@ struct LateWritePropertyTests {
 
   @Test(
     "Each content exists if it was acknowledged, or its source is gone", arguments: MountUser.Mode.allCases,
-    Seeds.first(30, quick: 5))
+    Seeds.first(usually(10, soak: 30), quick: 5))
   func patterns(mode: MountUser.Mode, seed: UInt64) async throws {
     var random = SeededRandom(seed: seed)
     try await MountUser.run(mode) { mount in
@@ -74,7 +74,7 @@ struct LateWritePropertyTests {
 
   @Test(
     "At a quota, programs that ignore the result of close lose nothing, while another machine uses the margin",
-    arguments: [nil, .async, .deferring] as [MountUser.Mode?], Seeds.first(30, quick: 5))
+    arguments: [nil, .async, .deferring] as [MountUser.Mode?], Seeds.first(usually(10, soak: 30), quick: 5))
   func quota(mode: MountUser.Mode?, seed: UInt64) async throws {
     var random = SeededRandom(seed: seed)
     try await MountUser.run(mode) { mount in

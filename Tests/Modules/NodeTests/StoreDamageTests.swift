@@ -18,7 +18,7 @@ struct StoreDamageTests {
     let files = try await Self.fill(node, endsWithKill: afterKill)
     let intact = node.scratch.path + "/intact"
     try FileManager.default.moveItem(atPath: node.directory, toPath: intact)
-    for seed in Seeds.first(10, quick: 1) {
+    for seed in Seeds.first(usually(4, soak: 10), quick: 1) {
       try? FileManager.default.removeItem(atPath: node.directory)
       _ = try await Program("/bin/cp", ["-a", "--sparse=always", intact, node.directory]).end()
       var random = SeededRandom(seed: seed &* 2 &+ (afterKill ? 1 : 0))

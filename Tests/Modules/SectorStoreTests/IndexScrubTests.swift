@@ -229,7 +229,7 @@ struct IndexScrubTests {
     let path = patient.path + "/index.sqlite"
     let original = try Data(contentsOf: URL(fileURLWithPath: path))
     var (noticed, harmless) = (0, 0)
-    for _ in 0..<40 {
+    for round in 0..<40 where round < usually(10, soak: 40) || noticed == 0 || harmless == 0 {
       let offset = generator.number(0...original.count - 1)
       try original.write(to: URL(fileURLWithPath: path))
       try Rot.flip(path, at: offset, mask: UInt8(1 << generator.number(0...7)))

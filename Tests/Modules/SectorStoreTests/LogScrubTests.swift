@@ -10,7 +10,7 @@ import Testing
 struct DamagedLogTests {
   @Test(
     "Damaged segments are dropped if the index has their entries; no change is lost",
-    arguments: Seeds.random(4, quick: 1))
+    arguments: Seeds.random(usually(2, soak: 4), quick: 1))
   func covered(_ seed: UInt64) async throws {
     var generator = SeededRandom(seed: seed &+ 3)
     var patient = try Patient(seed: seed) {
@@ -139,7 +139,7 @@ struct LogScrubTests {
 
   @Test(
     "The scrub finds exactly the damaged frames, and the log continues without them",
-    arguments: Seeds.random(4, quick: 1)
+    arguments: Seeds.random(usually(2, soak: 4), quick: 1)
   )
   func frames(_ seed: UInt64) async throws {
     var generator = SeededRandom(seed: seed &+ 2)
@@ -245,7 +245,7 @@ extension LogScrubTests {
     #expect(try member.store.record(3)?.version == 1)
   }
 
-  @Test("Entries that another leader replaced are not reported as damage", arguments: Seeds.random(3))
+  @Test("Entries that another leader replaced are not reported as damage", arguments: Seeds.random(usually(1, soak: 3)))
   func truncations(_ seed: UInt64) async throws {
     var generator = SeededRandom(seed: seed)
     var member = try Member { $0.logSegmentBytes = 32 << 10 }

@@ -73,7 +73,8 @@ struct SnapshotSpaceTests {
   }
 
   @Test(
-    "Overlapping snapshots stay intact while slots are reused, and lose no slot", arguments: Seeds.random(10, quick: 2))
+    "Overlapping snapshots stay intact while slots are reused, and lose no slot",
+    arguments: Seeds.random(usually(4, soak: 10), quick: 2))
   func overlapping(_ seed: UInt64) async throws {
     var random = SeededRandom(seed: seed)
     let bench = try Bench(seed: seed) {

@@ -8,7 +8,7 @@ import Testing
 struct StorePropertyTests {
   @Test(
     "The store behaves like a dictionary with versions, through checkpoints and restarts",
-    arguments: Seeds.random(2, quick: 1),
+    arguments: Seeds.random(usually(1, soak: 2)),
     [2, 4_096])
   func matchesTheModel(_ seed: UInt64, removedBlockGroupsPerStepMax: Int) async throws {
     let directory = try Scratch()

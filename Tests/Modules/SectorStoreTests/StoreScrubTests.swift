@@ -7,7 +7,9 @@ import Testing
 
 @Suite("Scrubbing a store")
 struct StoreScrubTests {
-  @Test("A scrub checks every block, and reports nothing in an undamaged store", arguments: Seeds.random(2, quick: 1))
+  @Test(
+    "A scrub checks every block, and reports nothing in an undamaged store",
+    arguments: Seeds.random(usually(1, soak: 2)))
   func whole(_ seed: UInt64) async throws {
     var generator = SeededRandom(seed: seed)
     var patient = try Patient(seed: seed, sectorSize: generator.bool() ? 4_096 : 65_536)
@@ -24,7 +26,7 @@ struct StoreScrubTests {
     #expect(patient.store.knownDamage.isEmpty)
   }
 
-  @Test("Concurrent writes are not reported as damage", arguments: Seeds.random(2, quick: 1))
+  @Test("Concurrent writes are not reported as damage", arguments: Seeds.random(usually(1, soak: 2)))
   func concurrent(_ seed: UInt64) async throws {
     var patient = try Patient(seed: seed) {
       $0.logSegmentBytes = 64 << 10
@@ -83,7 +85,7 @@ struct StoreScrubTests {
 
   @Test(
     "A scrub finds exactly the unreadable blocks, and another store's copies repair them",
-    arguments: Seeds.random(3, quick: 1))
+    arguments: Seeds.random(usually(1, soak: 3)))
   func blocks(_ seed: UInt64) async throws {
     var generator = SeededRandom(seed: seed &+ 5)
     var patient = try Patient(seed: seed, sectorSize: generator.bool() ? 4_096 : 16_384)
@@ -126,7 +128,7 @@ struct StoreScrubTests {
     #expect(try await ScrubPass(patient.store).damaged == [])
   }
 
-  @Test("Scrubs and repairs work while the store changes", arguments: Seeds.random(2, quick: 1))
+  @Test("Scrubs and repairs work while the store changes", arguments: Seeds.random(usually(1, soak: 2)))
   func repairsUnderChange(_ seed: UInt64) async throws {
     var generator = SeededRandom(seed: seed &+ 9)
     var patient = try Patient(seed: seed) { $0.checkpointThresholdEntries = 30 }

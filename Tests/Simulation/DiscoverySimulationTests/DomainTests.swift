@@ -18,7 +18,7 @@ struct DomainTests {
     }
   }
 
-  @Test("Lookups are correct at any depth and with any cached routes", arguments: Seeds.first(2))
+  @Test("Lookups are correct at any depth and with any cached routes", arguments: Seeds.first(usually(1, soak: 2)))
   func truth(seed: UInt64) async {
     for climbs in [true, false] {
       let report = await self.run(DomainShape(processCount: 120, fanOut: 2), seed: seed) {

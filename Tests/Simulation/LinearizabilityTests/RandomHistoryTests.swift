@@ -19,16 +19,16 @@ struct RandomHistoryTests {
     }
   }
 
-  @Test("Histories of a correct register are accepted", arguments: Seeds.random(5))
+  @Test("Histories of a correct register are accepted", arguments: Seeds.random(usually(2, soak: 5)))
   func registers(seed: UInt64) { self.accepts(RegisterMachine.self, RegisterModel(), seed: seed) }
 
-  @Test("Histories of a correct versioned file are accepted", arguments: Seeds.random(5))
+  @Test("Histories of a correct versioned file are accepted", arguments: Seeds.random(usually(2, soak: 5)))
   func files(seed: UInt64) { self.accepts(VersionedMachine.self, VersionedModel(), seed: seed) }
 
-  @Test("Histories of a correct list are accepted", arguments: Seeds.random(5))
+  @Test("Histories of a correct list are accepted", arguments: Seeds.random(usually(2, soak: 5)))
   func lists(seed: UInt64) { self.accepts(ListMachine.self, ListModel(), seed: seed) }
 
-  @Test("Histories of a correct set are accepted", arguments: Seeds.random(5))
+  @Test("Histories of a correct set are accepted", arguments: Seeds.random(usually(2, soak: 5)))
   func sets(seed: UInt64) { self.accepts(SetMachine.self, SetModel(), seed: seed) }
 
   /// Compares the check with brute force on five hundred small histories for each seed. Most of them are changed, so
@@ -69,23 +69,23 @@ struct RandomHistoryTests {
     #expect((50...450).contains(violated), "BLOCKTREE_SEED=\(seed): \(violated) of 500 are not linearizable.")
   }
 
-  @Test("Verdicts on registers equal those of brute force", arguments: Seeds.random(4))
+  @Test("Verdicts on registers equal those of brute force", arguments: Seeds.random(usually(2, soak: 4)))
   func registersByBruteForce(seed: UInt64) { self.agrees(RegisterMachine.self, RegisterModel(), seed: seed) }
 
-  @Test("Verdicts on versioned files equal those of brute force", arguments: Seeds.random(4))
+  @Test("Verdicts on versioned files equal those of brute force", arguments: Seeds.random(usually(2, soak: 4)))
   func filesByBruteForce(seed: UInt64) { self.agrees(VersionedMachine.self, VersionedModel(), seed: seed) }
 
-  @Test("Verdicts on lists equal those of brute force", arguments: Seeds.random(4))
+  @Test("Verdicts on lists equal those of brute force", arguments: Seeds.random(usually(2, soak: 4)))
   func listsByBruteForce(seed: UInt64) { self.agrees(ListMachine.self, ListModel(), seed: seed) }
 
-  @Test("Verdicts on sets equal those of brute force", arguments: Seeds.random(4))
+  @Test("Verdicts on sets equal those of brute force", arguments: Seeds.random(usually(2, soak: 4)))
   func setsByBruteForce(seed: UInt64) { self.agrees(SetMachine.self, SetModel(), seed: seed) }
 }
 
 @Suite("Long histories", .needsMake, .serialized)
 struct LongHistoryTests {
   /// Fixed, because the search is exponential at worst: a rare history exceeds any budget.
-  private static let seeds: [UInt64] = [1, 2]
+  private static let seeds: [UInt64] = usually([1], soak: [1, 2])
   private static let shape = Shape(operations: 5000, clients: 10, keys: 5)
   private static let oneKey = Shape(operations: 1000, clients: 10, keys: 1)
 

@@ -126,8 +126,8 @@ private final class LargeFiles {
 
   private static func path(_ number: Int) -> String { "/large-\(number)" }
   private static func contents(_ number: Int) -> [UInt8] {
-    // Each word contains the number of its file, and its own index.
-    makeBytes(1 << 20) { UInt8(truncatingIfNeeded: (number &<< 32 | $0 / 8) &>> ($0 % 8 * 8)) }
+    var random = SeededRandom(seed: UInt64(number))
+    return random.bytes(1 << 20)
   }
 
   /// Writes another file. A leader without free space refuses, and hands leadership over.

@@ -11,7 +11,8 @@ struct GoPackageTests {
 
   @Test("the Go package passes all its tests", .needs("grpc-go"))
   func tests() async throws {
-    let end = try await Self.go("test", "-count=1", "-timeout=14m", "-v", Self.package)
+    // `make lint` runs vet.
+    let end = try await Self.go("test", "-vet=off", "-count=1", "-timeout=14m", "-v", Self.package)
     // A skipped test proves nothing.
     let results = end.lines.filter { $0.hasPrefix("--- ") }
     #expect(

@@ -24,15 +24,22 @@ struct CTests {
       """)
   }
 
-  @Test("a C client makes typed calls, and reads the files that it may read")
-  func statAndRead() async throws {
+  // One test, because compiling the client takes most of the time.
+  @Test("a C client reads the files that it may read, and hangs up on a node with another name or of another domain")
+  func calls() async throws {
+    let client = try await self.compile()
+    try await self.statAndRead(with: client)
+    try await self.callWrongNodes(with: client)
+    try await self.process.stop()
+  }
+
+  private func statAndRead(with client: String) async throws {
     let content = makeBytes(3 << 20) { UInt8(truncatingIfNeeded: $0 &* 31 ^ $0 >> 8) }
     let path = "/c"
     try await withClient(self.owner) { client in
       try await client.makeDirectory(path)
       try await client.write(content, to: "\(path)/file")
     }
-    let client = try await self.compile()
 
     let found = try await self.call(client, "\(path)/file")
     #expect(found.status == 0, "\(found.errors)")
@@ -64,19 +71,15 @@ struct CTests {
 
           """)
     }
-    try await self.process.stop()
   }
 
-  @Test("a C client hangs up on a process with another name or of another domain")
-  func wrongName() async throws {
-    let client = try await self.compile()
+  private func callWrongNodes(with client: String) async throws {
     let wrong = try await self.call(client, "/", node: "/node2")
     #expect(wrong.status == 1 && wrong.output.isEmpty)
     #expect(wrong.errors.contains("hostname mismatch"), "\(wrong.errors)")
     let foreign = try await self.call(client, "/", profile: "foreign/profile")
     #expect(foreign.status == 1 && foreign.output.isEmpty)
     #expect(foreign.errors.contains("certificate"), "\(foreign.errors)")
-    try await self.process.stop()
   }
 
   private func call(

@@ -64,9 +64,8 @@ struct PackageTests {
       for (name, options) in help.command.all() {
         let page = try await shell.succeed(
           """
-          zcat package/usr/share/man/man1/\(name).1.gz > page
-          groff -man -Tutf8 -ww -z page 2>&1 | diff /dev/null -
-          groff -man -Tutf8 -P-cbou page
+          zcat package/usr/share/man/man1/\(name).1.gz | groff -man -Tutf8 -ww -P-cbou 2> warnings
+          diff /dev/null warnings
           """)
         for option in options { #expect(page.contains(option), "\(name) \(option)") }
         #expect(page.contains("SYNOPSIS"), "\(name)")

@@ -118,7 +118,9 @@ struct RepeatedOperationTests {
     var unanswered: (request: String, id: UInt64, commitCount: Int)?
   }
 
-  @Test("With lost answers, no conditional replacement erases a later change", arguments: Seeds.first(50, quick: 5))
+  @Test(
+    "With lost answers, no conditional replacement erases a later change",
+    arguments: Seeds.first(usually(15, soak: 50), quick: 5))
   func lostAnswers(seed: UInt64) async throws {
     try await self.withFile { one, other in
       var random = SeededRandom(seed: seed)

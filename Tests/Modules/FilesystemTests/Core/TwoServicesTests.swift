@@ -195,7 +195,9 @@ struct TwoServicesTests {
     }
   }
 
-  @Test("Under random load, no entry is lost and no full directory is removed", arguments: Seeds.random(2))
+  @Test(
+    "Under random load, no entry is lost and no full directory is removed", arguments: Seeds.random(usually(1, soak: 2))
+  )
   func model(seed: UInt64) async throws {
     try await InProcessDomain.withTwoFilesystems { domain, one, other in
       for name in ["/d", "/e", "/p", "/p/s", "/p/t"] { try await one.makeDirectory(name) }
