@@ -134,6 +134,8 @@ package.targets += folder(
     .systemLibrary(name: "CNghttp2", pkgConfig: "libnghttp2", providers: [.apt(["libnghttp2-dev"])]),
     // Uses the BoringSSL within swift-crypto.
     .target(name: "CSymmetric", dependencies: [.crypto]),
+    // Limits the threads of Swift's runtime in the programs that link it.
+    .target(name: "CThreadLimit"),
     .systemLibrary(name: "CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
   ])
 
@@ -188,9 +190,9 @@ package.targets += folder(
     program(
       "btrpc",
       [
-        "Administration", "Backups", "BlocktreeClient", "BlocktreeSchema", "CLinux", "CommandParsing", "FUSE", "Inodes",
-        "JSONSyntax", "Mount", "ProtobufJSON", "SectorStore", "Signals", "Support", "Telemetry", "Trees", "Trust",
-        "Web", .argumentParser, .grpcCore, .grpcProtobuf, .nioPosix, .protobuf,
+        "Administration", "Backups", "BlocktreeClient", "BlocktreeSchema", "CLinux", "CThreadLimit", "CommandParsing",
+        "FUSE", "Inodes", "JSONSyntax", "Mount", "ProtobufJSON", "SectorStore", "Signals", "Support", "Telemetry",
+        "Trees", "Trust", "Web", .argumentParser, .grpcCore, .grpcProtobuf, .nioPosix, .protobuf,
       ]),
   ])
 

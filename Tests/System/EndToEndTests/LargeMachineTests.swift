@@ -30,7 +30,7 @@ struct LargeMachineTests {
         """)
       let count = try #require(Int(output.dropLast()))
       // Fewer threads would mean that the program has not seen the imitated processors.
-      #expect((16...48).contains(count))
+      #expect((16...64).contains(count))
     }
   }
 }

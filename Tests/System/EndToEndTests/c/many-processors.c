@@ -27,9 +27,19 @@ int sched_getaffinity(pid_t process, size_t size, cpu_set_t *set) {
 
 int pthread_getaffinity_np(pthread_t thread, size_t size, cpu_set_t *set) { return sched_getaffinity(0, size, set); }
 
-// NIO prefers the limits of the control group, if it finds their filesystem.
+static void nap(void *unused) { usleep(20000); }
+
+// Makes libdispatch start all threads that it may, as it does under load. Shipped programs hide these functions.
+static void load_libdispatch(void) {
+  void *(*global_queue)(long, unsigned long) = dlsym(RTLD_DEFAULT, "dispatch_get_global_queue");
+  void (*enqueue)(void *, void *, void (*)(void *)) = dlsym(RTLD_DEFAULT, "dispatch_async_f");
+  for (int task = 0; enqueue && task < processor_count; task++) enqueue(global_queue(0, 0), NULL, nap);
+}
+
+// NIO calls this at the start. It would prefer the limits of the control group, if it found their filesystem.
 int statfs(const char *path, struct statfs *result) {
   if (strcmp(path, "/sys/fs/cgroup") == 0) {
+    load_libdispatch();
     errno = ENOENT;
     return -1;
   }

@@ -1,0 +1,3 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// This target declares nothing. It takes effect when a program links it.
