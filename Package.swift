@@ -376,13 +376,15 @@ package.targets += folder(
         "CNghttp2", "CZlib", "TestDomains", "TestSupport", "Transport", "Trust", .grpcCore, .grpcProtobuf, .logging,
         .nioCore, .nioEmbedded, .nioPosix, .nioSSL, .nioTLS, .protobuf,
       ]),
-    tests("TreesTests", ["BlocktreeClient", "DaemonClusters", "EmbeddedClusters", "TestSupport", "Trees", "Trust"]),
+    tests(
+      "TreesTests",
+      ["BlocktreeClient", "DaemonClusters", "EmbeddedClusters", "TestSupport", "Trees", "Trust", "btnode", "btrpc"]),
     tests("TrustTests", ["TestDomains", "TestSupport", "Trust", .crypto, .x509, .asn1]),
     tests(
       "WebTests",
       [
-        "Administration", "BlocktreeClient", "TestSupport", "Trees", "Trust", "Web", .httpTypes, .nioCore, .nioEmbedded,
-        .nioHTTP1,
+        "Administration", "BlocktreeClient", "TestSupport", "Trees", "Trust", "Web", "btnode", .httpTypes, .nioCore,
+        .nioEmbedded, .nioHTTP1,
       ]),
   ])
 
