@@ -29,7 +29,10 @@ struct TestSummaryTests {
     "A failure shows its cause, and the command that repeats it",
     arguments: [
       ("issue; ended; finished; status=1", "one is not two", #"SEED=7 again FILTER='M.S/t\b'"#),
-      ("echo 'Fatal error: oops' > log; seq 99 >> log; status=132", "Fatal error: oops", "SEED=7 again"),
+      (
+        "echo 'Fatal error: oops' > log; seq 99 >> log; status=132", "Fatal error: oops",
+        #"SEED=7 again FILTER='M.S/t\b'"#
+      ),
       ("rm a.events; seq 99 > log; status=1", "    99", "SEED=7 again"),
     ])
   func failures(history: String, cause: String, command: String) async throws {

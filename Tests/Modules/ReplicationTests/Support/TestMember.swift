@@ -5,6 +5,7 @@ import Replication
 import SectorStore
 import StoreSimulation
 import Synchronization
+import TestSupport
 import Testing
 
 /// A simulated disk, and the member that runs on it while it is alive.
@@ -85,7 +86,7 @@ final class TestMember: Sendable {
 
   private func begin(_ store: SectorStore, _ log: RecoveredLog) throws {
     var configuration = ReplicaConfiguration(
-      member: self.id, incarnation: GroupIncarnation(1), seed: .random(in: .min ... .max))
+      member: self.id, incarnation: GroupIncarnation(1), seed: SeededRandom().seed &+ self.id.rawValue)
     // Slower than in production, because the machine is busy with other tests.
     configuration.heartbeatInterval = .milliseconds(40)
     configuration.electionTimeout = .milliseconds(250)...(.milliseconds(500))
