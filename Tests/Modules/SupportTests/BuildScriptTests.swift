@@ -25,7 +25,11 @@ struct BuildScriptTests {
 
   @Test(
     "The build uses a listed version, or names the package",
-    arguments: [("1.10", "1.10", ""), ("1.10", "1.1", "example.org/Dove: the list has 1.10, but SwiftPM chose 1.1\n")])
+    arguments: [
+      ("1.1.10", "1.1.10", ""), ("1.1.10", "1.1.1", "example.org/Dove: the list has 1.1.10, but SwiftPM chose 1.1.1"),
+      ("v1.1.1", "1.1.1", "wrong line: https://example.org/Dove v1.1.1"),
+      ("1.1.1\nhttps://example.org/Dove 1.1.2", "1.1.1", "wrong line: https://example.org/Dove 1.1.2"),
+    ])
   func pins(listed: String, chosen: String, message: String) async throws {
     let end = try await Self.run(
       #"""
@@ -39,7 +43,7 @@ struct BuildScriptTests {
       # The next build must not need the network.
       scripts/pin-packages false
       """#)
-    #expect((end.status == 0) == message.isEmpty && end.errors.hasSuffix(message), "\(end)")
+    #expect((end.status == 0) == message.isEmpty && (message.isEmpty || end.errors.contains(message)), "\(end)")
   }
 
   @Test("A system without apt gets the names of the missing packages")
@@ -60,7 +64,7 @@ struct BuildScriptTests {
     defer { withExtendedLifetime(scratch) {} }
     let copy = """
       cd "$0"
-      cp --parents scripts/{compiler/find-toolchain,install-packages,pin-packages} "$1"
+      cp --parents Package.swift scripts/{compiler/find-toolchain,install-packages,pin-packages} "$1"
       cd "$1"
       """
     return try await Program.run("bash", ["-ec", "\(copy)\n\(script)", Installed.path("."), scratch.path])
