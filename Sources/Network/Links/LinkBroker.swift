@@ -44,6 +44,7 @@ package final class LinkBroker: ConnectionBroker {
 
   private struct IdentityAndHistory {
     var history: ReachabilityHistory
+    var answers: RelayAnswers = RelayAnswers()
     /// The addresses where this process can be dialled.
     var addresses: [NetworkAddress] = []
     var identity: TransportSecurity.Identity
@@ -92,12 +93,23 @@ package final class LinkBroker: ConnectionBroker {
 
   // MARK: ConnectionBroker
 
-  package func brokerDelay(for process: TreePath) -> Duration? {
-    self.state.withLock { $0.history.brokerDelayUnlessFailing(for: process, now: .now) }
+  package func brokerDelay(for process: TreePath) -> Duration {
+    self.state.withLock { $0.history.brokerDelay(for: process) }
+  }
+
+  package func retryDelay(for process: TreePath) -> Duration {
+    self.state.withLock { $0.history.retryDelay(for: process, now: .now) }
+  }
+
+  package func relayAnswer(about process: TreePath) -> String? {
+    self.state.withLock { $0.answers.answer(about: process, now: .now) }
   }
 
   package func reached(_ process: TreePath, with way: ConnectionMethod) {
-    self.state.withLock { $0.history.reached(process, with: way) }
+    self.state.withLock { state in
+      state.history.reached(process, with: way)
+      state.answers.forget(process)
+    }
   }
 
   package func channel(to process: TreePath) async throws -> BrokeredChannel {
@@ -159,9 +171,11 @@ package final class LinkBroker: ConnectionBroker {
       self.state.withLock { _ = $0.unreachedHelpers.remove(helper) }
       do {
         return try await self.ask(connection, at: address, about: process, needsListener: needsListener)
-      } catch let error as RPCError where error.code == .deadlineExceeded {
+      } catch let error as RPCError {
+        let details: StatusDetails = StatusDetails(error)
+        self.state.withLock { $0.answers.record(details, from: connection.peer.path, about: process, now: .now) }
         // The connection may be dead, because an address has changed. Use a new one for the next request.
-        connection.beginGracefulShutdown()
+        if error.code == .deadlineExceeded { connection.beginGracefulShutdown() }
         throw error
       }
     }
@@ -246,12 +260,12 @@ struct ReachabilityHistory {
 
   private var reachabilityRecords: [TreePath: ReachabilityRecord] = [:]
 
-  func brokerDelayUnlessFailing(for process: TreePath, now: ContinuousClock.Instant) -> Duration? {
-    switch self.reachabilityRecords[process] {
-    case .needsHelp: .zero
-    case .resting(let until, _) where now < until: nil
-    case .resting, nil: LinkLimits.brokerDelay
-    }
+  func brokerDelay(for process: TreePath) -> Duration {
+    if case .needsHelp? = self.reachabilityRecords[process] { .zero } else { LinkLimits.brokerDelay }
+  }
+
+  func retryDelay(for process: TreePath, now: ContinuousClock.Instant) -> Duration {
+    if case .resting(let until, _)? = self.reachabilityRecords[process] { max(until - now, .zero) } else { .zero }
   }
 
   mutating func reached(_ process: TreePath, with way: ConnectionMethod) {
@@ -259,6 +273,8 @@ struct ReachabilityHistory {
   }
 
   mutating func failed(_ process: TreePath, now: ContinuousClock.Instant, _ limits: LinkLimits) {
+    // Dials to several addresses of a process ask at the same time. Their failures count once.
+    guard self.retryDelay(for: process, now: now) == .zero else { return }
     var count = 0
     if case .resting(_, let former)? = self.reachabilityRecords[process] { count = former }
     let rest = min(LinkLimits.initialHelpRetryDelay * (1 << min(count, 16)), limits.helpRetryDelayMax)

@@ -254,7 +254,7 @@ struct ConnectTests {
         let error = await #expect(throws: ConnectionError.self) {
           try await dialer.dial(self.nowhere, expecting: TreePath(parsing: "/site/nas1"))
         }
-        #expect("\(String(describing: error))".contains("This node has no connection to the other process"))
+        #expect("\(String(describing: error))".contains("/site/nas1 is not connected to /node1"))
       }
     }
   }
@@ -280,7 +280,7 @@ struct ConnectTests {
         let error = await #expect(throws: ConnectionError.self) {
           try await dialer.dial(self.nowhere, expecting: target.path)
         }
-        #expect("\(String(describing: error))".contains("This node has no connection to the other process"))
+        #expect("\(String(describing: error))".contains("/site/nas1 is not connected to /node1"))
       }
     }
   }

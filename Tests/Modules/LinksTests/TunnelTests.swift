@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import GRPCCore
 import NIOCore
 import NIOEmbedded
 import TestDomains
@@ -117,18 +118,31 @@ struct ReachabilityHistoryTests {
   func memory() throws {
     var memory = ReachabilityHistory()
     let process = path("/site/nas1")
-    #expect(memory.brokerDelayUnlessFailing(for: process, now: self.start) == LinkLimits.brokerDelay)
+    #expect(memory.brokerDelay(for: process) == LinkLimits.brokerDelay)
     memory.reached(process, with: .brokered)
-    #expect(memory.brokerDelayUnlessFailing(for: process, now: self.start) == .zero)
+    #expect(memory.brokerDelay(for: process) == .zero)
     memory.reached(process, with: .dialled)
-    #expect(memory.brokerDelayUnlessFailing(for: process, now: self.start) == LinkLimits.brokerDelay)
+    #expect(memory.brokerDelay(for: process) == LinkLimits.brokerDelay)
     var now = self.start
     for rest in [250, 500, 1_000, 2_000, 4_000, 8_000, 8_000] {
-      memory.failed(process, now: now, LinkLimits())
-      #expect(memory.brokerDelayUnlessFailing(for: process, now: now + .milliseconds(rest - 1)) == nil)
+      #expect(memory.retryDelay(for: process, now: now) == .zero)
+      // Concurrent requests count once.
+      for _ in 0..<2 { memory.failed(process, now: now, LinkLimits()) }
+      #expect(memory.retryDelay(for: process, now: now) == .milliseconds(rest))
       now += .milliseconds(rest)
-      #expect(memory.brokerDelayUnlessFailing(for: process, now: now) == LinkLimits.brokerDelay)
     }
+  }
+
+  @Test("A relay's answer is kept for a while, and a timeout is not an answer")
+  func answers() {
+    var answers = RelayAnswers()
+    let (relay, process) = (path("/node1"), path("/site/nas1"))
+    let refusal = StatusDetails(code: .unavailable, message: "", reason: "PROCESS_NOT_CONNECTED")
+    answers.record(refusal, from: relay, about: process, now: self.start)
+    answers.record(StatusDetails(code: .deadlineExceeded, message: ""), from: relay, about: process, now: self.start)
+    #expect(answers.answer(about: process, now: self.start) == "/site/nas1 is not connected to /node1")
+    #expect(answers.answer(about: process, now: self.start + RelayAnswers.lifetime) == nil)
+    #expect(answers.answer(about: relay, now: self.start) == nil)
   }
 }
 

@@ -5,8 +5,14 @@ package import Trust
 
 /// Makes connections to processes that cannot be dialled directly.
 package protocol ConnectionBroker: Sendable {
-  /// How long to dial a process before asking the broker as well; nil when the broker cannot help now.
-  func brokerDelay(for process: TreePath) -> Duration?
+  /// How long to dial a process before asking the broker as well.
+  func brokerDelay(for process: TreePath) -> Duration
+
+  /// How long to wait before asking about a process, because a recent request has failed; otherwise zero.
+  func retryDelay(for process: TreePath) -> Duration
+
+  /// Why a relay has recently not connected to a process, as a clause for an error; nil if no relay has answered.
+  func relayAnswer(about process: TreePath) -> String?
 
   /// Returns a channel to a process that will serve calls on it. The channel has not read anything yet and does not
   /// read by itself (`autoRead` is off). It belongs to the caller.

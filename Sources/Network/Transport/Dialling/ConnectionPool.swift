@@ -114,6 +114,16 @@ package final class ConnectionPool: Sendable {
     self.stateMachine.withLock { $0.usableConnection(toProcess: path, lane: lane) }
   }
 
+  /// A relay's recent answer about a process that has not been reached, as a clause for an error.
+  package func relayAnswer(about path: TreePath) -> String? { self.dialer.broker?.relayAnswer(about: path) }
+
+  /// The error for a caller that has stopped waiting for a connection. A relay may have answered already.
+  package func timeoutError(at address: NetworkAddress, expecting path: TreePath?) -> ConnectionError {
+    var failure: DialFailure = .timeout
+    failure.relayAnswer = path.flatMap { self.relayAnswer(about: $0) }
+    return .unreachable(address, failure)
+  }
+
   /// All open connections, including those that take no new calls.
   package var connections: [NodeConnection] { self.stateMachine.withLock { $0.connections } }
 

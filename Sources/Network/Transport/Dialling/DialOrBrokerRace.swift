@@ -1,16 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import NIOCore
+internal import Support
 internal import Synchronization
 internal import Trust
 
 /// One attempt to reach a process: by dialling it and, after a head start or a failed dial, also through the broker.
+///
+/// A dial to a private address usually times out only after several seconds. A relay can restart within that time, so
+/// the broker is asked again, with a back-off, for as long as the dial is pending.
 struct DialOrBrokerRace {
   private enum Event: Sendable {
     case dialled(Result<NodeConnection, ConnectionError>)
     case brokered(Result<NodeConnection, any Error>)
-    case headStartEnded
+    case pauseEnded
   }
+
+  /// The pauses between requests to the broker, unless the broker needs longer ones.
+  private static let pauses: Backoff = Backoff(from: .milliseconds(250), to: .seconds(1))
 
   private let dialer: Dialer
   private let broker: any ConnectionBroker
@@ -41,7 +48,7 @@ struct DialOrBrokerRace {
         try? await Task.sleep(for: headStart)
         // An address that answers needs three round trips in all.
         try? await Task.sleep(for: connectTime.withLock { $0 } * 3)
-        return .headStartEnded
+        return .pauseEnded
       }
       return await self.awaitWinner(&group)
     }
@@ -50,33 +57,45 @@ struct DialOrBrokerRace {
 
   private func awaitWinner(_ group: inout TaskGroup<Event>) async -> Result<NodeConnection, ConnectionError> {
     var isBrokering = false
+    var backoff: Backoff = Self.pauses
     var failures: (dialled: ConnectionError?, brokered: (any Error)?) = (nil, nil)
     var winner: NodeConnection?
     // The process was reached but has no room for connections, so the broker cannot help.
     var isFull: Bool { if case .tooManyConnections? = failures.dialled { true } else { false } }
     while let event = await group.next() {
+      var pause: Duration = .zero
       switch event {
       case .dialled(.success(let connection)):
         winner = self.keepFirst(connection, winner, .dialled)
       case .brokered(.success(let connection)):
         winner = self.keepFirst(connection, winner, .brokered)
       case .dialled(.failure(let error)): failures.dialled = error
-      case .brokered(.failure(let error)): failures.brokered = error
-      case .headStartEnded: break
+      case .brokered(.failure(let error)): (failures.brokered, isBrokering, pause) = (error, false, backoff.next())
+      case .pauseEnded: break
       }
-      if winner != nil || isFull || failures.dialled != nil && failures.brokered != nil {
+      if winner != nil || isFull { group.cancelAll() }
+      if group.isCancelled || isBrokering { continue }
+      pause = max(pause, self.broker.retryDelay(for: self.path))
+      if failures.dialled != nil, failures.brokered != nil || pause > .zero {
         group.cancelAll()
-      } else if !isBrokering, !Task.isCancelled {
-        // The dial has failed, or takes long. So try the broker as well.
+      } else if pause > .zero {
+        group.addTask { [pause] in
+          try? await Task.sleep(for: pause)
+          return .pauseEnded
+        }
+      } else {
         isBrokering = true
         group.addTask { .brokered(await self.connectThroughBroker()) }
       }
     }
     if let winner { return .success(winner) }
     guard let dialled = failures.dialled else { return .failure(.closed) }
-    guard !isFull, let brokered = failures.brokered, !(brokered is CancellationError) else { return .failure(dialled) }
+    guard !isFull, !Task.isCancelled, failures.brokered != nil || dialled.dialFailure != nil else {
+      return .failure(dialled)
+    }
     var failure: DialFailure = DialFailure(dialled)
-    failure.brokerError = StatusDetails(describing: brokered)
+    failure.brokerError = failures.brokered.map { StatusDetails(describing: $0) }
+    failure.relayAnswer = self.broker.relayAnswer(about: self.path)
     return .failure(.unreachable(self.address, failure))
   }
 

@@ -78,11 +78,11 @@ package struct Dialer: Sendable {
   package func dial(
     _ address: NetworkAddress, expecting path: TreePath? = nil
   ) async throws(ConnectionError) -> NodeConnection {
-    guard let broker, let path, let headStart = broker.brokerDelay(for: path) else {
+    guard let broker, let path else {
       return try await self.performHandshake(
         try await self.connectSocket(to: address), authority: "\(address)", expecting: path, kind: .dialled)
     }
-    return try await DialOrBrokerRace(self, broker, address, path).run(headStart: headStart)
+    return try await DialOrBrokerRace(self, broker, address, path).run(headStart: broker.brokerDelay(for: path))
   }
 
   /// Opens a socket, and sends a preamble if there is one.

@@ -51,7 +51,8 @@ extension ConnectionError: CustomStringConvertible {
     switch self {
     case .unreachable(let address, let failure):
       "cannot reach \(address): \(failure.text)"
-        + (failure.brokerError.map { "; through other nodes: \($0.message)" } ?? "")
+        + (failure.relayAnswer.map { "; \($0)" } ?? failure.brokerError.map { "; through other nodes: \($0.message)" }
+          ?? "")
     case .handshakeFailed(let reason): "the TLS handshake failed: \(reason)"
     case .handshakeTimedOut: "the TLS handshake took too long"
     case .untrustedPeer(let error): "the peer's certificate cannot be trusted: \(error.sentence)"

@@ -24,6 +24,8 @@ package struct DialFailure: Sendable {
   package private(set) var laterError: ConnectionError?
   /// Why other nodes could not help; nil if none was asked.
   package var brokerError: StatusDetails?
+  /// A relay's recent answer about the process, as a clause for people; nil if no relay has answered.
+  package var relayAnswer: String?
 
   /// - Parameter error: an error of the network, or a ``ConnectionError``.
   package init(_ error: any Error) {
