@@ -20,11 +20,26 @@ package struct RelayShutdown: Sendable {
   }
 
   /// The server must still accept connections: a target may dial back.
-  package func run(within timeout: Duration) async {
+  ///
+  /// - Parameter refusalTime: how long new tunnels are refused at the beginning, so that callers move to other relays.
+  ///   If a long call delays the stop beyond that, the relay opens tunnels again, and drains those for at least this
+  ///   long at the end. Otherwise callers without another relay could not renew their locks in time.
+  package func run(within timeout: Duration, refusingFor refusalTime: Duration = .seconds(1)) async {
+    let end: ContinuousClock.Instant = .now + timeout
+    let targets: Set<TreePath> = self.tunnels.stopAccepting()
     await withDiscardingTaskGroup { group in
-      for target in self.tunnels.stopAccepting() {
+      group.addTask { if (try? await Task.sleep(for: refusalTime)) != nil { self.tunnels.startAccepting() } }
+      await self.drainTunnels(to: targets, until: end - refusalTime)
+      group.cancelAll()
+    }
+    await self.drainTunnels(to: self.tunnels.stopAccepting(), until: end)
+  }
+
+  private func drainTunnels(to targets: Set<TreePath>, until end: ContinuousClock.Instant) async {
+    await withDiscardingTaskGroup { group in
+      for target in targets {
         // If a target cannot be asked, or runs an earlier release, its tunnels break as in a crash.
-        group.addTask { try? await withTimeout(timeout) { try await self.drainTunnels(to: target) } }
+        group.addTask { try? await withTimeout(max(end - .now, .zero)) { try await self.drainTunnels(to: target) } }
       }
     }
   }

@@ -81,7 +81,7 @@ package final class TunnelBroker: Sendable {
     }
   }
 
-  /// Opens tunnels again, for a new server of this process.
+  /// Opens tunnels again after ``stopAccepting()``.
   package func startAccepting() { self.state.withLock { $0.isAccepting = true } }
 
   /// Removes a prepared tunnel if neither end has arrived.

@@ -113,8 +113,9 @@ struct ConnectTests {
     }
   }
 
-  @Test("A relay that stops turns new calls away, and waits for the running ones")
-  func stoppingRelay() async throws {
+  @Test(
+    "A relay that stops waits for the running calls, and turns new ones away only at first", arguments: [false, true])
+  func stoppingRelay(isRefusalOver: Bool) async throws {
     let (relay, target) = try await self.site()
     let shutdown = RelayShutdown(
       relay.tunnelBroker, kept: relay.kept,
@@ -133,11 +134,16 @@ struct ConnectTests {
       }
       try await eventually { target.heard.all == ["watched"] }
       let stop = Task {
-        await shutdown.run(within: .seconds(3_600))
+        await shutdown.run(within: .seconds(3_600), refusingFor: isRefusalOver ? .zero : .seconds(1_000))
         ended.append("relay")
       }
       try await eventually { !connection.isUsable }
-      await #expect(throws: (any Error).self) { _ = try await broker.channel(to: target.path) }
+      if isRefusalOver {
+        // This connection stays open, so the relay must drain it, too.
+        try await eventually { (try? await dialer.dial(self.nowhere, expecting: target.path)) != nil }
+      } else {
+        await #expect(throws: (any Error).self) { _ = try await broker.channel(to: target.path) }
+      }
       #expect(ended.all.isEmpty)
       call.cancel()
       await stop.value
