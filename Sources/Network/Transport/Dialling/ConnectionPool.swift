@@ -114,6 +114,17 @@ package final class ConnectionPool: Sendable {
     self.stateMachine.withLock { $0.usableConnection(toProcess: path, lane: lane) }
   }
 
+  /// Runs `body` with a new connection to the same address and process as one of the pool's. The pool does not keep it.
+  ///
+  /// - Throws: ``ConnectionError/closed`` if the pool no longer uses `connection`.
+  package func withNewConnection(
+    beside connection: NodeConnection, _ body: (NodeConnection) async throws -> Void
+  ) async throws {
+    guard let address = self.stateMachine.withLock({ $0.address(of: connection) }) else { throw ConnectionError.closed }
+    await self.prepareToDial()
+    try await self.dialer.withConnection(to: address, expecting: connection.peer.path, body)
+  }
+
   /// A relay's recent answer about a process that has not been reached, as a clause for an error.
   package func relayAnswer(about path: TreePath) -> String? { self.dialer.broker?.relayAnswer(about: path) }
 
@@ -217,6 +228,10 @@ struct PoolStateMachine {
 
   var connections: [NodeConnection] {
     self.peerStates.values.compactMap(\.connection) + self.drainingConnections.values
+  }
+
+  func address(of connection: NodeConnection) -> NetworkAddress? {
+    self.peerStates.first { $0.value.connection === connection }?.key.address
   }
 
   func usableConnection(to peer: ConnectionPool.Peer) -> NodeConnection? {
