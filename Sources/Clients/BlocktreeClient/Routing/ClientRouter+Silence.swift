@@ -19,11 +19,11 @@ extension ClientRouter {
   /// If calls are waiting and none was answered for a while, the process gets a health check. If it does not answer
   /// that, and no data moves on its connection, the connection is closed, and the waiting calls fail. If no other
   /// address is known, this happens only after the timeout of an operation. It then also ends transfers, which have no
-  /// timeout of their own.
+  /// timeout of their own. Until then, ``SilentConnectionProbe`` checks whether a new connection would work.
   func watchForSilence() async {
     let (failures, report) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
     await withDiscardingTaskGroup { group in
-      group.addTask { for await _ in failures { await StaleConnectionSweep(shared: self.shared).run() } }
+      group.addTask { await StaleConnectionSweep(shared: self.shared).run(after: failures) }
       group.addTask { await self.shared.monitor.run(self) { report.yield() } }
       await self.probeWaitingClusters { report.yield() }
     }

@@ -5,33 +5,42 @@ internal import NIOCore
 internal import Transport
 internal import Trust
 
-/// Closes the connections that a change of the client's network has left dead. The kernel notices each of them only
-/// after about 25 seconds, and a call may need several in turn.
+/// Closes the connections that a change of the client's network, or a router, has left dead. The kernel notices each of
+/// them only after about 25 seconds, and a call may need several in turn.
 struct StaleConnectionSweep: Sendable {
   let shared: SharedClientState
 
   private static let probeTimeout: Duration = .seconds(1)
 
-  /// Checks all connections. Call it after a process has failed a health check.
-  func run() async {
+  /// Checks all connections whenever a process has failed a health check.
+  func run(after failures: AsyncStream<Void>) async {
+    let probe: SilentConnectionProbe = SilentConnectionProbe(self.shared.pool)
     await withDiscardingTaskGroup { group in
-      // Connections to helpers carry only short requests, and are cheap to replace.
-      for connection in self.shared.broker?.pool.connections ?? [] {
-        group.addTask { if await Self.isSilent(connection) { connection.beginGracefulShutdown() } }
-      }
-    }
-    await withDiscardingTaskGroup { group in
-      // Other connections may carry calls that cannot be repeated, and must survive a short outage.
-      for connection in self.shared.pool.connections {
-        group.addTask {
-          if await Self.isSilent(connection), await self.usesFormerAddress(connection) { connection.close() }
+      for await _ in failures {
+        async let silent: [NodeConnection] = Self.silentConnections(in: self.shared.pool)
+        // Connections to helpers carry only short requests, and are cheap to replace.
+        for helper in await Self.silentConnections(in: self.shared.broker?.pool) { helper.beginGracefulShutdown() }
+        // Other connections may carry calls that cannot be repeated, and must survive a short outage.
+        for connection in await silent {
+          group.addTask {
+            if await self.usesFormerAddress(connection) {
+              connection.close()
+            } else {
+              await probe.closeIfDead(connection)
+            }
+          }
         }
       }
     }
   }
 
-  private static func isSilent(_ connection: NodeConnection) async -> Bool {
-    await !connection.respondsOrTransfersData(within: Self.probeTimeout)
+  private static func silentConnections(in pool: ConnectionPool?) async -> [NodeConnection] {
+    await withTaskGroup(of: NodeConnection?.self) { group in
+      for connection in pool?.connections ?? [] {
+        group.addTask { await connection.respondsOrTransfersData(within: Self.probeTimeout) ? nil : connection }
+      }
+      return await group.reduce(into: []) { if let connection = $1 { $0.append(connection) } }
+    }
   }
 
   /// Whether this machine now reaches the other end from another address.
