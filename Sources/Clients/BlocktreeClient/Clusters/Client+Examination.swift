@@ -78,6 +78,14 @@ extension Client {
     return await self.examineOverAssistedConnection(path, addresses, limit) ?? direct
   }
 
+  /// Why a relay has recently not connected to a process, as a clause for people; nil if no relay has answered.
+  package func relayAnswer(about process: String?, at addresses: [String]) -> String? {
+    guard let path = process.flatMap({ try? TreePath(parsing: $0) }),
+      addresses.contains(where: { (try? NetworkAddress(parsing: $0))?.mayNeedRelay == true })
+    else { return nil }
+    return self.core.shared.pool.relayAnswer(about: path)
+  }
+
   private func dialAndExamine(_ path: TreePath?, _ addresses: [NetworkAddress], _ limit: Duration) async
     -> ExaminationResult
   {

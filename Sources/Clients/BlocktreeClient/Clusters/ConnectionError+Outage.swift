@@ -25,3 +25,8 @@ extension ConnectionError {
     if case .unexpectedPeer(expected, process) = self.directError { true } else { false }
   }
 }
+
+extension NetworkAddress {
+  /// False for a node on this machine. The direct error is then the whole cause, and a relay's answer would distract.
+  var mayNeedRelay: Bool { !self.isLoopback }
+}

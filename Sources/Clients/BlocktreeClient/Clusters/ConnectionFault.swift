@@ -65,7 +65,7 @@ package enum ConnectionFault: Error, Hashable, Sendable {
 
   /// Whether a connection may succeed with the help of other processes. False only if a certificate was refused,
   /// because their help does not change that.
-  var mayBeReachableByOthers: Bool {
+  package var mayBeReachableByOthers: Bool {
     switch self {
     case .refused, .timedOut, .noRoute, .unknownHost, .noAddress, .other, .notInDomain, .otherProcess, .relayFull: true
     case .expired, .notYetValid, .callerRefused: false
