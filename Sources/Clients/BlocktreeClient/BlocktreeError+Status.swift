@@ -50,10 +50,11 @@ extension BlocktreeError {
     }
     let message =
       switch error {
-      // The attempts through other nodes belong in the log.
+      // Of the attempts through other nodes, only a relay's answer helps the user.
       case .unreachable(let address, let failure),
         .backingOff(_, ConnectionError.unreachable(let address, let failure)):
         "cannot reach \(address): \(failure.text)"
+          + (failure.relayAnswer.flatMap { address.mayNeedRelay ? "; \($0)" : nil } ?? "")
       case .backingOff(_, let cause): ReadableErrorText.of(cause)
       case .handshakeFailed(let reason): reason
       case .untrustedPeer(let error) where [.expired, .notYetValid].contains(error):

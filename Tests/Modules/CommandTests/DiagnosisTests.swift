@@ -327,6 +327,20 @@ struct DiagnosisTests {
     #expect(diagnosis.findings.map(\.command) == ["btnode run --dir DIR", nil])
   }
 
+  @Test("The diagnosis gives a relay's answer, and does not assume that the node is down")
+  func relayAnswer() {
+    func finding(_ fault: ConnectionFault) -> Finding? {
+      var process: DomainFacts.Process = Self.silent(2, fault, in: "/site")
+      process.relayAnswer = "/site/node2 is not connected to /node1"
+      return Self.diagnosis([process]).findings.first
+    }
+    #expect(
+      finding(.refused)?.problem
+        == "/site/node2 does not answer: nothing listens at 10.0.0.2:7777; /site/node2 is not connected to /node1")
+    #expect(finding(.refused)?.remedy.hasPrefix("if it runs behind NAT, check its connection to the relay") == true)
+    #expect(finding(.expired)?.problem.hasSuffix("the certificate has expired") == true)
+  }
+
   @Test("The causes of failed connections are recognized")
   func faults() throws {
     let address = try NetworkAddress(parsing: "10.0.0.1:7777")

@@ -169,7 +169,7 @@ package final class ProcessCaller: Sendable {
         if limit.marksUnresponsive { self.noteSlowDial(place) }
         _ = call.search.connectionFailed(place, in: registry)
       }
-      throw ConnectionError.unreachable(first.address, .timeout)
+      throw self.pool.timeoutError(at: first.address, expecting: first.path)
     }
     call.attempt.endpoint = place
     self.state.withLock { $0.lastAskedEndpoint = place }

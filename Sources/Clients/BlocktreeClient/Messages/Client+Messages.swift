@@ -314,7 +314,7 @@ extension Client {
     }
     guard let connection = try await self.connection(to: process) else {
       self.forgetAddresses(of: [process])
-      throw BlocktreeError.unreachable(node: path)
+      throw BlocktreeError.unreachable(node: path, cause: self.relayAnswer(about: path, at: process.addresses))
     }
     return connection
   }
@@ -565,10 +565,10 @@ extension NodeConnection {
 }
 
 extension BlocktreeError {
-  static func unreachable(node: String) -> BlocktreeError {
+  static func unreachable(node: String, cause: String? = nil) -> BlocktreeError {
     BlocktreeError(
-      code: .unavailable, reason: .peerUnreachable, message: "cannot reach \(node)", metadata: ["path": node],
-      retry: .elsewhere)
+      code: .unavailable, reason: .peerUnreachable, message: "cannot reach \(node)" + (cause.map { ": \($0)" } ?? ""),
+      metadata: ["path": node], retry: .elsewhere)
   }
 }
 

@@ -74,8 +74,13 @@ extension Diagnosis {
       self.silenceDurationText(of: names, from: cluster)
       + (isMissed == true ? "; \(cluster?.directory ?? "/") stops if it loses another node" : "")
     let severity: Finding.Severity = cluster?.hasLeader == true ? .warning : .critical
+    // A private address may belong to another machine here, so the direct error does not show that the node is down.
+    let answers: [String] = fault.mayBeReachableByOthers ? processes.compactMap(\.relayAnswer) : []
+    let relay: String = answers.isEmpty ? "" : "; \(self.list(answers))"
+    let relayRemedy: String =
+      answers.isEmpty ? "" : "if \(it) runs behind NAT, check its connection to the relay; otherwise "
     func finding(_ why: String, _ remedy: String, _ command: String? = nil) -> Finding {
-      Finding(severity, names, "\(subject): \(why)\(warning)", remedy, command)
+      Finding(severity, names, "\(subject): \(why)\(relay)\(warning)", relayRemedy + remedy, command)
     }
     let time = Format.time(facts.now, seconds: true)
     switch fault {

@@ -173,9 +173,13 @@ package struct DomainExamination: Sendable {
         if index >= Self.concurrentQueriesMax, let process = await tasks.next() { processes.append(process) }
         tasks.addTask {
           let answer = await self.answer(of: place)
-          return DomainFacts.Process(
+          var process: DomainFacts.Process = DomainFacts.Process(
             path: (try? answer.get())?.process ?? place.path, addresses: place.addresses, services: place.services,
             answer: answer)
+          if case .failure = answer {
+            process.relayAnswer = self.client.relayAnswer(about: place.path, at: place.addresses)
+          }
+          return process
         }
       }
       return await tasks.reduce(into: processes) { $0.append($1) }

@@ -12,6 +12,8 @@ package struct DomainFacts: Sendable {
     /// The services in its credential; empty if the credential was not read.
     package var services: [String]
     package var answer: Result<ProcessExamination, ConnectionFault>
+    /// Why a relay has not connected to it; nil if it was reached, or no relay has answered.
+    package var relayAnswer: String?
 
     package init(
       path: String?, addresses: [String], services: [String] = [], answer: Result<ProcessExamination, ConnectionFault>
