@@ -740,6 +740,10 @@ public nonisolated struct Blocktree_V1_TransferLeadershipResponse: Sendable {
   /// The term of the new leader.
   public var term: UInt64 = 0
 
+  /// Whether the new leader is a storage-only node, which will hand leadership to a voter that has keys. False from
+  /// earlier releases.
+  public var willHandBack: Bool = false
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -1767,7 +1771,7 @@ nonisolated extension Blocktree_V1_TransferLeadershipRequest: SwiftProtobuf.Mess
 
 nonisolated extension Blocktree_V1_TransferLeadershipResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".TransferLeadershipResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}leader\0\u{1}term\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}leader\0\u{1}term\0\u{3}will_hand_back\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1777,6 +1781,7 @@ nonisolated extension Blocktree_V1_TransferLeadershipResponse: SwiftProtobuf.Mes
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularMessageField(value: &self._leader) }()
       case 2: try { try decoder.decodeSingularUInt64Field(value: &self.term) }()
+      case 3: try { try decoder.decodeSingularBoolField(value: &self.willHandBack) }()
       default: break
       }
     }
@@ -1793,12 +1798,16 @@ nonisolated extension Blocktree_V1_TransferLeadershipResponse: SwiftProtobuf.Mes
     if self.term != 0 {
       try visitor.visitSingularUInt64Field(value: self.term, fieldNumber: 2)
     }
+    if self.willHandBack != false {
+      try visitor.visitSingularBoolField(value: self.willHandBack, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_TransferLeadershipResponse, rhs: Blocktree_V1_TransferLeadershipResponse) -> Bool {
     if lhs._leader != rhs._leader {return false}
     if lhs.term != rhs.term {return false}
+    if lhs.willHandBack != rhs.willHandBack {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

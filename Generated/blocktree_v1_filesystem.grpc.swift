@@ -611,6 +611,10 @@ extension Blocktree_V1_FilesystemService {
     /// > - every call after three seconds without a leader;
     /// > - calls about keys, credentials or the trash, if the node is a gateway or the leader runs an earlier release; and
     /// >   calls about credentials in a key-isolated site (a directory with its own cluster).
+    /// > 
+    /// > NOT_LEADER never names a storage-only node. While such a node leads, the other nodes ignore `blocktree-leader`, and
+    /// > accept changes in a Session. A call that needs the leader itself waits up to five seconds for it to hand over, and
+    /// > then fails with LEADER_WITHOUT_KEYS.
     public protocol StreamingServiceProtocol: GRPCCore.RegistrableRPCService {
         /// Handle the "Stat" method.
         ///
@@ -1567,6 +1571,10 @@ extension Blocktree_V1_FilesystemService {
     /// > - every call after three seconds without a leader;
     /// > - calls about keys, credentials or the trash, if the node is a gateway or the leader runs an earlier release; and
     /// >   calls about credentials in a key-isolated site (a directory with its own cluster).
+    /// > 
+    /// > NOT_LEADER never names a storage-only node. While such a node leads, the other nodes ignore `blocktree-leader`, and
+    /// > accept changes in a Session. A call that needs the leader itself waits up to five seconds for it to hand over, and
+    /// > then fails with LEADER_WITHOUT_KEYS.
     public protocol ServiceProtocol: Blocktree_V1_FilesystemService.StreamingServiceProtocol {
         /// Handle the "Stat" method.
         ///
@@ -2521,6 +2529,10 @@ extension Blocktree_V1_FilesystemService {
     /// > - every call after three seconds without a leader;
     /// > - calls about keys, credentials or the trash, if the node is a gateway or the leader runs an earlier release; and
     /// >   calls about credentials in a key-isolated site (a directory with its own cluster).
+    /// > 
+    /// > NOT_LEADER never names a storage-only node. While such a node leads, the other nodes ignore `blocktree-leader`, and
+    /// > accept changes in a Session. A call that needs the leader itself waits up to five seconds for it to hand over, and
+    /// > then fails with LEADER_WITHOUT_KEYS.
     public protocol SimpleServiceProtocol: Blocktree_V1_FilesystemService.ServiceProtocol {
         /// Handle the "Stat" method.
         ///
@@ -4821,6 +4833,10 @@ extension Blocktree_V1_FilesystemService {
     /// > - every call after three seconds without a leader;
     /// > - calls about keys, credentials or the trash, if the node is a gateway or the leader runs an earlier release; and
     /// >   calls about credentials in a key-isolated site (a directory with its own cluster).
+    /// > 
+    /// > NOT_LEADER never names a storage-only node. While such a node leads, the other nodes ignore `blocktree-leader`, and
+    /// > accept changes in a Session. A call that needs the leader itself waits up to five seconds for it to hand over, and
+    /// > then fails with LEADER_WITHOUT_KEYS.
     public protocol ClientProtocol: Sendable {
         /// Call the "Stat" method.
         ///
@@ -5965,6 +5981,10 @@ extension Blocktree_V1_FilesystemService {
     /// > - every call after three seconds without a leader;
     /// > - calls about keys, credentials or the trash, if the node is a gateway or the leader runs an earlier release; and
     /// >   calls about credentials in a key-isolated site (a directory with its own cluster).
+    /// > 
+    /// > NOT_LEADER never names a storage-only node. While such a node leads, the other nodes ignore `blocktree-leader`, and
+    /// > accept changes in a Session. A call that needs the leader itself waits up to five seconds for it to hand over, and
+    /// > then fails with LEADER_WITHOUT_KEYS.
     public struct Client<Transport>: ClientProtocol where Transport: GRPCCore.ClientTransport {
         private let client: GRPCCore.GRPCClient<Transport>
 

@@ -3560,6 +3560,10 @@ public nonisolated struct Blocktree_V1_StatFilesystemResponse: Sendable {
   /// Time of the last of these deletions; 0 if `early_deleted_items` is 0.
   public var lastEarlyDeletionNs: Int64 = 0
 
+  /// Whether the node could not get the quotas from the cluster that stores the path. `limits` is then empty, but a
+  /// write can still exceed a quota. False from earlier releases.
+  public var limitsUnknown: Bool = false
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -8823,7 +8827,7 @@ nonisolated extension Blocktree_V1_StatFilesystemRequest: SwiftProtobuf.Message,
 
 nonisolated extension Blocktree_V1_StatFilesystemResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".StatFilesystemResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}total_bytes\0\u{3}used_bytes\0\u{3}free_bytes\0\u{1}inodes\0\u{3}sector_size\0\u{1}generation\0\u{3}total_inodes\0\u{3}free_inodes\0\u{3}trash_bytes\0\u{3}trash_items\0\u{1}limits\0\u{3}early_deleted_items\0\u{3}last_early_deletion_ns\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}total_bytes\0\u{3}used_bytes\0\u{3}free_bytes\0\u{1}inodes\0\u{3}sector_size\0\u{1}generation\0\u{3}total_inodes\0\u{3}free_inodes\0\u{3}trash_bytes\0\u{3}trash_items\0\u{1}limits\0\u{3}early_deleted_items\0\u{3}last_early_deletion_ns\0\u{3}limits_unknown\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -8844,6 +8848,7 @@ nonisolated extension Blocktree_V1_StatFilesystemResponse: SwiftProtobuf.Message
       case 11: try { try decoder.decodeRepeatedMessageField(value: &self.limits) }()
       case 12: try { try decoder.decodeSingularUInt64Field(value: &self.earlyDeletedItems) }()
       case 13: try { try decoder.decodeSingularInt64Field(value: &self.lastEarlyDeletionNs) }()
+      case 14: try { try decoder.decodeSingularBoolField(value: &self.limitsUnknown) }()
       default: break
       }
     }
@@ -8889,6 +8894,9 @@ nonisolated extension Blocktree_V1_StatFilesystemResponse: SwiftProtobuf.Message
     if self.lastEarlyDeletionNs != 0 {
       try visitor.visitSingularInt64Field(value: self.lastEarlyDeletionNs, fieldNumber: 13)
     }
+    if self.limitsUnknown != false {
+      try visitor.visitSingularBoolField(value: self.limitsUnknown, fieldNumber: 14)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -8906,6 +8914,7 @@ nonisolated extension Blocktree_V1_StatFilesystemResponse: SwiftProtobuf.Message
     if lhs.limits != rhs.limits {return false}
     if lhs.earlyDeletedItems != rhs.earlyDeletedItems {return false}
     if lhs.lastEarlyDeletionNs != rhs.lastEarlyDeletionNs {return false}
+    if lhs.limitsUnknown != rhs.limitsUnknown {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -796,8 +796,8 @@ public nonisolated struct Blocktree_V1_KeepLocksRequest: Sendable {
   /// Openings that have ended, at most 1,024. Unknown ones are ignored.
   public var closed: [Data] = []
 
-  /// Files to look up for `not_open` in the answer, at most 1,024. Only for filesystem services at or above everything
-  /// that is stored here; other callers get PERMISSION_DENIED.
+  /// Files to look up for `not_open` in the answer, at most 1,024. Callers other than filesystem services get
+  /// PERMISSION_DENIED. A file with a name outside the caller's directory counts as open.
   public var queried: [Blocktree_V1_FileId] = []
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -1265,11 +1265,26 @@ public nonisolated struct Blocktree_V1_SectorServiceStatusRequest: Sendable {
   /// With `space_below`: the paths of at most two owners whose quotas to return, too.
   public var spaceOwners: [String] = []
 
+  /// A file or directory for which to return `quotas`. Callers other than filesystem services that serve all its names
+  /// get PERMISSION_DENIED.
+  public var quotasOf: Blocktree_V1_FileId {
+    get {_quotasOf ?? Blocktree_V1_FileId()}
+    set {_quotasOf = newValue}
+  }
+  /// Returns true if `quotasOf` has been explicitly set.
+  public var hasQuotasOf: Bool {self._quotasOf != nil}
+  /// Clears the value of `quotasOf`. Subsequent reads from it will return its default value.
+  public mutating func clearQuotasOf() {self._quotasOf = nil}
+
+  /// With `quotas_of`: the path of an owner whose quota to return, too. Empty for none.
+  public var quotaOwner: String = String()
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 
   fileprivate var _spaceBelow: Blocktree_V1_FileId? = nil
+  fileprivate var _quotasOf: Blocktree_V1_FileId? = nil
 }
 
 /// The state of the sector service.
@@ -1402,6 +1417,16 @@ public nonisolated struct Blocktree_V1_SectorServiceStatusResponse: @unchecked S
   /// Clears the value of `space`. Subsequent reads from it will return its default value.
   public mutating func clearSpace() {_uniqueStorage()._space = nil}
 
+  /// The quotas that `quotas_of` has requested. Absent from earlier releases, whose quotas are then unknown.
+  public var quotas: Blocktree_V1_SectorServiceStatusResponse.Quotas {
+    get {_storage._quotas ?? Blocktree_V1_SectorServiceStatusResponse.Quotas()}
+    set {_uniqueStorage()._quotas = newValue}
+  }
+  /// Returns true if `quotas` has been explicitly set.
+  public var hasQuotas: Bool {_storage._quotas != nil}
+  /// Clears the value of `quotas`. Subsequent reads from it will return its default value.
+  public mutating func clearQuotas() {_uniqueStorage()._quotas = nil}
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   /// The most space that a new file can get without displacing the trash. Unfinished uploads count as free space.
@@ -1415,6 +1440,20 @@ public nonisolated struct Blocktree_V1_SectorServiceStatusResponse: @unchecked S
 
     /// The bytes that unfinished uploads take on each member's disk.
     public var unfinishedBytes: UInt64 = 0
+
+    public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+    public init() {}
+  }
+
+  /// The quotas that cover a file.
+  public nonisolated struct Quotas: Sendable {
+    // SwiftProtobuf.Message conformance is added in an extension below. See the
+    // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+    // methods supported on all messages.
+
+    /// Innermost directory first, with the space in use. At most 1,024.
+    public var limits: [Blocktree_V1_SpaceLimit] = []
 
     public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -3411,7 +3450,7 @@ nonisolated extension Blocktree_V1_Failure: SwiftProtobuf.Message, SwiftProtobuf
 
 nonisolated extension Blocktree_V1_SectorServiceStatusRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".SectorServiceStatusRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}with_limits\0\u{3}with_top_level\0\u{3}space_below\0\u{3}space_owners\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}with_limits\0\u{3}with_top_level\0\u{3}space_below\0\u{3}space_owners\0\u{3}quotas_of\0\u{3}quota_owner\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -3423,6 +3462,8 @@ nonisolated extension Blocktree_V1_SectorServiceStatusRequest: SwiftProtobuf.Mes
       case 2: try { try decoder.decodeSingularBoolField(value: &self.withTopLevel) }()
       case 3: try { try decoder.decodeSingularMessageField(value: &self._spaceBelow) }()
       case 4: try { try decoder.decodeRepeatedStringField(value: &self.spaceOwners) }()
+      case 5: try { try decoder.decodeSingularMessageField(value: &self._quotasOf) }()
+      case 6: try { try decoder.decodeSingularStringField(value: &self.quotaOwner) }()
       default: break
       }
     }
@@ -3445,6 +3486,12 @@ nonisolated extension Blocktree_V1_SectorServiceStatusRequest: SwiftProtobuf.Mes
     if !self.spaceOwners.isEmpty {
       try visitor.visitRepeatedStringField(value: self.spaceOwners, fieldNumber: 4)
     }
+    try { if let v = self._quotasOf {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
+    } }()
+    if !self.quotaOwner.isEmpty {
+      try visitor.visitSingularStringField(value: self.quotaOwner, fieldNumber: 6)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -3453,6 +3500,8 @@ nonisolated extension Blocktree_V1_SectorServiceStatusRequest: SwiftProtobuf.Mes
     if lhs.withTopLevel != rhs.withTopLevel {return false}
     if lhs._spaceBelow != rhs._spaceBelow {return false}
     if lhs.spaceOwners != rhs.spaceOwners {return false}
+    if lhs._quotasOf != rhs._quotasOf {return false}
+    if lhs.quotaOwner != rhs.quotaOwner {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -3460,7 +3509,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusRequest: SwiftProtobuf.Mes
 
 nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".SectorServiceStatusResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}superblock\0\u{3}applied_index\0\u{3}log_bytes\0\u{3}sector_bytes_used\0\u{3}sector_bytes_allocated\0\u{3}disk_bytes_free\0\u{1}inodes\0\u{1}member\0\u{1}role\0\u{1}freeze\0\u{3}format_level\0\u{1}limits\0\u{3}lists_limits\0\u{3}allows_sharing\0\u{1}incarnation\0\u{3}applied_term\0\u{3}top_level\0\u{1}space\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}superblock\0\u{3}applied_index\0\u{3}log_bytes\0\u{3}sector_bytes_used\0\u{3}sector_bytes_allocated\0\u{3}disk_bytes_free\0\u{1}inodes\0\u{1}member\0\u{1}role\0\u{1}freeze\0\u{3}format_level\0\u{1}limits\0\u{3}lists_limits\0\u{3}allows_sharing\0\u{1}incarnation\0\u{3}applied_term\0\u{3}top_level\0\u{1}space\0\u{1}quotas\0")
 
   fileprivate class _StorageClass {
     var _generation: UInt64 = 0
@@ -3482,6 +3531,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
     var _appliedTerm: UInt64 = 0
     var _topLevel: [UInt64] = []
     var _space: Blocktree_V1_SectorServiceStatusResponse.Space? = nil
+    var _quotas: Blocktree_V1_SectorServiceStatusResponse.Quotas? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -3511,6 +3561,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
       _appliedTerm = source._appliedTerm
       _topLevel = source._topLevel
       _space = source._space
+      _quotas = source._quotas
     }
   }
 
@@ -3548,6 +3599,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
         case 17: try { try decoder.decodeSingularUInt64Field(value: &_storage._appliedTerm) }()
         case 18: try { try decoder.decodeRepeatedUInt64Field(value: &_storage._topLevel) }()
         case 19: try { try decoder.decodeSingularMessageField(value: &_storage._space) }()
+        case 20: try { try decoder.decodeSingularMessageField(value: &_storage._quotas) }()
         default: break
         }
       }
@@ -3617,6 +3669,9 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
       try { if let v = _storage._space {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 19)
       } }()
+      try { if let v = _storage._quotas {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 20)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -3645,6 +3700,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
         if _storage._appliedTerm != rhs_storage._appliedTerm {return false}
         if _storage._topLevel != rhs_storage._topLevel {return false}
         if _storage._space != rhs_storage._space {return false}
+        if _storage._quotas != rhs_storage._quotas {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -3684,6 +3740,36 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse.Space: SwiftProto
   public static func ==(lhs: Blocktree_V1_SectorServiceStatusResponse.Space, rhs: Blocktree_V1_SectorServiceStatusResponse.Space) -> Bool {
     if lhs.limits != rhs.limits {return false}
     if lhs.unfinishedBytes != rhs.unfinishedBytes {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_SectorServiceStatusResponse.Quotas: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = Blocktree_V1_SectorServiceStatusResponse.protoMessageName + ".Quotas"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}limits\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedMessageField(value: &self.limits) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.limits.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.limits, fieldNumber: 1)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_SectorServiceStatusResponse.Quotas, rhs: Blocktree_V1_SectorServiceStatusResponse.Quotas) -> Bool {
+    if lhs.limits != rhs.limits {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -210,6 +210,7 @@ extension BlocktreeError {
     if self.followsLostAnswer { return false }
     return switch self.reason {
     case .busy, .notLeader, .staleIncarnation, .redirected, .parentUnreachable, .generationFrozen, .callNotBegun: true
+    case .notServing: self.metadata["cause"] == "REMOVED"
     default: false
     }
   }

@@ -156,6 +156,7 @@ func (c *Client) learn(directory string, processes []Process, lifetime time.Dura
 		}
 	}
 	cluster.remember(lifetime)
+	cluster.setWithdrawn(false)
 	return cluster
 }
 

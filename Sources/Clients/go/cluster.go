@@ -25,6 +25,8 @@ type cluster struct {
 	// Until when operations on paths at or below the directory begin here.
 	knownUntil time.Time
 	learned    time.Time
+	// Whether a cluster above serves the directory now. Then even a home is skipped, until a redirect names it.
+	isWithdrawn bool
 }
 
 func newCluster(directory string) *cluster {
@@ -91,10 +93,16 @@ func (c *cluster) remember(lifetime time.Duration) {
 	c.knownUntil = time.Now().Add(lifetime)
 }
 
+func (c *cluster) setWithdrawn(isWithdrawn bool) {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	c.isWithdrawn = isWithdrawn
+}
+
 func (c *cluster) isKnown() bool {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
-	return c.isHome || time.Now().Before(c.knownUntil)
+	return !c.isWithdrawn && (c.isHome || time.Now().Before(c.knownUntil))
 }
 
 // mustLearn reports whether to ask for the members now.

@@ -69,6 +69,7 @@ const (
 	reasonNotExposed        = "NOT_EXPOSED"
 	reasonNotFound          = "NOT_FOUND"
 	reasonNotLeader         = "NOT_LEADER"
+	reasonNotServing        = "NOT_SERVING"
 	reasonParentUnreachable = "PARENT_UNREACHABLE"
 	reasonPeerUnreachable   = "PEER_UNREACHABLE"
 	reasonProfile           = "PROFILE"
@@ -177,6 +178,8 @@ func (e *Error) isUndone() bool {
 	case reasonBusy, reasonNotLeader, reasonStaleIncarnation, reasonRedirected, reasonParentUnreachable,
 		reasonGenerationFrozen, reasonCredentialRefused:
 		return true
+	case reasonNotServing:
+		return e.Metadata["cause"] == "REMOVED"
 	}
 	return e.isUnknownCall()
 }

@@ -259,7 +259,8 @@ func (s *search) next(ctx context.Context) (*process, error) {
 	s.redirectCount = 0
 	s.asked = map[*process]bool{}
 	wasAtScope := s.cluster.isScope
-	if !s.isUncertain && !s.cluster.isHome && s.only == nil {
+	isWithdrawn := s.roundCount%roundsPerRouteCheck == 0 && s.checkRoute(ctx)
+	if !s.isUncertain && (!s.cluster.isHome || isWithdrawn) && s.only == nil {
 		// The cluster may have moved, or be gone: those above know.
 		s.cluster.remember(0)
 		s.turn(s.client.route(s.path))

@@ -138,6 +138,8 @@ extension Node {
         cluster: cluster, connections: member.connections, incarnations: member.incarnations, run: run,
         dialer: member.dialer, transfers: member.transfers,
         members: MemberListFile(self.directory, jobs: jobs, logger: self.logger), logger: self.logger),
+      KeylessLeaderHandover(
+        cluster: cluster, connections: member.connections, inbox: member.inbox, ownRun: run, logger: self.logger),
       AbandonedImportCleanup(cluster: cluster, location: member.storage.storeLocation, jobs: jobs, logger: self.logger),
       member.scrub,
     ]
@@ -173,7 +175,8 @@ extension Node {
         cluster: member.sectors, parent: parent, inbox: member.inbox, leaderDialer: member.dialer, jobs: context.jobs,
         logger: self.logger),
       RemovedProcessSuspension(
-        own: context.identity.credential, pool: network.pool, dialer: member.dialer,
+        own: context.identity.credential,
+        check: RefusalCheck(pool: network.pool, dialer: network.links.dialer, broker: network.links.broker),
         knownProcesses: network.knownProcesses,
         replica: member.sectors.replica, connections: server.transport.connections, removal: member.removal,
         isRetired: { [sectors = member.sectors] in sectors.isRetired }, jobs: context.jobs, logger: self.logger),

@@ -69,7 +69,7 @@ extension Replica {
     else { return }
     var report: LinkReport = LinkReport()
     report.sentAt = self.now.nanoseconds
-    if self.mayCampaign, self.placement.mayOffer(at: self.now) {
+    if self.mayCampaign, self.placement.mayOffer(at: self.now), !self.lastResortLeaders.contains(self.id) {
       report.majorityRoundTrip = self.roundTripsToMajority.least(at: self.now.nanoseconds) ?? 0
     }
     for member in self.membership.voters where member != self.id {
@@ -95,7 +95,7 @@ extension Replica {
       roundTrip: isKnown ? self.roundTripsToMajority.least(at: self.now.nanoseconds) : nil,
       // A new member answers no heartbeats while it receives its first copy.
       isSendingBulk: present.contains(where: \.isReceivingBulk) || !self.membership.learners.isEmpty,
-      candidates: voters.filter { $0.state == .replicate && $0.hasWritableDisk }.map(\.member), at: self.now)
+      candidates: voters.filter { $0.state == .replicate && self.isPreferredLeader($0) }.map(\.member), at: self.now)
     if let successor { self.beginTransfer(to: successor, cause: .distance, into: &effects) }
   }
 }

@@ -22,7 +22,7 @@ extension Replica {
   }
 
   mutating func beginTransfer(to target: MemberID?, cause: TransferCause = .unfit, into effects: inout [Effect]) {
-    guard self.role == .leader, self.transfer == nil, let target = target ?? self.bestSuccessor,
+    guard self.role == .leader, self.transfer == nil, let target = target ?? self.transferSuccessor,
       self.membership.voters.contains(target), let peer = self.peer(target), peer.hasWritableDisk
     else {
       effects.append(.transferEnded(to: target, .impossible))
@@ -36,7 +36,7 @@ extension Replica {
   /// Transfers leadership because this leader cannot write. It continues to lead without accepting proposals if the
   /// members that can write are no majority: a successor could not commit its first entry, and reads would end.
   mutating func beginTransferIfSuccessorExists(into effects: inout [Effect]) {
-    guard self.role == .leader, self.transfer == nil, let successor = self.bestSuccessor,
+    guard self.role == .leader, self.transfer == nil, let successor = self.transferSuccessor,
       self.membership.hasQuorum({ member in
         self.peer(member).map { $0.hasWritableDisk && self.wasHeardRecently($0) } ?? false
       })
@@ -70,7 +70,7 @@ extension Replica {
   }
 
   mutating func receiveTimeoutNow(hold: UInt64, from sender: MemberID, into effects: inout [Effect]) {
-    guard self.recordLeaderContact(sender, into: &effects), self.mayCampaign else { return }
+    guard self.recordLeaderContact(sender, into: &effects), self.mayCampaign, !self.isStopping else { return }
     self.placement.hold(for: hold, at: self.now)
     self.campaign(isTransfer: true, into: &effects)
   }
@@ -104,6 +104,16 @@ extension Replica {
   }
 
   private var bestSuccessor: MemberID? { self.bestSuccessor { $0.hasWritableDisk } }
+
+  /// A transfer completes its target's log first, so a preferred voter may be a little behind.
+  private var transferSuccessor: MemberID? {
+    self.bestSuccessor { self.isPreferredLeader($0) && ReplicaStatus.Member($0).isCaughtUp(with: self.log.lastIndex) }
+      ?? self.bestSuccessor
+  }
+
+  func isPreferredLeader(_ peer: ReplicationProgress) -> Bool {
+    peer.hasWritableDisk && !self.lastResortLeaders.contains(peer.member)
+  }
 
   /// The voter with the longest log, among suitable ones that were heard from recently. Of equal ones, the
   /// nearest to a majority.

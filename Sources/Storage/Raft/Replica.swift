@@ -29,6 +29,10 @@ public struct Replica: Sendable {
   var log: LogHeaders
   var links: LinkTable = LinkTable()
   var placement: LeaderPlacement = LeaderPlacement()
+  /// Voters that should lead only if no other voter can. They still campaign, because they may have the longest log.
+  package var lastResortLeaders: Set<MemberID> = []
+  /// Whether this member is about to stop, so that it accepts no transfer of leadership.
+  package var isStopping: Bool = false
 
   // The values last reported to the driver, so that only changes are reported.
   var lastReportedLeadership: Leadership

@@ -82,6 +82,15 @@ extension Replica {
 }
 
 extension ReplicaStatus.Member {
+  /// A member gets this many entries within a few round trips.
+  package static let caughtUpLagMax: UInt64 = 128
+
+  /// Whether the member follows the leader's log closely enough to get a vote, or to take over.
+  package func isCaughtUp(with lastIndex: LogIndex) -> Bool {
+    self.replication == .replicating && self.match > .zero
+      && self.match.rawValue + Self.caughtUpLagMax >= lastIndex.rawValue
+  }
+
   init(_ progress: ReplicationProgress) {
     let replication: Replication =
       switch progress.state {

@@ -312,6 +312,14 @@ extension ReplicaDriver {
     }
   }
 
+  /// Sets the voters that get leadership only if no other voter can take it.
+  package func setLastResortLeaders(_ members: Set<MemberID>) {
+    self.state.withLock { $0.replica.lastResortLeaders = members }
+  }
+
+  /// Declines transfers of leadership from now on, because this member is about to stop.
+  package func declineTransfers() { self.state.withLock { $0.replica.isStopping = true } }
+
   // MARK: Links
 
   /// Nanoseconds to add to a timeout for an exchange with other members.

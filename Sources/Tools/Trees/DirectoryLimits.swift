@@ -27,7 +27,8 @@ package struct DirectoryLimits: Sendable {
   package func ownLimit() async throws -> SpaceLimit? {
     let status: FilesystemStatus = try await self.client.statFilesystem(self.path.text)
     let limits: [SpaceLimit] =
-      status.generation == self.id.generation ? status.limits : try await self.cluster().spaceLimits()
+      status.generation == self.id.generation && !status.areLimitsUnknown
+      ? status.limits : try await self.cluster().spaceLimits()
     return limits.first(where: self.isOwn)
   }
 

@@ -99,6 +99,21 @@ struct DiagnosisTests {
     #expect(diagnosis.lines.count == count + (diagnosis.isWell ? 1 : 0), sourceLocation: place)
   }
 
+  @Test("A storage-only leader is a problem only beside a voter with keys that answers")
+  func keylessLeader() {
+    var members = Self.members()
+    for index in 0..<2 { members[index].services = ["sector"] }
+    let diagnosis = Self.diagnosis(members)
+    self.expect(
+      diagnosis, [(.warning, "the storage-only node /node1 leads, so tasks wait and the trash does not expire")])
+    #expect(diagnosis.findings.first?.command == "btrpc cluster transfer --to /node3")
+    members[2].services = ["sector"]
+    self.expect(Self.diagnosis(members), [])
+    self.expect(
+      Self.diagnosis(members) { $0.isolatedKeylessSites = ["/vault"] },
+      [(.info, "no member of the key-isolated site /vault has keys, so its trash never expires")])
+  }
+
   @Test("Members from before a restore are a problem, although they have a leader")
   func formerIncarnation() {
     var restored = Self.status(1, of: 1)

@@ -14,10 +14,10 @@ final class KnownFreeSpaceTests {
 
   private func ask() -> Bool { self.known.beginRequest(for: .root, at: self.now) }
 
-  private func answer(mebibytes: UInt64) {
+  private func answer(mebibytes: UInt64, areLimitsUnknown: Bool = false) {
     let status = FilesystemStatus(
       totalByteCount: .max, usedByteCount: 0, freeByteCount: mebibytes << 20, inodeCount: 0, freeInodeCount: 0,
-      sectorSize: 1 << 20, generation: 1)
+      sectorSize: 1 << 20, generation: 1, areLimitsUnknown: areLimitsUnknown)
     self.known.endRequest(for: .root, with: .success(status), at: self.now)
   }
 
@@ -55,6 +55,13 @@ final class KnownFreeSpaceTests {
     let error = BlocktreeError(code: isOutage ? .unavailable : .permissionDenied, message: "")
     self.known.endRequest(for: .root, with: .failure(error), at: self.now)
     #expect(self.isAmple == isOutage && !self.waits)
+  }
+
+  @Test("Unknown quotas leave no space", arguments: [true, false])
+  func unknownQuotas(areUnknown: Bool) {
+    _ = self.ask()
+    self.answer(mebibytes: 1_000, areLimitsUnknown: areUnknown)
+    #expect(self.isAmple != areUnknown && !self.waits)
   }
 
   @Test("A failed write counts for more than a report, for a while")

@@ -76,16 +76,6 @@ struct InterruptedUploadTests {
     }
   }
 
-  @Test("A pipe is stored although the leader has no filesystem service")
-  func leaderOnlyStores() async throws {
-    try await EmbeddedCluster.with { cluster in
-      try await cluster.add(services: ["sector"])
-      try await cluster.transferLeadership(to: 1)
-      let info = try await cluster.withClient { try await $0.write(to: "/file") { try await $0.write(Self.content) } }
-      #expect(info.size == Self.content.count)
-    }
-  }
-
   @Test("A file resumes within the window, and starts again if it has changed", arguments: [false, true])
   func file(changes: Bool) async throws {
     try await Self.with { client, restart in

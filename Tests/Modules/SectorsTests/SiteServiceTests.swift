@@ -65,6 +65,38 @@ struct SiteServiceTests {
     }
   }
 
+  @Test("A filesystem service learns the quotas and open files below its directory, and no other caller does")
+  func factsAboutFiles() async throws {
+    try await withService { service in
+      let (test, domain) = (service.test, service.test.domain)
+      let group = try test.group
+      let gateway = try domain.principal(.process, "/office/door", services: [.filesystem])
+      let disk = try domain.principal(.process, "/office/disk", services: [.sector])
+      let office = try await test.makeFile(type: .directory).fileID
+      let (inside, outside) = (try await test.add(gateway, to: office).fileID, try await test.makeFile().fileID)
+      try await test.add(disk, to: office)
+      try await group.formatLevels.raiseAsOnlyMember(to: .quotas)
+      try await group.quotas.setQuota(below: office, path: TreePath(parsing: "/office"), limit: 1 << 20)
+      let query = Blocktree_V1_KeepLocksRequest.with { $0.queried = [inside.message, outside.message] }
+      try await service.call(as: gateway) { connection in
+        for file in [office, inside] {
+          let quotas = try await connection.client.status(.with { $0.quotasOf = file.message }).quotas
+          #expect(quotas.limits.map(\.limitBytes) == [1 << 20])
+        }
+        let refused = await failure { _ = try await connection.client.status(.with { $0.quotasOf = outside.message }) }
+        #expect(refused.reason == "PERMISSION_DENIED")
+        #expect(try await connection.client.keepLocks(query).notOpen == [inside.message])
+      }
+      for principal in [disk, domain.ann] {
+        try await service.call(as: principal) { connection in
+          let quotas = await failure { _ = try await connection.client.status(.with { $0.quotasOf = inside.message }) }
+          let openFiles = await failure { _ = try await connection.client.keepLocks(query) }
+          #expect(quotas.reason == "PERMISSION_DENIED" && openFiles.reason == "PERMISSION_DENIED")
+        }
+      }
+    }
+  }
+
   @Test("Each cluster has its own superblock, written once by its own processes")
   func superblock() async throws {
     let site = try await DelegatedCluster()

@@ -44,6 +44,12 @@ package struct Homes {
     return Double(self.world.time - start) / 1e9
   }
 
+  /// Tells one member which voters should lead only as a last resort.
+  package mutating func setLastResortLeaders(_ numbers: [Int], at member: Int) {
+    let ids = Set(numbers.map { self.world.nodes[$0].id })
+    self.world.call(member) { replica, _, _ in replica.lastResortLeaders = ids }
+  }
+
   package mutating func transferByHand(to member: Int) {
     guard let leader else { return }
     let target = self.world.nodes[member].id

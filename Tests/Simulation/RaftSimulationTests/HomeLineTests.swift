@@ -75,6 +75,15 @@ struct HomeLineTests {
     #expect((3590...3610).contains(homes.wait(seconds: 4000) { $0.leader != 0 }))
   }
 
+  @Test("A distant leader stays beside members without keys, whichever side knows that", arguments: [[0], [1, 2]])
+  func keylessMembers(informed: [Int]) {
+    var homes = Self.homes(Self.line(delay: 1))
+    for member in informed { homes.setLastResortLeaders([1, 2], at: member) }
+    homes.setLine(Self.line(delay: 40), of: 0)
+    homes.wait(seconds: 120)
+    #expect(homes.leader == 0 && !homes.hasNearerMember)
+  }
+
   @Test("The leader's own data does not move it")
   func loadedLeader() {
     var homes = Self.homes(Self.line(megabits: 2, queue: 1000))

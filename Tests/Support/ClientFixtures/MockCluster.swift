@@ -88,6 +88,8 @@ final class MockCluster: Sendable {
     var spaceLimits: Result<[Blocktree_V1_SpaceLimit], Declined>?
     /// Number of further calls that are refused because the cluster is frozen for a drain.
     var frozenCount = 0
+    /// The error with which all members answer queries, calls with a path, and requests for a session.
+    var refusal: Declined?
     /// Prepared answers about files, by path.
     var infos: [String: Blocktree_V1_FileInfo] = [:]
     /// The data of the sector service.
@@ -354,6 +356,7 @@ final class MockCluster: Sendable {
     if self.state.withLock({ $0.losesParentAfterApplying && $0.appliedCount > 0 }) {
       throw Declined(reason: "PARENT_UNREACHABLE")
     }
+    if let refusal = self.state.withLock({ $0.refusal }) { throw refusal }
     if isFrozen { throw Declined(reason: "GENERATION_FROZEN", retryDelay: .milliseconds(20)) }
     guard let redirect else { return }
     throw Declined(reason: "REDIRECTED", code: .failedPrecondition, redirect: redirect)
@@ -474,6 +477,7 @@ struct Declined: Error, StatusConvertible {
   var retryDelay: Duration?
   /// The name of a malformed field.
   var field: String?
+  var cause: String?
   /// Why a credential is refused, and up to which serial.
   var refusedCredentials: (detail: String, serial: UInt64)?
 
@@ -488,6 +492,7 @@ struct Declined: Error, StatusConvertible {
     metadata["leader"] = self.leader
     metadata["addresses"] = self.addresses
     metadata["field"] = self.field
+    metadata["cause"] = self.cause
     metadata["detail"] = self.refusedCredentials?.detail
     metadata["serial"] = self.refusedCredentials.map { "\($0.serial)" }
     metadata["retry_delay_ms"] = self.retryDelay.map { "\(Int($0 / .milliseconds(1)))" }
@@ -527,6 +532,7 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
   }
 
   private func leadOrForward(_ context: ServerContext) async throws {
+    if let refusal = self.cluster.state.withLock({ $0.refusal }) { throw refusal }
     if !context.requiresLeader, self.cluster.state.withLock({ $0.forwards }) { return try await self.catchUp() }
     try self.cluster.requireLeader(self.index)
   }
@@ -1073,6 +1079,7 @@ struct TestDiscovery: RegistrableRPCService {
   func registerMethods<Transport: ServerTransport>(with router: inout RPCRouter<Transport>) {
     router.answer(Blocktree_V1_DiscoveryService.Method.Find.descriptor) {
       (request: Blocktree_V1_FindRequest) -> Blocktree_V1_FindResponse in
+      if let refusal = self.cluster.state.withLock({ $0.refusal }) { throw refusal }
       guard let findings = self.cluster.state.withLock({ $0.findings }) else {
         throw RPCError(code: .unimplemented, message: "not in this test")
       }

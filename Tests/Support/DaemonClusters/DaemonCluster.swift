@@ -216,10 +216,12 @@ package final class DaemonCluster: LiveCluster {
 
   /// Adds a process as a user does, and waits until it serves. It becomes a voter some time later: see ``settle()``.
   ///
-  /// - Parameter moves: whether it listens at another address than its credential says.
+  /// - Parameters:
+  ///   - moves: whether it listens at another address than its credential says.
+  ///   - services: the marks in its credential.
   @discardableResult
-  package func add(moves: Bool = false) async throws -> Int {
-    let member = try await self.enroll()
+  package func add(moves: Bool = false, services: String = "sector,filesystem") async throws -> Int {
+    let member = try await self.enroll(services: services)
     self.state.withLock { $0.members.append(member) }
     try await self.start(member, listeningOn: moves ? self.newAddress(member) : nil)
     return member

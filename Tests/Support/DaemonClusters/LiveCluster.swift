@@ -192,6 +192,15 @@ extension LiveCluster {
     }
   }
 
+  /// Makes a storage-only member the leader, and waits until it has handed leadership back. It may lead too briefly for
+  /// ``transferLeadership(to:)`` to notice.
+  package func lendLeadership(to member: Int, until successor: Int) async throws {
+    try await eventually("member \(member) becomes the leader") {
+      (try? await self.withClient { try await $0.cluster.transferLeadership(to: self.path(of: member)) }) != nil
+    }
+    try await eventually("member \(successor) leads again") { await self.role(of: successor) == .leader }
+  }
+
   /// Expects all members to apply the log to the same index, once no client writes any more.
   package func expectAllApplied() async throws {
     try await eventually("all members have applied the same") {

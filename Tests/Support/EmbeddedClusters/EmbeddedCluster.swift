@@ -70,6 +70,8 @@ package final class EmbeddedCluster: LiveCluster {
   // MARK: Members
 
   package var members: [Int] { self.site("/") }
+  /// The running members of all clusters, and the running gateways.
+  package var runningNodes: [Int] { self.state.withLock { all in all.indices.filter { all[$0].isRunning } } }
   package var profileDirectory: String { self.directory(0).profile }
 
   package func site(_ directory: String) -> [Int] {

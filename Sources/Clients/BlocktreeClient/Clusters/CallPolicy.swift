@@ -26,6 +26,15 @@ package protocol CallPolicy {
 
   /// Can replace the failure, or extend the schedule, before the schedule decides on a retry.
   mutating func review(_ failure: inout BlocktreeError, _ call: inout CallProgress)
+
+  /// Whether to give this cluster up as unreachable instead of retrying. Throws to end the call at once.
+  mutating func leavesCluster(
+    after failure: BlocktreeError, pause: LeaderSearch.Pause, _ call: CallProgress
+  ) async throws -> Bool
+}
+
+extension CallPolicy {
+  package func leavesCluster(after _: BlocktreeError, pause _: LeaderSearch.Pause, _: CallProgress) -> Bool { false }
 }
 
 /// The state of one call of a ``ProcessCaller``.
@@ -50,7 +59,7 @@ package struct CallProgress {
   var isMutation: Bool = false
   /// The current attempt; after the call, the last one.
   package var attempt = Attempt()
-  /// Whether the call has given up because no process could be reached.
+  /// Whether the call has given up because no process could be reached, or another cluster has taken over.
   var isUnreachable = false
 
   package init(_ schedule: RetrySchedule) { self.schedule = schedule }

@@ -271,27 +271,7 @@ extension Client {
     guard let directory = try? TreePath(parsing: try self.treePath(path)) else {
       throw BlocktreeError.invalidPath("malformed", path: path)
     }
-    let (cluster, _) = try await self.sectorCluster(serving: directory)
+    let cluster: ClusterCaller = try await ClusterLookup(client: self, directory: directory).run()
     return ClusterClient(client: self, cluster: cluster, timeout: self.timeout)
-  }
-
-  /// The processes that store new files of a directory, and the directory that these processes belong to.
-  func sectorCluster(serving directory: TreePath) async throws -> (ClusterCaller, TreePath) {
-    // Do not use cached results: the directory may have got its own cluster since.
-    let found = try await self.find(.nearest, service: "sector", scope: "\(directory)", refresh: true).found
-    guard let place = found.directory.flatMap({ try? TreePath(parsing: $0) }), !found.processes.isEmpty else {
-      throw BlocktreeError(
-        code: .notFound, reason: .notFound, message: "No node stores what is in the directory.",
-        metadata: ["path": "\(directory)"])
-    }
-    let cluster = ClusterCaller(place, [], self.core.shared)
-    let known: [Profile.StartingPoint] = self.core.clusters.flatMap(\.endpoints)
-    for process in found.processes {
-      guard let path = try? TreePath(parsing: process.path) else { continue }
-      for point in Profile.StartingPoint.all(of: path, published: process.addresses, known: known) {
-        cluster.learn(KnownProcess(path: path, addresses: [point.address]))
-      }
-    }
-    return (cluster, place)
   }
 }

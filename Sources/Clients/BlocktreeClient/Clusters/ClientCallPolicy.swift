@@ -7,6 +7,12 @@ internal import Trust
 struct ClientCallPolicy: CallPolicy {
   /// How long a client without any patience waits for a slow connection.
   private static let impatientNetworkWait: Duration = .seconds(3)
+  /// The time limit of a ``RouteCheck``, which delays the call while the cluster above is unreachable.
+  private static let routeCheckTimeout: Duration = .seconds(2)
+  /// The pause between two route checks of one call.
+  private static let routeCheckPause: Duration = .seconds(1)
+  /// The rounds without a leader before a route check. An ordinary election ends sooner.
+  private static let leaderlessRoundsMin: Int = 8
 
   private let cluster: ClusterCaller
   private(set) var state: ClusterCallState
@@ -24,6 +30,10 @@ struct ClientCallPolicy: CallPolicy {
   private var lastNonRefusalError: BlocktreeError?
   /// Processes that do not know the call: how often each said so, and its last error.
   private var unknownCallErrors: [TreePath: (count: Int, error: BlocktreeError)] = [:]
+  /// The failure of the last request that was sent since the last pause.
+  private var lastAnswer: BlocktreeError?
+  /// When the last route check ended.
+  private var lastRouteCheck: AwakeInstant?
 
   init(_ cluster: ClusterCaller, _ state: ClusterCallState) {
     self.cluster = cluster
@@ -139,6 +149,34 @@ struct ClientCallPolicy: CallPolicy {
     // Only this cluster knows whether the change was made, so wait for its processes.
     if self.state.isMutation { self.state.waitsForProcesses = true }
     self.allowReconnection(&call.schedule)
+  }
+
+  mutating func leavesCluster(
+    after failure: BlocktreeError, pause: LeaderSearch.Pause, _ call: CallProgress
+  ) async throws -> Bool {
+    if call.attempt.wasSent { self.lastAnswer = failure }
+    guard pause != .none, let answer = self.lastAnswer.take(), Self.haveAllDeclined(answer, pause) else { return false }
+    if await self.isServedAbove(within: call.schedule.remaining(.now)) {
+      // Only this cluster can tell whether it has made the change. Later calls start above nevertheless.
+      return !(self.state.isMutation && self.state.mayHaveTakenEffect)
+    }
+    if self.state.endsIfNotServing, answer.reason == .notServing { throw answer }
+    return false
+  }
+
+  /// Whether all reachable nodes have declined the call, judged by the last answer before a pause.
+  private static func haveAllDeclined(_ answer: BlocktreeError, _ pause: LeaderSearch.Pause) -> Bool {
+    if case .election(let round) = pause { return round >= Self.leaderlessRoundsMin }
+    // A removed node that has not learned of its removal reports that it cannot reach its parent.
+    return answer.isUnknownCall || [.notServing, .peerUnreachable, .parentUnreachable].contains(answer.reason)
+  }
+
+  private mutating func isServedAbove(within remaining: Duration?) async -> Bool {
+    guard let check = self.state.routeCheck else { return false }
+    if let last = self.lastRouteCheck, AwakeInstant.now - last < Self.routeCheckPause { return false }
+    defer { self.lastRouteCheck = .now }
+    // Leave time for the call itself.
+    return await check.run(within: min(Self.routeCheckTimeout, remaining.map { $0 / 2 } ?? Self.routeCheckTimeout))
   }
 
   private func allowReconnection(_ schedule: inout RetrySchedule) {

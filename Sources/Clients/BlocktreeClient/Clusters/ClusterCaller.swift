@@ -140,6 +140,7 @@ final class ClusterCaller: Sendable {
     if self.shared.isAnonymous { return nil }
     // Opening a session changes no files, so record its outcome separately from that of the change.
     var own = ClusterCallState(waitsForProcesses: clusterCallState.waitsForProcesses, sendsEarly: true)
+    own.routeCheck = clusterCallState.routeCheck
     defer { clusterCallState.isUnreachable = own.isUnreachable }
     return try await ids.next {
       let session = try await self.call(timeout: timeout, &own) { connection, options in
@@ -228,13 +229,17 @@ struct ClusterCallState {
   var resumesTransfer: Bool = false
   /// Whether the caller has another way for earlier releases. Then the call does not wait for a node that may know it.
   var hasFallback: Bool = false
+  /// Whether the caller has another way if all nodes answer `NOT_SERVING`. Then the call does not wait for them.
+  var endsIfNotServing: Bool = false
+  /// Runs when all nodes have declined the call; nil if the call cannot go to a cluster above.
+  var routeCheck: RouteCheck?
   /// Whether the call changes something.
   var isMutation = false
   /// Whether the call may have been carried out although it failed.
   var mayHaveTakenEffect = false
   /// Whether the cluster has confirmed that no attempt has made the change, and that none will.
   var wasCancelled: Bool = false
-  /// Whether the call failed because no process could be reached.
+  /// Whether the call failed because no process could be reached, or another cluster has taken over.
   var isUnreachable = false
   /// Whether the call failed only because of its operation id, and certainly changed nothing: its session was lost, or
   /// a thousand later operations have overtaken it. Then it can be retried with a new id.

@@ -105,6 +105,10 @@ package final class ProcessCaller: Sendable {
       if !hasFound {
         policy.review(&failure, &call)
         guard !wasSent || isReplayable() else { throw failure }
+        if try await policy.leavesCluster(after: failure, pause: pause, call) {
+          call.isUnreachable = true
+          throw failure
+        }
         let delay = call.schedule.delay(
           after: failure, wasSent: wasSent, isRepeatable: isRepeatable(), pause: pause, now: .now, using: &random)
         guard let delay else {
@@ -112,7 +116,10 @@ package final class ProcessCaller: Sendable {
           let isUnserved: Bool = !wasSent || failure.isUnknownCall && hasFailedToConnect
           // The deadline can come in the middle of a round.
           call.isUnreachable = isUnserved && !call.search.anyDeclined && failure.code != .deadlineExceeded
-          throw failure
+          guard failure.isUnknownCall, hasFailedToConnect else { throw failure }
+          // The directory tells error texts that the node's release is not the cause.
+          throw BlocktreeError(
+            code: failure.code, message: failure.message, metadata: ["directory": "\(self.home)"], retry: failure.retry)
         }
         if delay > .zero { try await Task.sleep(for: delay) }
       }

@@ -71,6 +71,8 @@ extension Client {
           defer { state.hasAdvanced = false }
           return (state.hasBegun, state.hasAdvanced)
         }
+        // After a drain, the site sends the watch back to the cluster that once sent it there. That is not a loop.
+        if hasAdvanced, failure.reason == .redirected { continue }
         guard hasBegun, failure.isTransient || failure.code == .deadlineExceeded else { throw failure }
         if hasAdvanced { backoff.reset() }
         try await backoff.sleep()

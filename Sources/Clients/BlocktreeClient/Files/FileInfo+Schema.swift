@@ -122,7 +122,8 @@ extension FilesystemStatus {
       totalByteCount: message.totalBytes, usedByteCount: message.usedBytes, freeByteCount: message.freeBytes,
       inodeCount: message.inodes, freeInodeCount: message.freeInodes, sectorSize: Int(message.sectorSize),
       generation: message.generation, trashByteCount: message.trashBytes, trashItemCount: message.trashItems,
-      limits: message.limits.compactMap(SpaceLimit.init), earlyDeletedItemCount: message.earlyDeletedItems,
+      limits: message.limits.compactMap(SpaceLimit.init), areLimitsUnknown: message.limitsUnknown,
+      earlyDeletedItemCount: message.earlyDeletedItems,
       lastEarlyDeletion: message.earlyDeletedItems == 0 ? nil : Timestamp(nanoseconds: message.lastEarlyDeletionNs))
   }
 }

@@ -249,6 +249,9 @@ public struct FilesystemStatus: Hashable, Sendable {
   /// The limits on space that cover the path or the caller, innermost directory first. Processes of earlier releases
   /// report none.
   public var limits: [SpaceLimit] = []
+  /// Whether the node could not get the limits from the cluster that stores the path. ``limits`` is then empty, but a
+  /// write can still exceed a limit.
+  public var areLimitsUnknown: Bool = false
   /// Number of items in the cluster's trash that were deleted early to make room. The count returns to 0 after seven
   /// days without such a deletion.
   public var earlyDeletedItemCount: UInt64 = 0

@@ -11,7 +11,7 @@ struct MemberFile: Codable, Equatable, Sendable {
   }
 
   static let name: String = "members.json"
-  /// The limit for `members`, and for `silent`.
+  /// The limit for each of `members`, `silent` and `preferred`.
   static let countMax: Int = 64
 
   /// The sorted addresses in `profile.json` when this was learned, or its DNS name if it had no address.
@@ -20,6 +20,8 @@ struct MemberFile: Codable, Equatable, Sendable {
   var members: [Member] = []
   /// The Unix time at which each address last made a client wait in vain.
   var silent: [String: Int64] = [:]
+  /// The paths of full nodes that a gateway has named in its own directory. Nil if there are none.
+  var preferred: [String]?
 
   /// The content, and the Unix time of its last check. Nil if the file is missing or damaged.
   static func read(in directory: String) -> (content: MemberFile, checked: Int64)? {
@@ -27,7 +29,7 @@ struct MemberFile: Codable, Equatable, Sendable {
     var status = stat()
     guard stat(path, &status) == 0, let text = try? PrivateFiles.readText(path),
       let content = try? JSONDecoder().decode(Self.self, from: Data(text.utf8)),
-      max(content.members.count, content.silent.count) <= Self.countMax
+      max(content.members.count, content.silent.count, content.preferred?.count ?? 0) <= Self.countMax
     else { return nil }
     return (content, Int64(status.st_mtim.tv_sec))
   }

@@ -30,7 +30,7 @@ package final class MemberMemory: Sendable {
 
   /// The addresses that earlier programs have learned.
   package let remembered: [Profile.StartingPoint]
-  /// The addresses of the profile, and then the remembered ones. Silent ones come last.
+  /// The addresses of the profile, and then the remembered ones. Preferred ones come first, and silent ones last.
   package let startingPoints: [Profile.StartingPoint]
   private let profileDirectory: String
   private let isWritable: Bool
@@ -63,9 +63,13 @@ package final class MemberMemory: Sendable {
         content.members.append(member)
       }
       content.silent = former.silent.filter { (now - Self.silenceSeconds...now).contains($0.value) }
+      content.preferred = former.preferred
       isCheckDue = former.origin != origin || !(now - Self.checkIntervalSeconds...now).contains(checked)
     }
-    let all = own + remembered
+    let preferred: [Profile.StartingPoint] = (own + remembered).filter {
+      content.preferred?.contains($0.path?.description ?? "") == true
+    }
+    let all = preferred + (own + remembered).filter { !preferred.contains($0) }
     let silent = all.filter { content.silent["\($0.address)"] != nil }
     self.remembered = remembered
     self.startingPoints = all.filter { !silent.contains($0) } + silent
@@ -127,6 +131,20 @@ package final class MemberMemory: Sendable {
       let kept = former.filter { present.contains($0) || (try? TreePath(parsing: $0.path))?.parent != directory }
       var seen = self.configured
       state.content.members = Array((kept + present).filter { seen.insert($0).inserted }.prefix(MemberFile.countMax))
+    }
+  }
+
+  /// Replaces the members of a directory by the full nodes that its gateway has named. Later programs try them first.
+  func noteFullNodes(_ nodes: [KnownProcess], of directory: TreePath) {
+    guard self.directories.contains(directory) else { return }
+    self.noteMembers(nodes, of: directory)
+    let named: [String] = nodes.filter { $0.path.parent == directory }.map(\.path.description)
+    self.state.withLock { state in
+      let others: [String] = (state.content.preferred ?? []).filter {
+        (try? TreePath(parsing: $0))?.parent != directory
+      }
+      let all: [String] = (named + others).prefix(MemberFile.countMax).sorted()
+      state.content.preferred = all.isEmpty ? nil : all
     }
   }
 

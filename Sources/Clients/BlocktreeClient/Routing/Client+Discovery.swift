@@ -89,6 +89,11 @@ public struct KnownRoute: Hashable, Sendable {
   public var lifetime: Duration
 }
 
+/// All nodes of a cluster have answered a query with `NOT_SERVING`.
+struct DeclinedQuery: Error {
+  let cluster: ClusterCaller
+}
+
 extension Client {
   /// Finds the processes that host a service.
   ///
@@ -125,11 +130,18 @@ extension Client {
     return message
   }
 
+  /// Searches without the cache, and without waiting for nodes that answer `NOT_SERVING`.
+  ///
+  /// - Throws: ``DeclinedQuery`` if all nodes of a cluster answer that.
+  func findUnlessDeclined(_ kind: FindKind, service: String?, scope: TreePath) async throws -> FindResult {
+    try await self.ask(kind, service, "\(scope)", scope, endsIfNotServing: true).result
+  }
+
   private func ask(
-    _ kind: FindKind, _ service: String?, _ path: String, _ parsed: TreePath,
+    _ kind: FindKind, _ service: String?, _ path: String, _ parsed: TreePath, endsIfNotServing: Bool = false,
     received: @escaping (Blocktree_V1_FoundProcesses) -> Void = { _ in }
   ) async throws -> ProcessSearchCache.Answer {
-    var query = Query(kind: kind, service: service, path: path, received: received)
+    var query = Query(kind: kind, service: service, path: path, endsIfNotServing: endsIfNotServing, received: received)
     var search = RouteSearch(parsed)
     var found = try await self.ask(&query, &search)
     // A cached route has skipped the directories above, which may know the nearest processes: search again without it.
@@ -173,6 +185,7 @@ extension Client {
     let kind: FindKind
     let service: String?
     let path: String
+    let endsIfNotServing: Bool
     /// Takes each credible answer.
     let received: (Blocktree_V1_FoundProcesses) -> Void
     var steps: [FindStep] = []
@@ -213,8 +226,16 @@ extension Client {
     return try await self.core.performRouted(
       &search, .queries, timeout: self.timeout, isMutation: false, observe: { query.note($0) }
     ) { attempt in
-      let response = try await attempt.call { connection, options in
-        try await connection.discovery.find(request, options: options)
+      attempt.clusterCallState.endsIfNotServing = query.endsIfNotServing
+      let response: Blocktree_V1_FindResponse
+      do {
+        response = try await attempt.call { connection, options in
+          try await connection.discovery.find(request, options: options)
+        }
+      } catch let error as BlocktreeError
+        where query.endsIfNotServing && error.reason == .notServing && !attempt.clusterCallState.isUnreachable
+      {
+        throw DeclinedQuery(cluster: attempt.cluster)
       }
       switch response.answer {
       case .found(let answer):
@@ -286,7 +307,7 @@ extension Client {
 }
 
 extension NodeConnection {
-  fileprivate var discovery: some Blocktree_V1_DiscoveryService.ClientProtocol {
+  var discovery: some Blocktree_V1_DiscoveryService.ClientProtocol {
     Blocktree_V1_DiscoveryService.Client(wrapping: self.client)
   }
 }

@@ -2,6 +2,8 @@
 
 internal import BlocktreeSchema
 internal import GRPCCore
+internal import SwiftProtobuf
+internal import Support
 internal import Transport
 internal import Trust
 
@@ -75,9 +77,12 @@ extension ClusterCaller {
     do {
       members = try await cluster.getStatus(.init(), options: options).members
     } catch {
+      let failure: BlocktreeError? = try? BlocktreeError(thrown: error)
+      // Only gateways lack this call.
+      if failure?.isUnknownCall == true { await self.preferFullNodes(besideGateway: connection, options) }
       if connection.isAccepted, !Task.isCancelled { self.shared.memory?.noteMembers([], of: self.home) }
       // This is only preparation, and later calls report problems themselves.
-      return (try? BlocktreeError(thrown: error))?.isTransient == true ? .failed : .unchanged
+      return failure?.isTransient == true ? .failed : .unchanged
     }
     let former = Set(self.endpoints)
     let processes: [KnownProcess] = members.prefix(Self.memberCountMax).compactMap { member in
@@ -87,5 +92,30 @@ extension ClusterCaller {
     for process in processes { self.learn(process) }
     self.shared.memory?.noteMembers(processes, of: self.home)
     return Set(self.endpoints) == former ? .unchanged : .changed
+  }
+
+  /// Turns to a node of the gateway's directory that both stores and serves files. The gateway stays as a fallback.
+  private func preferFullNodes(besideGateway gateway: NodeConnection, _ options: CallOptions) async {
+    let given: [NetworkAddress] = self.shared.profile.startingPoints.filter { $0.path == nil }.map(\.address)
+    guard !self.endpoints.contains(where: { given.contains($0.address) }) else { return }
+    let request: Blocktree_V1_FindRequest = .with {
+      ($0.scope, $0.service, $0.kind) = ("\(self.home)", Service.filesystem.name, .contained)
+    }
+    guard case .found(let found)? = try? await gateway.discovery.find(request, options: options).answer else { return }
+    let nodes: [KnownProcess] = found.processes.prefix(Self.memberCountMax).compactMap { process in
+      guard process.services.contains(Service.sector.name), let path = try? TreePath(parsing: process.path) else {
+        return nil
+      }
+      return KnownProcess(path: path, addresses: process.addresses.compactMap { try? NetworkAddress(parsing: $0) })
+    }
+    for node in nodes { self.learn(node) }
+    self.shared.memory?.noteFullNodes(nodes, of: self.home)
+    let places: [ClusterEndpoints.Endpoint] = self.endpoints.filter { place in
+      nodes.contains { $0.path == place.path }
+    }
+    let reached: ClusterEndpoints.Endpoint? = try? await withTimeout(ClusterEndpoints.dialTimeout) {
+      try await DialRace.connect(toAnyOf: places, in: self.shared.pool).endpoint
+    }
+    if let reached { self.processes.prefer(reached) }
   }
 }

@@ -68,10 +68,11 @@ enum RouteEvent {
 extension ClientRouter {
   /// Performs an operation on a path at the cluster that serves it, and follows redirects.
   ///
-  /// If nothing was done, the operation is retried: at another cluster after a redirect or if no process could be
-  /// reached; once per cluster if the session of its id was lost; and a few times if later operations have overtaken
-  /// it. At most 64 redirects are followed. Only this layer knows other clusters, and whether an earlier attempt may
-  /// have been carried out. ``ClusterCaller`` finds the leader within a cluster, and handles broken connections to it.
+  /// If nothing was done, the operation is retried: at another cluster after a redirect or a ``RouteCheck``, or if no
+  /// process could be reached; once per cluster if the session of its id was lost; and a few times if later operations
+  /// have overtaken it. At most 64 redirects are followed. Only this layer knows other clusters, and whether an earlier
+  /// attempt may have been carried out. ``ClusterCaller`` finds the leader within a cluster, and handles broken
+  /// connections to it.
   ///
   /// - Parameters:
   ///   - levels: see ``RouteSearch/init(_:levels:)``.
@@ -114,6 +115,9 @@ extension ClientRouter {
         timeout: remaining,
         clusterCallState: ClusterCallState(
           waitsForProcesses: step.waitsIfUnreachable && !mayBootstrap, isMutation: isMutation))
+      if !now.clusterCallState.waitsForProcesses, !search.isRedirected {
+        now.clusterCallState.routeCheck = RouteCheck(self, kind, directory: step.directory, path: search.path)
+      }
       do {
         let result = try await attempt(&now)
         self.correctAssumedDirectory()

@@ -221,6 +221,11 @@ final class ClientRouter: Sendable {
     self.state.withLock { $0[kind].routes.drop(step.directory) }
   }
 
+  /// Notes that a directory's cluster no longer serves it.
+  func withdrawRoute(to directory: TreePath, _ kind: RoutedService) {
+    self.state.withLock { $0[kind].routes.withdraw(directory) }
+  }
+
   /// Corrects the directory of the default cluster, once one of its processes has named another one than was assumed.
   func correctAssumedDirectory() {
     self.state.withLock { state in

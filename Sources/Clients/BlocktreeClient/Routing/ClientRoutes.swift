@@ -24,6 +24,8 @@ package struct ClientRoutes: Sendable {
 
   /// Directories from the profile, in its order.
   private var profileDirectories: [TreePath] = []
+  /// Directories from the profile that count as expired, until a redirect leads to them again.
+  private var withdrawn: Set<TreePath> = []
   private var trie: RouteTrie
   /// Whether the trie may contain entries. Clients of a single cluster save the search.
   private var hasLearned = false
@@ -54,8 +56,18 @@ package struct ClientRoutes: Sendable {
 
   package func isPermanent(_ directory: TreePath) -> Bool { self.profileDirectories.contains(directory) }
 
-  /// The known directories at or above a path, deepest first: valid ones and expired ones.
+  /// The known directories at or above a path, deepest first: valid ones and expired ones. Withdrawn ones are last.
   package func directories(above path: TreePath, _ now: Instant) -> (fresh: [TreePath], expired: [TreePath]) {
+    var known: (fresh: [TreePath], expired: [TreePath]) = self.directoriesWithWithdrawn(above: path, now)
+    if self.withdrawn.isEmpty { return known }
+    known.expired += known.fresh.filter(self.withdrawn.contains)
+    known.fresh.removeAll(where: self.withdrawn.contains)
+    return known
+  }
+
+  private func directoriesWithWithdrawn(
+    above path: TreePath, _ now: Instant
+  ) -> (fresh: [TreePath], expired: [TreePath]) {
     let profileDirectories = self.profileDirectories.filter { $0.isSameOrAncestor(of: path) }
     if !self.hasLearned { return (profileDirectories.sorted { $0.depth > $1.depth }, []) }
     let believed = self.trie.scopes(Self.expiringRouteKey, towards: path, now: now).filter {
@@ -74,6 +86,7 @@ package struct ClientRoutes: Sendable {
 
   /// Notes that the directory's processes serve everything below it.
   package mutating func learn(_ directory: TreePath, for lifetime: Duration, _ now: Instant) {
+    self.withdrawn.remove(directory)
     guard !self.profileDirectories.contains(directory) else { return }
     self.hasLearned = true
     let mark = [KnownProcess(path: directory, addresses: [])]
@@ -90,6 +103,11 @@ package struct ClientRoutes: Sendable {
 
   /// Removes a directory that cannot be reached. Entries from the profile stay.
   package mutating func drop(_ directory: TreePath) { self.trie.dropAll(at: directory) }
+
+  /// Removes a directory that the cluster above serves now. An entry from the profile stays as a last resort.
+  package mutating func withdraw(_ directory: TreePath) {
+    if self.isPermanent(directory) { self.withdrawn.insert(directory) } else { self.drop(directory) }
+  }
 
   /// Corrects an entry from the profile after a process has confirmed its real directory.
   package mutating func correctProfileDirectory(_ directory: TreePath, to other: TreePath) {

@@ -29,6 +29,8 @@ package struct RetrySchedule: Sendable {
   /// The rounds in which no process was reached, since the last request was sent.
   private var unreachedRoundCount: Int = 0
   private var hasSentInRound: Bool = false
+  /// Whether a process has failed in this round in a way that may pass, as during its restart.
+  private var hasTransientFailureInRound: Bool = false
   /// Replaces an earlier ``unreachableRetryEnd``, only for this round.
   private var outageEnd: Instant?
   /// When the cluster was first found without a leader.
@@ -71,11 +73,13 @@ package struct RetrySchedule: Sendable {
     using random: inout some RandomNumberGenerator
   ) -> Duration? {
     if wasSent { (self.hasSentInRound, self.unreachedRoundCount) = (true, 0) }
+    if error.isTransient { self.hasTransientFailureInRound = true }
     // Nothing was sent, and there is another process to try at once.
     if !wasSent, pause == .none { return self.isInTime(now) ? .zero : nil }
-    // Waiting does not help if a process does not know the call, but another process may know it.
+    // Waiting does not help if a process does not know the call, but another process may know it. A storage-only node
+    // says so at once, while the node beside it restarts.
     if error.isUnknownCall {
-      guard pause != .outage else { return nil }
+      guard pause != .outage || self.hasTransientFailureInRound && now < self.unreachableRetryEnd else { return nil }
     } else {
       guard error.isTransient, !wasSent || isRepeatable || error.hadNoEffect else { return nil }
       if wasSent, error.reason != .notLeader { self.leaderlessSince = nil }
@@ -92,7 +96,7 @@ package struct RetrySchedule: Sendable {
     case .outage:
       // All processes were tried, and none of them can reach the parent cluster.
       if error.reason == .parentUnreachable { return nil }
-      defer { (self.hasSentInRound, self.outageEnd) = (false, nil) }
+      defer { (self.hasSentInRound, self.hasTransientFailureInRound, self.outageEnd) = (false, false, nil) }
       let waitsForNetwork: Bool = self.outageEnd.map { now < $0 } ?? false
       if !wasSent, !waitsForNetwork, now >= self.unreachableRetryEnd { return nil }
       guard self.hasSentInRound else {

@@ -101,6 +101,14 @@ public struct SectorClient: Sendable {
     }
   }
 
+  /// The cluster's generation. Fails at once if all its nodes answer `NOT_SERVING`.
+  func generationUnlessDeclined() async throws -> UInt64 {
+    var state: ClusterCallState = ClusterCallState(endsIfNotServing: true)
+    return try await self.cluster.call(timeout: self.timeout, &state) { connection, options in
+      try await connection.withStallTimeout(options) { try await connection.sectors.status(.init(), options: $0) }
+    }.generation
+  }
+
   private func call<Result>(
     isRepeatable: Bool = true, _ body: (NodeConnection, CallOptions) async throws -> Result
   ) async throws -> Result {
@@ -141,17 +149,17 @@ extension Client {
       throw BlocktreeError.invalidPath("malformed", path: path)
     }
     do {
-      if try await self.sectors.status().generation == file.generation { return self.sectors }
+      if try await self.sectors.generationUnlessDeclined() == file.generation { return self.sectors }
     } catch let error as BlocktreeError where error.canTryOtherProcess || error.code == .deadlineExceeded {
-      // The cluster of the profile's first process cannot be reached, or stores nothing. Another one may have the file.
+      // The profile's first cluster is unreachable, was removed, or stores nothing. Another one may have the file.
     }
     // A directory's own cluster stores the files in it, but the parent cluster stores the credentials of its processes.
     var place = parsed.parent ?? .root
     while true {
-      let (cluster, directory) = try await self.sectorCluster(serving: place)
+      let cluster: ClusterCaller = try await ClusterLookup(client: self, directory: place).run(orStoring: file)
       let sectors = SectorClient(cluster: cluster, timeout: self.timeout)
       if try await sectors.status().generation == file.generation { return sectors }
-      guard let parent = directory.parent else {
+      guard let parent = cluster.home.parent else {
         throw BlocktreeError(
           code: .failedPrecondition, reason: .wrongGeneration, message: "No cluster on the way to the file stores it.",
           metadata: ["file": "\(file)", "path": path])

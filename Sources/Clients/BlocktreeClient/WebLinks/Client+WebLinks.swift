@@ -32,6 +32,12 @@ extension Client {
     } catch let error as BlocktreeError where error.reason == .wrongType {
       throw BlocktreeError(
         code: error.code, message: "A link needs the path of a file or folder, without symbolic links.")
+    } catch let error as BlocktreeError where error.reason == .noKey {
+      throw BlocktreeError(
+        code: error.code, reason: .noKey,
+        message:
+          "a public link cannot open a key-isolated directory; copy the file to another folder, and link to that",
+        metadata: error.metadata.merging(["path": request.path]) { _, path in path })
     }
   }
 

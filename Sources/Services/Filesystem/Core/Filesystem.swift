@@ -464,11 +464,19 @@ package final class Filesystem: Sendable {
       if error.isConflict { return nil }
       throw error
     }
-    let final = edit
-    return try await Retry.withRoom { () async throws(FilesystemError) in
-      try await self.commit(prepared, of: final)
+    return try await self.commit(prepared, of: edit, makingRoomFor: edit)
+  }
+
+  /// Commits a step of a change, and deletes items in the trash if the step does not fit.
+  ///
+  /// - Parameter change: the whole change, which decides which items may go.
+  func commit(
+    _ prepared: Edit.PreparedCommit, of step: Edit, makingRoomFor change: Edit
+  ) async throws(FilesystemError) -> [FileID: InodeRecord]? {
+    try await Retry.withRoom { () async throws(FilesystemError) in
+      try await self.commit(prepared, of: step)
     } makeRoom: { error in
-      await self.hooks.makeRoom(for: prepared.commit, final.effectiveRoomRequest, after: error, in: self)
+      await self.hooks.makeRoom(for: prepared.commit, change.effectiveRoomRequest, after: error, in: self)
     }
   }
 

@@ -53,6 +53,8 @@ package enum FilesystemError: Error, Hashable, Sendable {
   case deviceRefused(DeviceRefusal)
   /// The credential's directory is stored by a cluster that has only storage-only nodes.
   case credentialAtStorageOnlySite
+  /// The credential belongs to the root cluster's only member with keys.
+  case lastNodeWithKeys
   /// A credential that is not newer than the present one at its path. Contains the serial of that one.
   case credentialNotNewer(than: UInt64)
   /// A removed principal had this path until `removed`, in nanoseconds since 1970 UTC.
@@ -88,6 +90,8 @@ package enum FilesystemError: Error, Hashable, Sendable {
   case redirected(Redirection)
   /// The operation needs the processes of the parent cluster, and none is known or can be reached.
   case parentUnreachable
+  /// The operation needs a leader with keys, but this storage-only node leads. Nothing was done.
+  case leaderWithoutKeys(TreePath)
   /// The disk is full. Emptying the trash would free some space.
   case diskFull(freeBytes: UInt64, trashBytes: UInt64)
   /// An error of the sector service.
@@ -113,6 +117,12 @@ package enum FilesystemError: Error, Hashable, Sendable {
     case .contended, .sector(.conflict), .sector(.versionGone), .sector(.notFound): true
     default: false
     }
+  }
+
+  /// The storage-only node that a `notLeader` error names. It cannot serve calls of the filesystem service.
+  var keylessLeader: TreePath? {
+    guard case .sector(.notLeader(let leader?)) = self, !leader.mayHost(.filesystem) else { return nil }
+    return leader.path
   }
 
   /// Converts an error of the sector service. Sector indexes become byte offsets.
@@ -181,7 +191,8 @@ extension FilesystemError: StatusConvertible {
     case .loop: .init(.failedPrecondition, "The path has a loop, or too many symbolic links.", reason: "LOOP")
     case .crossGeneration:
       .init(
-        .failedPrecondition, "The two names belong to different clusters; read the file and write it instead.",
+        .failedPrecondition,
+        "The change spans two clusters; copy the file instead, or in a site's top directory, work in a subfolder.",
         reason: "CROSS_GENERATION")
     case .wrongType: .init(.failedPrecondition, "The file is of another type.", reason: "WRONG_TYPE")
     case .noSuchAttribute:
@@ -213,8 +224,13 @@ extension FilesystemError: StatusConvertible {
       .init(.invalidArgument, "The credential is refused: \(why).", reason: "BAD_SIGNATURE", ["detail": why])
     case .credentialAtStorageOnlySite:
       .init(
-        .invalidArgument, "A subdirectory of a storage-only site cannot contain users or nodes; choose another path.",
+        .invalidArgument,
+        "A subdirectory of a storage-only site cannot contain users or nodes; add them in the site's top directory.",
         reason: "INVALID_REQUEST", ["field": "credential"])
+    case .lastNodeWithKeys:
+      .init(
+        .failedPrecondition, "The domain would be left with only storage-only nodes.", reason: "LAST_PROCESS",
+        ["cause": "keys"])
     case .credentialNotNewer(let present):
       .init(
         .invalidArgument, "The credential is refused: it is not newer than the present one.", reason: "BAD_SIGNATURE",
@@ -250,6 +266,13 @@ extension FilesystemError: StatusConvertible {
         ["retry_delay_ms": "5000", "free_bytes": "\(freeBytes)", "trash_bytes": "\(trashBytes)"],
         retryAfter: .seconds(5))
     case .taskStopped: .init(.unavailable, "This stops.", reason: "NOT_SERVING")
+    case .leaderWithoutKeys(let leader):
+      .init(
+        .failedPrecondition,
+        "This needs a leader with keys, but a storage-only node leads; choose another with 'btrpc cluster transfer'.",
+        reason: "LEADER_WITHOUT_KEYS", ["leader": "\(leader)"])
+    // The leader was elected during the call. This node forwards the client's retry.
+    case .sector where self.keylessLeader != nil: SectorError.notLeader(nil).status
     case .sector(let error): error.status
     }
   }

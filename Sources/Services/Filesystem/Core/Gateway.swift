@@ -22,6 +22,9 @@ extension Filesystem {
     throw self.home.path.isRoot ? .sector(.unreachable(self.sectors.generation)) : self.parentRedirection(upTo: nil)
   }
 
+  /// Whether this process is a member whose leader is a storage-only node.
+  var followsKeylessLeader: Bool { self.member?.members.followsKeylessLeader ?? false }
+
   /// Throws unless this process leads its cluster. Does nothing in a gateway.
   ///
   /// - Throws: `notLeader`.

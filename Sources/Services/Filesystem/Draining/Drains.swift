@@ -368,7 +368,7 @@ package struct Drains: Sendable {
 
   /// Retires a frozen generation once all locks there have expired.
   private func retire(_ volume: any Volume) async throws(SectorError) {
-    try await Retry.waitingForLocks(with: .untilLocksExpire) { () async throws(SectorError) in
+    try await Retry.waiting(with: .untilLocksExpire) { () async throws(SectorError) in
       try await volume.setFreeze(.retired, by: self.core.identity)
     } while: { error in
       if case .busy = error { true } else { false }

@@ -75,31 +75,22 @@ package struct AttributeOperations: Sendable {
     return try await self.core.commit(&edit)?[record.fileID].map { self.core.info(of: $0, key: inode.key) }
   }
 
-  /// The disk space and inodes of this process's cluster.
+  /// The disk space, inodes and quotas of the cluster that stores a file, or the new files in a directory.
   package func statFilesystem(
     _ path: some FileReferenceConvertible, for caller: CallerIdentity
   ) async throws(FilesystemError) -> FilesystemInfo {
     let (place, _, known, _) = try await self.core.resolveExistingFile(path, for: caller, follow: true)
     try self.core.requirePermission([], of: known.record, at: place, for: caller)
-    let volume: any Volume = try await self.volumeOfSiteWithoutKeys(known.record, at: place.path) ?? self.core.sectors
-    let usage: VolumeUsage
-    do { usage = try await volume.usage() } catch { throw FilesystemError(error, sectorSize: volume.sectorSize) }
     // A write to an existing file counts for its owner.
     let file: AttributesPart = known.record.attributes.part
     let isWritable: Bool = file.type == .file && self.core.permits(.write, of: known.record, at: place, for: caller)
     let owner: TreePath? = isWritable ? file.rules.owner : caller.path
+    let storage: (any Volume)? = try await self.volumeForWrites(to: known.record, at: place.path)
+    let volume: any Volume = storage ?? self.core.sectors
+    let usage: VolumeUsage
+    do { usage = try await volume.usage() } catch { throw FilesystemError(error, sectorSize: volume.sectorSize) }
+    let limits: [Quota]? = try? await storage?.quotas(covering: file.fileID, owner: owner, for: self.core.identity)
     let (trash, isOwn) = (self.trashLedger.usage, volume.generation == self.core.sectors.generation)
-    // This cluster's quotas do not count the files of a site, or those that are older than this site.
-    let isCounted: Bool =
-      isOwn && (file.servedByGeneration == volume.generation || file.fileID.generation == volume.generation)
-    let limits: [Quota]
-    do {
-      limits =
-        isCounted
-        ? try await self.core.member?.quotas.possiblyStaleQuotas(covering: file.fileID, owner: owner) ?? [] : []
-    } catch {
-      throw FilesystemError(error, sectorSize: self.core.sectors.sectorSize)
-    }
     return FilesystemInfo(
       totalBytes: usage.usedBytes + usage.freeBytes, usedBytes: usage.usedBytes, freeBytes: usage.freeBytes,
       usedInodes: usage.inodes, freeInodes: usage.freeBytes / UInt64(volume.sectorSize), sectorSize: volume.sectorSize,
@@ -107,21 +98,18 @@ package struct AttributeOperations: Sendable {
       limits: limits)
   }
 
-  /// The volume of a cluster below whose nodes only store, so that this process serves its files; nil for other files.
-  private func volumeOfSiteWithoutKeys(_ record: InodeRecord, at path: TreePath) async throws(FilesystemError)
-    -> (any Volume)?
+  /// The volume that this process writes a file or a directory's new files to. Nil for the top directory of a site
+  /// whose own nodes write them.
+  private func volumeForWrites(to record: InodeRecord, at path: TreePath) async throws(FilesystemError) -> (any Volume)?
   {
-    let site: Generation? = record.attributes.part.servedByGeneration
-    let generation: Generation = site ?? record.fileID.generation
-    guard generation != self.core.sectors.generation,
-      !self.core.home.ancestors.contains(where: { $0.generation == generation })
-    else { return nil }
-    if site != nil {
-      let processes: [KnownProcess] = await self.core.processes(in: path, record.fileID)
-      if processes.isEmpty || processes.contains(where: { $0.services.contains(.filesystem) }) { return nil }
-      self.core.volumes.note(generation, serving: path, record.fileID)
+    guard let site = record.attributes.part.servedByGeneration else {
+      return try await self.core.volumes.volume(of: record.fileID)
     }
-    return try await self.core.volumes.volume(of: generation)
+    if record.fileID == self.core.home.fileID { return self.core.sectors }
+    let processes: [KnownProcess] = await self.core.processes(in: path, record.fileID)
+    if processes.isEmpty || processes.contains(where: { $0.services.contains(.filesystem) }) { return nil }
+    self.core.volumes.note(site, serving: path, record.fileID)
+    return try await self.core.volumes.volume(of: site)
   }
 }
 
@@ -139,6 +127,6 @@ package struct FilesystemInfo: Hashable, Sendable {
   package var trashBytes: UInt64
   /// Number of removed files and directories in the trash, at the last count.
   package var trashItems: UInt64
-  /// The limits on space that cover the file or the caller, innermost directory first.
-  package var limits: [Quota]
+  /// The limits on space that cover the file or the caller, innermost directory first. Nil if they are unknown.
+  package var limits: [Quota]?
 }

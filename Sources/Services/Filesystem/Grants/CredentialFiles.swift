@@ -209,6 +209,7 @@ package struct CredentialFiles: Sendable {
     guard file.claims.serial > old.claims.serial else {
       throw .credentialNotNewer(than: old.claims.serial)
     }
+    try await RemainingFullNode.require(losing: entry.fileID, for: file, &edit)
     draft.credential = file.bytes
     if let attributes = draft.currentAttributes {
       draft.change(attributes, at: edit.time, actingFor: edit.actingFor)

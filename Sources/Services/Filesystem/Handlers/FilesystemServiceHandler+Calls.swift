@@ -8,8 +8,18 @@ internal import Trust
 
 // Any member can perform a unary call. It forwards the commit to the leader, unless the caller prefers to call the
 // leader itself: see `LeaderOnlyHeader`. In a session, only changes to open files are forwarded. Other changes need a
-// session with the leader, because clients of earlier releases find the leader by the refusals of other members.
+// session with the leader, because clients of earlier releases find the leader by the refusals of other members. A
+// storage-only leader serves no clients, so its followers forward everything.
 extension FilesystemServiceHandler {
+  /// Whether the caller must go to the leader for a change. Read this once for each call, because an election can
+  /// change it.
+  func sendsToLeader(_ context: ServerContext) -> Bool {
+    context.requiresLeader && !self.filesystem.followsKeylessLeader
+  }
+
+  /// In a streamed write: whether the caller is sent to the leader if it can resend the stream.
+  var isStreamForLeader: Bool { !WriteForwardingVolume.waitsForLeader }
+
   /// Performs a call that only reads, or that is about open files.
   func performCall<Asked, Answer>(
     _ request: Asked, _ context: ServerContext,
@@ -30,7 +40,7 @@ extension FilesystemServiceHandler {
     return try await self.forwardingCommitsToLeader(context) { () async throws(FilesystemError) in
       try await CommitPacing.working(for: context.remotePeer) { () async throws(FilesystemError) in
         try await self.filesystem.confirmingReads { () async throws(FilesystemError) in
-          try await body(request, self.recheckedCaller(context))
+          try await body(request, self.recheckedCaller(context.caller))
         }
       }
     }
@@ -67,7 +77,7 @@ extension FilesystemServiceHandler {
   ) async throws(FilesystemError) -> Answer {
     _ = try self.caller(context)
     return try await self.forwardingCommitsToLeader(context) { () async throws(FilesystemError) in
-      try await body(self.recheckedCaller(context))
+      try await body(self.recheckedCaller(context.caller))
     }
   }
 
@@ -90,14 +100,16 @@ extension FilesystemServiceHandler {
 
   /// Runs a streamed write, which must check its caller itself.
   func finishingHere<Answer>(_ context: ServerContext, _ body: () async throws -> Answer) async throws -> Answer {
-    try await WriteForwardingVolume.withLeaderForwarding(waitsForLeader: !context.requiresLeader) { () async throws in
+    try await WriteForwardingVolume.withLeaderForwarding(waitsForLeader: !self.sendsToLeader(context)) {
+      () async throws in
       try await CommitPacing.working(for: context.remotePeer, body)
     }
   }
 
   /// The caller of a change whose commit confirms a leader, which has already applied all removals of credentials.
   func callerRecheckedByFollower(_ context: ServerContext) async throws(FilesystemError) -> CallerIdentity {
-    self.filesystem.member?.isLeading ?? true ? try self.caller(context) : try await self.recheckedCaller(context)
+    self.filesystem.member?.isLeading ?? true
+      ? try self.caller(context) : try await self.recheckedCaller(context.caller)
   }
 
   /// Opens a session for the caller. A session changes no file, so a follower checks the caller meanwhile.
@@ -124,18 +136,20 @@ extension FilesystemServiceHandler {
   func forwardingCommitsToLeader<Answer>(
     _ context: ServerContext, _ body: () async throws(FilesystemError) -> Answer
   ) async throws(FilesystemError) -> Answer {
-    try await RetryBudget.begin { () async throws(FilesystemError) -> Answer in
-      try await CallCommits.tracking { () async throws(FilesystemError) -> Answer in
-        if context.requiresLeader { return try await body() }
-        return try await WriteForwardingVolume.withLeaderForwarding(waitsForLeader: true, body)
+    try await Retry.untilLeaderHasKeys { () async throws(FilesystemError) -> Answer in
+      try await RetryBudget.begin { () async throws(FilesystemError) -> Answer in
+        try await CallCommits.tracking { () async throws(FilesystemError) -> Answer in
+          if self.sendsToLeader(context) { return try await body() }
+          return try await WriteForwardingVolume.withLeaderForwarding(waitsForLeader: true, body)
+        }
       }
     }
   }
 
-  /// The caller of a change. A member that does not lead first applies all acknowledged commits, because the caller's
-  /// credential may have been removed.
-  func recheckedCaller(_ context: ServerContext) async throws(FilesystemError) -> CallerIdentity {
-    if !context.requiresLeader, context.caller.credential != nil { try await self.filesystem.waitUntilCurrent() }
-    return try self.caller(context)
+  /// The caller of a change. A member that may forward the change first applies all acknowledged commits, because the
+  /// caller's credential may have been removed. The leader checks only this member's credential.
+  func recheckedCaller(_ caller: Caller) async throws(FilesystemError) -> CallerIdentity {
+    if WriteForwardingVolume.forwardsToLeader, caller.credential != nil { try await self.filesystem.waitUntilCurrent() }
+    return try self.confirm(caller)
   }
 }

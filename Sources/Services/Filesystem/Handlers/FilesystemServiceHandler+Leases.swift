@@ -58,10 +58,12 @@ extension FilesystemServiceHandler {
     var requests = request.makeAsyncIterator()
     guard let first = try await requests.next() else { return }
     let holder = try LeaseHolderID(request: first.holder, caller)
-    do throws(SectorError) {
-      try await self.filesystem.member?.leaseStreams.admitLeaseHolder(holder, of: principal)
-    } catch {
-      throw FilesystemError.sector(error)
+    try await Retry.untilLeaderHasKeys { () async throws(FilesystemError) in
+      do throws(SectorError) {
+        try await self.filesystem.member?.leaseStreams.admitLeaseHolder(holder, of: principal)
+      } catch {
+        throw .sector(error)
+      }
     }
     try await self.redirectUnlessServing(first.path, context)
     // A gateway does not name the leader, because its callers may be unable to reach it.

@@ -253,11 +253,14 @@ extension FilesystemServiceHandler {
       $0.generation = info.generation.rawValue
       $0.trashBytes = info.trashBytes
       $0.trashItems = info.trashItems
-      if let early = EarlyDeletionRecord(recentIn: self.filesystem) {
+      if info.generation == self.filesystem.sectors.generation,
+        let early = EarlyDeletionRecord(recentIn: self.filesystem)
+      {
         $0.earlyDeletedItems = early.itemCount
         $0.lastEarlyDeletionNs = early.lastTime
       }
-      $0.limits = info.limits.map(Blocktree_V1_SpaceLimit.init)
+      $0.limits = info.limits?.map(Blocktree_V1_SpaceLimit.init) ?? []
+      $0.limitsUnknown = info.limits == nil
     }
   }
 

@@ -141,9 +141,14 @@ struct FilesystemSession: SessionService {
     var method: MethodDescriptor?
     do throws(FilesystemError) {
       result.result = try await RetryBudget.begin { () async throws(FilesystemError) in
-        try await self.handler.filesystem.confirmingReads { () async throws(FilesystemError) in
-          try await self.handler.performOperation(
-            operation.operation, self.caller, with: self.authenticatedCaller.credential, method: &method)
+        guard operation.isChangeByPath, self.handler.filesystem.followsKeylessLeader else {
+          return try await self.perform(operation, rechecksCaller: false, &method)
+        }
+        return try await CallCommits.tracking { () async throws(FilesystemError) in
+          try await WriteForwardingVolume.withLeaderForwarding(waitsForLeader: true) {
+            () async throws(FilesystemError) in
+            try await self.perform(operation, rechecksCaller: true, &method)
+          }
         }
       }
     } catch {
@@ -157,6 +162,16 @@ struct FilesystemSession: SessionService {
       self.handler.sessionOperationObserver?.operationEnded(method, failure, since: start)
     }
     return result
+  }
+
+  private func perform(_ operation: Operation, rechecksCaller: Bool, _ method: inout MethodDescriptor?)
+    async throws(FilesystemError) -> Answer.OneOf_Result
+  {
+    try await self.handler.filesystem.confirmingReads { () async throws(FilesystemError) in
+      try await self.handler.performOperation(
+        operation.operation, rechecksCaller ? self.handler.recheckedCaller(self.authenticatedCaller) : self.caller,
+        with: self.authenticatedCaller.credential, method: &method)
+    }
   }
 
   func refusal(of operation: Operation, _ reason: ServerStopping) -> Answer {
@@ -189,5 +204,21 @@ struct FilesystemSession: SessionService {
     _ answers: [Blocktree_V1_FilesystemResult]
   ) throws -> Blocktree_V1_FilesystemServiceSessionResponse {
     .with { $0.results = answers }
+  }
+}
+
+extension Blocktree_V1_FilesystemOperation {
+  /// Whether the operation can change a file that is not open. Changes to open files are always forwarded.
+  fileprivate var isChangeByPath: Bool {
+    switch self.operation {
+    case .makeDirectory, .makeSymbolicLink, .makeLink, .rename, .remove, .openFile: true
+    case .write(let request): request.header.openFile.isEmpty
+    case .truncate(let request): request.openFile.isEmpty
+    case .setAttributes(let request): request.openFile.isEmpty
+    case .changeExtendedAttribute(let request): request.openFile.isEmpty
+    case .stat, .list, .readSymbolicLink, .read, .statFilesystem, .readExtendedAttributes, .keepFiles, .lockFile,
+      .findFileLock, .closeFiles, nil:
+      false
+    }
   }
 }

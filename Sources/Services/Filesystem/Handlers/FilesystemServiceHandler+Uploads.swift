@@ -15,7 +15,7 @@ extension FilesystemServiceHandler {
     context: ServerContext
   ) async throws {
     try await self.performStreamedWrite(context) { caller in
-      try await self.upload(request, by: .init(caller, context), isForLeader: context.requiresLeader) {
+      try await self.upload(request, by: .init(caller, context), isForLeader: self.isStreamForLeader) {
         try await response.write($0)
       }
     }
@@ -107,7 +107,7 @@ extension FilesystemServiceHandler {
     request: Blocktree_V1_CopyRequest, response: RPCWriter<Blocktree_V1_CopyResponse>, context: ServerContext
   ) async throws {
     let info: FileInfo = try await self.performStreamedWrite(context) { caller in
-      try await CopyCall(self, request, by: caller).run(isForLeader: context.requiresLeader) { position in
+      try await CopyCall(self, request, by: caller).run(isForLeader: self.isStreamForLeader) { position in
         // The deadline has passed, or this node is stopping.
         if context.cancellation.isCancelled { throw FilesystemError.sector(.notServing) }
         try await response.write(.with { $0.copiedByteCount = position })

@@ -228,10 +228,11 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
     request: Blocktree_V1_DrainRequest, context: ServerContext
   ) async throws -> Blocktree_V1_DrainResponse {
     let path = try TreePath(request: request.path)
-    let task =
+    let task: TaskProgress = try await Retry.untilLeaderHasKeys { () async throws(FilesystemError) in
       request.cancel
-      ? try await self.parts.drains.cancelDrain(path, for: self.caller(context))
-      : try await self.parts.drains.beginDrain(path, for: self.caller(context))
+        ? try await self.parts.drains.cancelDrain(path, for: self.caller(context))
+        : try await self.parts.drains.beginDrain(path, for: self.caller(context))
+    }
     return .with { $0.task = task.message }
   }
 
@@ -239,8 +240,10 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
     request: Blocktree_V1_ListTasksRequest, context: ServerContext
   ) async throws -> Blocktree_V1_ListTasksResponse {
     let path = request.path.isEmpty ? TreePath.root : try TreePath(request: request.path)
-    let tasks = try await RetryBudget.begin { () async throws(FilesystemError) in
-      try await self.parts.tasks.tasks(at: path, for: self.caller(context))
+    let tasks: [TaskProgress] = try await Retry.untilLeaderHasKeys { () async throws(FilesystemError) in
+      try await RetryBudget.begin { () async throws(FilesystemError) in
+        try await self.parts.tasks.tasks(at: path, for: self.caller(context))
+      }
     }
     return .with { $0.tasks = tasks.map(\.message) }
   }
@@ -314,7 +317,7 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
     request: RPCAsyncSequence<Blocktree_V1_WriteRequest, any Error>, context: ServerContext
   ) async throws -> Blocktree_V1_WriteResponse {
     try await self.finishingHere(context) {
-      try await self.write(request, self.caller(context), isForLeader: context.requiresLeader) {
+      try await self.write(request, self.caller(context), isForLeader: self.isStreamForLeader) {
         _ = try await self.callerRecheckedByFollower(context)
       }
     }

@@ -72,6 +72,7 @@ package struct Removals: Sendable {
         if entry.type == .credential {
           try await place.access.requireManagerIfShared(
             of: edit.attributes(of: parent.fileID), request.caller, in: edit.filesystem)
+          try await RemainingFullNode.require(losing: entry.fileID, &edit)
         }
         try await Self.requireUnchanged(entry, if: kind, &edit)
         if try await EntryRemoval.removeDanglingEntry(entry, from: parent, &edit) { return nil }

@@ -35,6 +35,7 @@ struct OpenFileActor: ActorBehaviour {
   let now: @Sendable () -> ContinuousClock.Instant
   /// Set when space is short, or the leader does not accept large commits.
   var needsSingleWrites: Bool = false
+  var headroom: DiskHeadroom = DiskHeadroom()
 
   mutating func receive(_ message: OpenFileActorMessage, in context: ActorContext<OpenFileActorMessage>) async {
     switch message {
@@ -77,8 +78,11 @@ struct OpenFileActor: ActorBehaviour {
   ) async throws(FilesystemError) -> FileInfo? {
     guard !self.needsSingleWrites, let window = try? await self.parts.core.windowByteCount(for: self.file.fileID),
       let joined = JoinedWrites(write, self.file.writes, windowByteCount: window),
-      let memory = await self.parts.core.pacing.memory.reserveLargeCommit(at: self.parts.core.member)
+      let volume = try? await self.parts.core.volumes.volume(of: self.file.fileID),
+      let headroom = await self.headroom.taking(window, from: volume),
+      let memory = self.parts.core.pacing.memory.reserveLargeCommit()
     else { return nil }
+    self.headroom = headroom
     defer { withExtendedLifetime(memory) {} }
     do throws(FilesystemError) {
       let info: FileInfo? = try await self.parts.core.confirmingReads { () async throws(FilesystemError) in

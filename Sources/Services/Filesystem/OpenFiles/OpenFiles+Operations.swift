@@ -189,7 +189,7 @@ extension OpenFiles {
   ) async throws(FilesystemError) -> Locked {
     let pauses = RetryPauses.whileLocked(timeout: min(patience, OpenFileLimits.lockWaitMax))
     var isFirst = true
-    return try await Retry.waitingForLocks(with: pauses, now: self.now) { () async throws(FilesystemError) in
+    return try await Retry.waiting(with: pauses, now: self.now) { () async throws(FilesystemError) in
       // The caller may have gone while this waits, so only the first round extends the lease.
       let entry = try self.findOpenFile(address, for: caller, renewsLease: isFirst)
       isFirst = false

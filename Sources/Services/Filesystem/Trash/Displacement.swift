@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
+internal import SectorStore
 internal import Sectors
 internal import Synchronization
 internal import Trust
@@ -320,12 +321,15 @@ final class Displacement: Sendable {
       }
     }
     if let plan {
-      var file: Retention.File = try await self.describe(entry, history, &edit)
-      file.isRebuilt = self.filesystem.savesInProgress.isRebuilt(entry.fileID)
+      var isTemporary: Bool = false
+      if self.request.origin != nil, self.retention.minimumAge > 0 {
+        let isRebuilt: Bool = self.filesystem.savesInProgress.isRebuilt(entry.fileID)
+        isTemporary =
+          try await self.fate(of: entry, history, by: self.retention.asReplacement, isRebuilt: isRebuilt, &edit)
+          == .delete
+      }
       let kept = try await self.keep(entry, plan, history, in: directory, &edit)
-      if self.request.origin != nil, self.retention.minimumAge > 0,
-        self.retention.asReplacement.fate(of: file) == .delete
-      {
+      if isTemporary {
         self.filesystem.savesInProgress.markTemporary(at: .init(directory: directory.fileID, name: entry.name))
       }
       try await history.pass(from: former, to: former, self.access, &edit)
@@ -357,9 +361,13 @@ final class Displacement: Sendable {
     in directory: InodeState, _ retention: Retention, _ edit: inout Edit
   ) async throws(FilesystemError) -> Plan? {
     let draft = try await edit.draft(entry.fileID)
-    let file: Retention.File = try await self.describe(entry, history, &edit)
-    let (fate, state) = (retention.fate(of: file), self.state.withLock { $0 })
-    guard fate != .delete, state.mayKeepFile, let seconds = try self.keptSeconds.get() else { return nil }
+    guard self.mayKeepFile else { return nil }
+    let fate: Retention.Fate = try await self.fate(of: entry, history, by: retention, &edit)
+    let state: State = self.state.withLock { $0 }
+    guard fate != .delete, let seconds = try self.keptSeconds.get() else { return nil }
+    if kind == .version, self.retention.mayDeleteInstead, await self.wouldBlockSaves(draft, in: directory) {
+      return nil
+    }
     let name = self.newName(kind, of: original, for: seconds, after: history.versions)
     guard name.encodedName != nil else {
       // Programs that replace a file, or work in a mounted folder, cannot ask for a permanent removal.
@@ -376,7 +384,7 @@ final class Displacement: Sendable {
     }
     if fate == .keep { return Plan(name: name) }
     // The inode of an open file is better than no version, or than a copy that lacks the last writes.
-    let needsCopy = file.hasOtherNames || retention.cause == .truncation
+    let needsCopy = draft.currentLinks?.count ?? 0 > 1 || retention.cause == .truncation
     if let copy = state.copy, copy.original == entry.fileID,
       needsCopy || copy.contentVersion == draft.currentContent?.plainVersion
     {
@@ -390,11 +398,32 @@ final class Displacement: Sendable {
     throw state.copyFailure ?? .keyOutdated(entry.fileID)
   }
 
-  private func describe(
-    _ entry: DirectoryEntry, _ history: FileHistory, _ edit: inout Edit
-  ) async throws(FilesystemError) -> Retention.File {
-    self.trash.describe(
+  /// Whether keeping a version would leave no room for the next save. Across clusters, a save must fit beside the file
+  /// that it replaces, and only a member of the file's cluster can make room.
+  private func wouldBlockSaves(_ draft: Edit.RecordDraft, in directory: InodeState) async -> Bool {
+    let (file, core): (FileID, Filesystem) = (draft.fileID, self.filesystem)
+    guard file.generation != directory.fileID.generation, file.generation != core.member?.generation,
+      let record = draft.old,
+      let quotas = try? await core.volumes.volume(of: file).quotas(
+        covering: file, owner: record.attributes.part.rules.owner, for: core.identity)
+    else { return false }
+    // This save and the next one both need room.
+    return quotas.contains { ($0.limit - min($0.limit, $0.used)) / 2 < record.countedByteCount }
+  }
+
+  private func fate(
+    of entry: DirectoryEntry, _ history: FileHistory, by retention: Retention, isRebuilt: Bool = false,
+    _ edit: inout Edit
+  ) async throws(FilesystemError) -> Retention.Fate {
+    var file: Retention.File = self.trash.describe(
       try await edit.draft(entry.fileID), newestVersion: history.versions.last?.name, for: edit.caller)
+    file.isRebuilt = isRebuilt
+    let ifOpen: Retention.Fate = retention.fate(of: file)
+    file.mayBeOpen = false
+    let ifClosed: Retention.Fate = retention.fate(of: file)
+    // The question can take a round trip, so ask only if the answer matters.
+    if ifOpen == ifClosed { return ifOpen }
+    return await self.trash.isOpenOrUnknown(entry.fileID) ? ifOpen : ifClosed
   }
 
   private func newName(

@@ -16,7 +16,7 @@ struct KeptWalk: Sendable {
   func visit(
     _ place: ResolvedPath, _ body: (KeptBatch) async throws(FilesystemError) -> Void
   ) async throws(FilesystemError) {
-    guard let top = place.found?.state, try await self.mayFindItems() else { return }
+    guard let top = place.found?.state, try await self.mayFindItems(below: top.fileID) else { return }
     guard top.type == .directory else {
       if let versions = try await self.versions(at: place) { try await body(versions) }
       return
@@ -49,8 +49,11 @@ struct KeptWalk: Sendable {
     }
   }
 
-  private func mayFindItems() async throws(FilesystemError) -> Bool {
-    if self.core.member != nil, self.ledger.record == nil, !self.ledger.hasChangeReport { return false }
+  private func mayFindItems(below top: FileID) async throws(FilesystemError) -> Bool {
+    // The ledger knows nothing of items that the parent cluster has kept in a folder from before the delegation.
+    if self.core.member?.generation == top.generation, self.ledger.record == nil, !self.ledger.hasChangeReport {
+      return false
+    }
     do { return try await self.core.sectors.appliedFormatLevel() >= .shares } catch { throw .sector(error) }
   }
 

@@ -51,14 +51,12 @@ struct Trash: Sendable {
     at place: ResolvedPath, _ retention: Retention, restoring restored: TrashName? = nil, _ request: OperationContext
   ) async -> Displacement {
     var keptSeconds: Result<UInt32?, FilesystemError> = .success(nil)
-    let isMember = self.filesystem.member != nil
-    // A gateway keeps no replaced files. It does not know which are open, and would need to copy each one.
-    if retention.policy != .nothing, isMember || restored != nil || retention.cause == .removal {
+    if retention.policy != .nothing {
       do throws(FilesystemError) {
         let seconds = try await self.retentionSeconds(at: place) ?? request.defaultSecondsInTrash
         keptSeconds = .success(seconds > 0 ? min(seconds, TrashName.keptSecondsMax) : restored?.keptSeconds)
         // This may fail on a follower. Then the trash was registered when the directory got its rule.
-        if seconds > 0, isMember { try? await self.ledger.register() }
+        if seconds > 0, self.filesystem.member != nil { try? await self.ledger.register() }
       } catch {
         keptSeconds = .failure(error)
       }
@@ -66,7 +64,7 @@ struct Trash: Sendable {
     return Displacement(self, retention, keptSeconds: keptSeconds, at: place, request)
   }
 
-  /// The properties of a file that ``Retention`` needs.
+  /// The properties of a file that ``Retention`` needs. A stored file counts as open; see ``isOpenOrUnknown(_:)``.
   func describe(_ draft: Edit.RecordDraft, newestVersion: TrashName?, for caller: CallerIdentity) -> Retention.File {
     let created = Int128(draft.currentAttributes?.created ?? 0)
     let renamer: TreePath? = draft.old?.links.part.actingFor
@@ -74,13 +72,22 @@ struct Trash: Sendable {
       type: draft.currentAttributes?.type ?? .file, size: draft.currentContent?.size ?? 0,
       age: Int64(clamping: (Int128(self.filesystem.now()) - created) / 1_000_000_000),
       hasOtherNames: draft.currentLinks?.count ?? 0 > 1,
-      mayBeOpen: draft.old != nil && self.filesystem.member?.openFiles.mayBeOpen(draft.fileID) ?? true,
+      mayBeOpen: draft.old != nil,
       newestVersionAge: newestVersion.map {
         (self.ledger.timestamp - $0.removalTimeMilliseconds) / 1_000
       },
       contentToken: draft.currentContent?.plainVersion == draft.old?.content.part.plainVersion
         ? draft.old?.contentToken : nil,
       isRenamedByOtherUser: draft.currentAttributes?.type == .file && renamer != nil && renamer != caller.path)
+  }
+
+  /// Whether a client may have a file open. Only the leader of the file's cluster knows for certain.
+  func isOpenOrUnknown(_ file: FileID) async -> Bool {
+    if let member = self.filesystem.member, member.generation == file.generation {
+      let mayBeOpen: Bool = member.openFiles.mayBeOpen(file)
+      if member.isLeading || !mayBeOpen { return mayBeOpen }
+    }
+    return (try? await self.filesystem.volumes.volume(of: file).filesNotOpen(among: [file])) != [file]
   }
 
   // MARK: Items

@@ -27,7 +27,7 @@ final class PieceCommits: Sendable {
 
   let filesystem: Filesystem
   let progress: UploadProgress?
-  private let volume: any Volume
+  let volume: any Volume
   private let file: FileID
   private let directory: FileID
   private let owner: TreePath?

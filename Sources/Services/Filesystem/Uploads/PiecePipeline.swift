@@ -38,6 +38,7 @@ actor PiecePipeline {
   private var expected: InodeRecord?
   /// Set when space is short, or the leader does not accept large commits.
   private var needsSinglePieces: Bool = false
+  private var headroom: DiskHeadroom = DiskHeadroom()
 
   /// - Parameter stored: the record of an upload that is continued.
   init(_ commits: PieceCommits, after stored: InodeRecord? = nil) {
@@ -91,8 +92,10 @@ actor PiecePipeline {
     while true {
       // The first piece goes alone, so that a refusal or a slow link shows early.
       if case .success(_?) = self.outcome, self.commits.plan.combinesPieces(of: byteCount), !self.needsSinglePieces,
-        let memory = await filesystem.pacing.memory.reserveLargeCommit(at: filesystem.member)
+        let headroom = await self.headroom.taking(self.commits.plan.commitByteCount, from: self.commits.volume),
+        let memory = filesystem.pacing.memory.reserveLargeCommit()
       {
+        self.headroom = headroom
         return memory
       }
       if self.inFlight.isEmpty { return nil }

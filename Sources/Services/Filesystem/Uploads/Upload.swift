@@ -173,11 +173,8 @@ package struct Upload: Sendable {
   private func mayFitOnlyInOneCommit() async -> Bool {
     let full: UInt64 = UInt64(BulkPlan.pieceByteCountMax)
     guard !self.mustBeNew, self.announcedByteCount ?? 0 <= full else { return false }
-    guard let member = self.filesystem.member, member.generation == self.volume.generation else {
-      return (try? await self.volume.quotaSettings(for: self.filesystem.identity))?.isEmpty != true
-    }
-    let quotas: [Quota]? = try? await member.quotas.possiblyStaleQuotas(
-      covering: self.parent.fileID, owner: self.request.caller.path)
+    let quotas: [Quota]? = try? await self.volume.quotas(
+      covering: self.parent.fileID, owner: self.request.caller.path, for: self.filesystem.identity)
     return quotas?.contains { $0.limit - min($0.limit, $0.used) < 2 * full } ?? true
   }
 

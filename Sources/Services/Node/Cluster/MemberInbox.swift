@@ -11,6 +11,13 @@ private import Synchronization
 final class MemberInbox: Sendable {
   private let replica = Mutex<ReplicaDriver?>(nil)
   private let refusedLeaders = Mutex<Set<MemberID>>([])
+  private let revokedMembers: Mutex<Set<MemberID>> = Mutex([])
+
+  /// The members whose credentials the parent cluster has removed, and that have not left this cluster yet.
+  var revoked: Set<MemberID> {
+    get { self.revokedMembers.withLock { $0 } }
+    set { self.revokedMembers.withLock { $0 = newValue } }
+  }
 
   /// Sets the members that this process neither follows nor elects from now on.
   func setRefusedLeaders(_ members: Set<MemberID>) { self.refusedLeaders.withLock { $0 = members } }
@@ -48,6 +55,8 @@ struct LeadershipHandover: ServiceLifecycle.Service {
 
   func run() async throws {
     try? await gracefulShutdown()
+    // A storage-only successor would hand leadership back at once.
+    self.replica.declineTransfers()
     await Self.handOverLeadership(self.replica)
   }
 

@@ -3,6 +3,7 @@
 internal import BlocktreeClient
 internal import BlocktreeSchema
 internal import GRPCCore
+internal import GRPCProtobuf
 internal import Links
 internal import Logging
 internal import Replication
@@ -34,7 +35,9 @@ final class OwnRemovalState: Sendable {
   /// Refuses clients' calls after the process was removed from the domain, so that the clients use another process.
   func admit(_ context: ServerContext) throws {
     if self.isRemoved, Self.refusedServices.contains(context.descriptor.service.fullyQualifiedService) {
-      throw SectorError.notServing
+      // The cause tells clients that nothing was done, so they may take a change to another cluster.
+      throw RPCError(
+        GoogleRPCStatus(.unavailable, "This node was removed.", reason: "NOT_SERVING", ["cause": "REMOVED"]))
     }
   }
 }
@@ -47,8 +50,7 @@ final class OwnRemovalState: Sendable {
 /// directories above.
 struct RemovedProcessSuspension: ServiceLifecycle.Service {
   let own: VerifiedCredential
-  let pool: ConnectionPool
-  let dialer: Dialer
+  let check: RefusalCheck
   let knownProcesses: KnownProcesses
   let replica: ReplicaDriver
   let connections: ServedConnections
@@ -62,10 +64,6 @@ struct RemovedProcessSuspension: ServiceLifecycle.Service {
   private static let interval = Duration.milliseconds(500)
   /// Longer than `interval`, because a removed process is rarely added again.
   private static let intervalWhileRemoved = Duration.seconds(5)
-  /// The maximum number of processes that are asked in each round, one after the other.
-  private static let askedProcessesMax = 3
-  /// The pause between two attempts at the same process, which may not know this one yet.
-  private static let redialPause = Duration.milliseconds(100)
   private static let remedy: String =
     "stop it if it was removed, or see 'btnode help reattach' if the parent was restored"
 
@@ -92,29 +90,11 @@ struct RemovedProcessSuspension: ServiceLifecycle.Service {
     var directory = self.own.directory.parent
     var places: [KnownProcess] = []
     while let ancestor = directory, places.isEmpty {
-      places = self.knownProcesses.allProcesses(in: ancestor)
+      // Gateways accept every valid certificate in the handshake.
+      places = self.knownProcesses.allProcesses(in: ancestor).filter { $0.mayHost(.sector) }
       directory = ancestor.parent
     }
-    var isRefused = false
-    for place in places.prefix(Self.askedProcessesMax) {
-      guard let address = place.addresses.first else { continue }
-      do {
-        _ = try await self.pool.connection(to: address, expecting: place.path)
-        return false
-      } catch {
-        guard (error as? ConnectionError)?.isOwnCertificateRejected ?? false else { continue }
-      }
-      // Dial again without the pool, which may have cached an old refusal.
-      try? await Task.sleep(for: Self.redialPause)
-      do {
-        let connection = try await self.dialer.dial(address)
-        connection.close()
-        if connection.peer.path == place.path { return false }
-      } catch {
-        if error.isOwnCertificateRejected { isRefused = true }
-      }
-    }
-    return isRefused ? true : nil
+    return await self.check.isRefused(by: places)
   }
 
   private func stopServing() async {

@@ -58,6 +58,7 @@ struct MemberCredentialSync: PeriodicService {
     try await self.cluster.credentialCopies.setMemberCredentials(entries.values.sorted { $0.path < $1.path })
     // Revoked members have left the cluster by now, so their messages need not be refused.
     self.inbox.setRefusedLeaders([])
+    self.inbox.revoked = []
   }
 
   /// After an error, the list of revoked members stays as it is.
@@ -80,6 +81,9 @@ struct MemberCredentialSync: PeriodicService {
   }
 
   private mutating func deposeRevokedLeader() async {
+    let members: Set<MemberID> = Set(self.revoked.paths.compactMap(self.cluster.members.member(at:)))
+      .subtracting([self.cluster.replica.member])
+    self.inbox.revoked = members
     let leader = self.cluster.replica.leader.flatMap { self.cluster.members.path(of: $0) }
     if let leader, self.revoked.paths.contains(leader), self.asked != leader {
       self.asked = leader
@@ -87,12 +91,6 @@ struct MemberCredentialSync: PeriodicService {
         "the leader's credential was removed: asking it to hand over", metadata: ["leader": "\(leader)"])
       await self.askToHandOver(leader)
       return
-    }
-    var members: Set<MemberID> = []
-    for path in self.revoked.paths {
-      if let member = self.cluster.members.member(at: path), member != self.cluster.replica.member {
-        members.insert(member)
-      }
     }
     self.inbox.setRefusedLeaders(members)
   }

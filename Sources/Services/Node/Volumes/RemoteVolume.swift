@@ -98,6 +98,20 @@ final class RemoteVolume: Volume {
     return status.hasSpace ? try UsableSpace(status.space) : nil
   }
 
+  func quotas(covering file: FileID, owner: TreePath?, for process: VerifiedCredential) async throws(SectorError)
+    -> [Quota]?
+  {
+    let status: Blocktree_V1_SectorServiceStatusResponse = try await self.cluster.call(.read) { call in
+      var request: Blocktree_V1_SectorServiceStatusRequest = .init()
+      (request.quotasOf, request.quotaOwner) = (file.message, owner?.description ?? "")
+      return try await call.sectors.status(request, options: call.options)
+    }
+    guard status.generation == self.generation.rawValue, status.quotas.limits.count <= Quota.countMax else {
+      throw .malformedAnswer("quotas")
+    }
+    return status.hasQuotas ? try status.quotas.limits.map { limit throws(SectorError) in try Quota(limit) } : nil
+  }
+
   func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]? {
     let status = try await self.cluster.call(.read) { call in
       var request = Blocktree_V1_SectorServiceStatusRequest()

@@ -42,7 +42,24 @@ package final class ClusterMembers: Sendable {
       id = membership.contains(self.replica.member) ? nil : membership.voters.first
     }
     guard let id, let path = self.path(of: id) else { return nil }
-    return KnownProcess(path: path, addresses: self.addresses(of: path))
+    return self.credentials.entry(path)?.process ?? KnownProcess(path: path, addresses: [])
+  }
+
+  /// Whether a member is a storage-only node. False if its credential is unknown.
+  package func lacksKeys(_ member: MemberID) -> Bool {
+    self.path(of: member).flatMap(self.credentials.entry)?.credential.claims.services.contains(.filesystem) == false
+  }
+
+  /// Whether another member leads, and is a storage-only node.
+  package var followsKeylessLeader: Bool {
+    self.replica.leader.map { $0 != self.replica.member && self.lacksKeys($0) } ?? false
+  }
+
+  /// The storage-only voters, if another voter has keys. They should lead only until that voter can.
+  package var lastResortLeaders: Set<MemberID> {
+    let voters: [MemberID] = self.replica.status.membership.voters
+    let keyless: Set<MemberID> = Set(voters.filter(self.lacksKeys))
+    return keyless.count < voters.count ? keyless : []
   }
 
   /// The path of a member's process, or nil if unknown.

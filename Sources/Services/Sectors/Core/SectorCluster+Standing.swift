@@ -153,6 +153,14 @@ extension SectorCluster {
     guard let directory = self.roles.filesystemServiceDirectory(of: service) else { return false }
     if directory == self.home.directory { return true }
     try await self.requireLeadingTerm()
+    return try await self.isServed(file, by: service)
+  }
+
+  /// Whether a process is a filesystem service at or above all names of a file, as far as this member has applied the
+  /// log.
+  func isServed(_ file: FileID, by service: VerifiedCredential) async throws(SectorError) -> Bool {
+    guard let directory = self.roles.filesystemServiceDirectory(of: service) else { return false }
+    if directory == self.home.directory { return true }
     guard let record = try await self.log.possiblyStaleRecord(file) else { return false }
     return try await self.hasAllNamesBelow(directory, record, ValidationContext(term: 0))
   }

@@ -103,6 +103,7 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
     return .with {
       $0.leader = .init(leader)
       $0.term = term
+      $0.willHandBack = self.cluster.members.lastResortLeaders.contains(leader.id)
     }
   }
 

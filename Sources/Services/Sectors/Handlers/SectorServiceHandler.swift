@@ -196,12 +196,15 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
 
   private func filesNotOpen(_ queried: [Blocktree_V1_FileId], for caller: VerifiedCredential) async throws -> [FileID] {
     if queried.isEmpty { return [] }
-    guard self.cluster.roles.isClusterWideFilesystemService(caller) else { throw SectorError.permissionDenied }
     guard queried.count <= LockLimits.renewedHoldersMax else {
       throw SectorError.tooLarge("queried", limit: LockLimits.renewedHoldersMax, found: queried.count)
     }
-    return try await self.cluster.openFiles.filesNotOpen(
-      among: queried.map { try FileID(schema: $0, field: "queried") })
+    var served: [FileID] = []
+    for message in queried {
+      let file: FileID = try FileID(schema: message, field: "queried")
+      if try await self.cluster.mayLock(file, for: caller) { served.append(file) }
+    }
+    return try await self.cluster.openFiles.filesNotOpen(among: served)
   }
 
   private func updateOpenFiles(_ request: Blocktree_V1_KeepLocksRequest, for caller: VerifiedCredential) async throws {
@@ -272,8 +275,10 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
     }
     let topLevel: [UInt64] = request.withTopLevel ? try await cluster.topLevelInodes() : []
     let space: UsableSpace? = request.hasSpaceBelow ? try await self.space(request, for: caller) : nil
+    let quotas: [Quota]? = request.hasQuotasOf ? try await self.quotas(request, for: caller) : nil
     let status = cluster.status()
     return .with {
+      if let quotas { $0.quotas.limits = quotas.map(Blocktree_V1_SpaceLimit.init) }
       if let space { $0.space = space.message }
       $0.generation = cluster.generation.rawValue
       $0.superblock = .init(cluster, status)
@@ -304,6 +309,17 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
       let owners = try? request.spaceOwners.map({ try TreePath(parsing: $0) })
     else { throw .invalid(field: "space_owners") }
     return try await UsableSpace(below: directory, owners: owners, for: caller, in: self.cluster)
+  }
+
+  private func quotas(_ request: Blocktree_V1_SectorServiceStatusRequest, for caller: VerifiedCredential)
+    async throws(SectorError) -> [Quota]
+  {
+    guard let file = try? FileID(request.quotasOf) else { throw .invalid(field: "quotas_of") }
+    let owner: TreePath? = try? TreePath(parsing: request.quotaOwner)
+    guard owner != nil || request.quotaOwner.isEmpty else { throw .invalid(field: "quota_owner") }
+    try await self.cluster.waitUntilCurrent()
+    guard try await self.cluster.isServed(file, by: caller) else { throw .permissionDenied }
+    return try await self.cluster.quotas.possiblyStaleQuotas(covering: file, owner: owner)
   }
 
   private func reader(_ context: ServerContext) throws(SectorError) -> SectorReader {

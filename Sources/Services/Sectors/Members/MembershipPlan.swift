@@ -5,10 +5,6 @@ package import Raft
 /// Decides the next step from a cluster's present membership to the one that the credentials require. Has no side
 /// effects.
 package enum MembershipPlan {
-  /// A learner becomes a voter once it lacks at most this many entries: it will have them before the change is
-  /// committed.
-  static let promotionLagMax: UInt64 = 128
-
   /// The next membership; nil if no change is needed or possible now.
   ///
   /// - Parameters:
@@ -43,8 +39,6 @@ package enum MembershipPlan {
   }
 
   private static func isCaughtUp(_ learner: MemberID, _ status: ReplicaStatus) -> Bool {
-    guard let member = status.members.first(where: { $0.member == learner }) else { return false }
-    return member.replication == .replicating && member.match > .zero
-      && member.match.rawValue + self.promotionLagMax >= status.last.index.rawValue
+    status.members.first { $0.member == learner }?.isCaughtUp(with: status.last.index) ?? false
   }
 }

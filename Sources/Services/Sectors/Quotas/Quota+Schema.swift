@@ -16,6 +16,15 @@ extension Blocktree_V1_SpaceLimit {
   }
 }
 
+extension Quota {
+  package init(_ message: Blocktree_V1_SpaceLimit) throws(SectorError) {
+    let setting: QuotaSetting = try QuotaSetting(message)
+    self.init(
+      setting.scope, path: setting.path.bytes, limit: setting.limit, used: message.usedBytes,
+      countedThrough: message.counting ? 0 : .max)
+  }
+}
+
 extension QuotaSetting {
   package init(_ message: Blocktree_V1_SpaceLimit) throws(SectorError) {
     func path(_ text: String) throws(SectorError) -> TreePath {

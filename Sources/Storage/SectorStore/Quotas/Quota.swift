@@ -41,7 +41,7 @@ package struct Quota: Hashable, Sendable {
     self.init(scope, path: path, limit: limit, used: 0, countedThrough: 0)
   }
 
-  private init(_ scope: QuotaScope, path: [UInt8], limit: UInt64, used: UInt64, countedThrough: UInt64) {
+  package init(_ scope: QuotaScope, path: [UInt8], limit: UInt64, used: UInt64, countedThrough: UInt64) {
     self.scope = scope
     self.path = path
     self.limit = limit

@@ -110,6 +110,8 @@ package struct Diagnosis: Sendable {
       ("backups.md#when-something-is-wrong", self.backups(facts)),
       ("reads.md", self.wrongClocks(facts)),
       ("clusters.md#see-how-it-is", self.laggingMembers(clusters)),
+      ("clusters.md#a-storage-only-node-leads", self.keylessLeaders(facts, clusters)),
+      ("clusters-reference.md#gateways", facts.isolatedKeylessSites.map(self.isolatedKeylessSite)),
       ("clusters.md#the-place-of-the-leader", facts.processes.compactMap(Finding.init(distantLeader:))),
       ("operating.md#what-is-wrong", self.tasks(facts) + self.failingJobs(facts)),
       ("operating.md#upgrade-and-go-back", self.releaseMismatches(facts)),

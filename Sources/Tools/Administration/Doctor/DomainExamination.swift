@@ -79,9 +79,10 @@ package struct DomainExamination: Sendable {
       omissions.append("not all directories were searched for nodes: \(gap)")
     }
     facts.processes = processes.sorted { $0.name < $1.name }
-    // Wait for an election, which takes less than a second.
-    if facts.clusters.contains(where: { !$0.hasLeader && $0.spareCount >= 0 }) {
-      try? await Task.sleep(for: .seconds(1))
+    // Wait for an election, which takes less than a second, and for a storage-only winner to hand over.
+    let awaitsHandover: Bool = !Diagnosis.keylessLeaders(facts, facts.clusters).isEmpty
+    if awaitsHandover || facts.clusters.contains(where: { !$0.hasLeader && $0.spareCount >= 0 }) {
+      try? await Task.sleep(for: .seconds(awaitsHandover ? 2 : 1))
       let targets = facts.processes.map { QueryTarget(path: $0.path, addresses: $0.addresses, services: $0.services) }
       facts.processes = await self.examine(targets).sorted { $0.name < $1.name }
     }
@@ -96,9 +97,10 @@ package struct DomainExamination: Sendable {
     async let deletions = ClusterListing.earlyDeletions(in: directoriesWithLeader, self.client)
     async let root: AccessReport? = directoriesWithLeader.isEmpty ? nil : try? self.client.access(to: "/")
     async let isRestricted: Bool = directoriesWithLeader.isEmpty ? false : self.isRefusedAsRootOwner()
+    async let isolated: [String] = self.keyIsolated(among: reached.keylessSites)
     let tasks = await ClusterListing.tasks(in: facts.clusters.map(\.directory), self.client)
     facts.tasks = tasks.items
-    facts.splits = await splits
+    (facts.splits, facts.isolatedKeylessSites) = await (splits, isolated)
     (facts.staleAddresses, facts.outdatedProcesses) = await (stale, outdated)
     facts.isOpenToAnonymous = await root?.anonymous.mayEnter ?? false
     facts.spaceLimits = await spaceLimits.items ?? []
@@ -113,6 +115,14 @@ package struct DomainExamination: Sendable {
     }
     if facts.isRestricted { omissions.append("directories that you may not list were not searched for nodes") }
     return Result(facts: facts, omissions: omissions)
+  }
+
+  private func keyIsolated(among directories: [String]) async -> [String] {
+    let isolated: Mutex<[String]> = Mutex([])
+    try? await Parallel.forEach(directories, limit: Self.concurrentQueriesMax) { directory in
+      if (try? await self.client.stat(directory))?.isCutOff == true { isolated.withLock { $0.append(directory) } }
+    }
+    return isolated.withLock { $0.sorted() }
   }
 
   /// Only the owner of `/` may list its tasks, and all directories. A search cannot tell other callers whether it has

@@ -93,6 +93,8 @@ package struct DomainFacts: Sendable {
   package var gaps: [String] = []
   /// Whether the caller does not own `/`, so that private directories may hide processes.
   package var isRestricted: Bool = false
+  /// The directories of the key-isolated sites whose members are all storage-only nodes.
+  package var isolatedKeylessSites: [String] = []
   var splits: [ClusterSplit] = []
   var keylessDirectories: [KeylessDirectory] = []
 

@@ -63,7 +63,7 @@ struct KnownFreeSpace: Sendable {
     guard let request = self.requests.removeValue(forKey: directory) else { return }
     if case .failure(let error as BlocktreeError) = result, error.isOutage { return }
     // Unknown space counts as none. A quota whose usage is still being counted will soon apply.
-    let status: FilesystemStatus? = try? result.get()
+    let status: FilesystemStatus? = (try? result.get()).flatMap { $0.areLimitsUnknown ? nil : $0 }
     let available: UInt64 = status.map { $0.limits.reduce($0.freeByteCount) { min($0, $1.availableByteCount) } } ?? 0
     let report: Report = Report(
       availableByteCount: available, sectorSize: UInt64(UInt32(clamping: status?.sectorSize ?? 0)),

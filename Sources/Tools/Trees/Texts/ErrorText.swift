@@ -113,6 +113,7 @@ package enum ErrorText {
     switch error.reason {
     case .notFound: "the file does not exist"
     case .fileChanged: "nothing was written, as the file has changed since it was read; read it again"
+    case .versionGone: "the file changed while it was being read; read it again"
     case .alreadyExists: "the name is taken; choose another name, or move the existing file away"
     case .permissionDenied: "permission denied; ask the owner for access, or use another profile"
     case .noSuchService: "nobody hosts the service there"
@@ -128,7 +129,8 @@ package enum ErrorText {
     case .isDirectory: "this is a directory"
     case .notEmpty: "the directory is not empty"
     case .loop: "too many symbolic links, or the directory would end up inside itself"
-    case .crossGeneration: "the two paths belong to different clusters; copy with 'btrpc cp' instead"
+    case .crossGeneration:
+      "the change spans two clusters; copy with 'btrpc cp' instead, or in a site's top directory, work in a subfolder"
     case .redirected where error.metadata["rule"] == nil:
       "the nodes of \(error.metadata["directory"] ?? "another directory") answer for this "
         + "(\(error.metadata["processes"] ?? "")); choose one with --address"
@@ -177,6 +179,8 @@ package enum ErrorText {
         + "first add a member that they can dial, or forward a port to one of them, set its 'advertise', and restart "
         + "it; if this cannot wait, first remove all but one of them, which then serves only its own network"
     case .sharingRefused: String(error.message.dropLast())
+    case .lastProcess where error.metadata["cause"] == "keys":
+      "this is the only member of / that has keys; first add a node that is not storage-only, and wait until it has joined"
     case .lastProcess:
       "this is the only node that stores the domain; add another node first"
     case .operationReused: "another request, or other data, was stored with this operation id; run it again"

@@ -73,6 +73,22 @@ struct RetryScheduleTests {
     }
   }
 
+  @Test("A node without the service ends a call only if no other node may come back", arguments: [false, true])
+  func unknownCall(isOtherDown: Bool) {
+    var random = SeededRandom()
+    var schedule = RetrySchedule(timeout: .seconds(60), patience: .seconds(10), now: self.now)
+    let unknown = BlocktreeError(code: .unimplemented, message: "")
+    for seconds in [0, 11] {
+      let now = self.now + .seconds(seconds)
+      let first = isOtherDown ? self.broken : unknown
+      #expect(
+        schedule.delay(after: first, wasSent: !isOtherDown, isRepeatable: true, pause: .none, now: now, using: &random)
+          == .zero)
+      let delay = schedule.delay(after: unknown, wasSent: true, isRepeatable: true, now: now, using: &random)
+      #expect((delay != nil) == (isOtherDown && seconds == 0))
+    }
+  }
+
   @Test("A retry waits as long as the process asks")
   func asked() {
     var random = SeededRandom()

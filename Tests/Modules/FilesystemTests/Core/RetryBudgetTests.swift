@@ -200,7 +200,7 @@ struct RetryBudgetTests {
     var attemptCount = 0
     let remaining = await RetryBudget.begin(retriesMax: 1) { () async -> Int in
       // Each attempt takes a second.
-      try? await Retry.waitingForLocks(
+      try? await Retry.waiting(
         with: .whileLocked(timeout: .seconds(4)), now: { start + .seconds(attemptCount) }
       ) { () async throws(SectorError) -> Void in
         attemptCount += 1

@@ -84,9 +84,9 @@ struct SpaceLimitTests {
       try await filesystem.put("/home/more", Self.bytes(3))
 
       let info = try await filesystem.statFilesystem(path("/home/more"), for: InProcessDomain.owner)
-      let limit = try #require(info.limits.first)
-      #expect(info.limits.count == 1 && limit.used == limit.limit && limit.isCounted)
-      #expect(try await filesystem.statFilesystem(path("/other"), for: InProcessDomain.owner).limits.isEmpty)
+      let limit = try #require(info.limits?.first)
+      #expect(info.limits?.count == 1 && limit.used == limit.limit && limit.isCounted)
+      #expect(try await filesystem.statFilesystem(path("/other"), for: InProcessDomain.owner).limits == [])
     }
   }
 
@@ -139,11 +139,11 @@ struct SpaceLimitTests {
       try await filesystem.put("/b/small", Self.bytes(1), as: Self.ann)
       // Only users who may write a file learn the limit of its owner.
       let bob = CallerIdentity.principal(path("/bob"))
-      #expect(try await filesystem.statFilesystem(path("/b/small"), for: bob).limits.isEmpty)
+      #expect(try await filesystem.statFilesystem(path("/b/small"), for: bob).limits == [])
       var change = AttributeChange()
       change.mode = Mode(truncating: 0o666)
       _ = try await filesystem.setAttributes(path("/b/small"), follow: true, change, Self.ann)
-      #expect(try await filesystem.statFilesystem(path("/b/small"), for: bob).limits.count == 1)
+      #expect(try await filesystem.statFilesystem(path("/b/small"), for: bob).limits?.count == 1)
     }
   }
 

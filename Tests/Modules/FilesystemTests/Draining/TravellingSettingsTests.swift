@@ -131,7 +131,7 @@ struct TravellingSettingsTests {
       try await cluster.quotas.setQuota(ofOwner: try #require(InProcessDomain.owner.path), limit: 99 * Self.sector)
       for (name, isOwn) in [("/site/old", siteOnlyStores), ("/site/new", !siteOnlyStores), ("/site", !siteOnlyStores)] {
         let limits = try await filesystem.statFilesystem(path(name), for: InProcessDomain.owner).limits
-        #expect(limits.count == (isOwn ? 1 : 0), "\(name)")
+        #expect(limits?.count == (isOwn ? 1 : 0), "\(name)")
       }
     }
   }

@@ -141,6 +141,9 @@ final class Gate: Sendable {
   /// Whether reads of inodes that do not exist are refused, as the sector service does for a process from below.
   let hidesMissingInodes = Mutex(false)
 
+  /// Whether questions about quotas and open files are refused, as by a cluster of an earlier release.
+  let hidesFacts = Mutex(false)
+
   /// Runs `body` once, just before the request that follows `count` others.
   func interrupt(after count: Int, _ body: @escaping @Sendable () async -> Void) {
     self.interruption.withLock { $0 = Interruption(left: count, body: body) }
@@ -323,6 +326,13 @@ struct GatedVolume: Volume {
     return try await self.base.report(removal, by: self.caller)
   }
 
+  func quotas(covering file: FileID, owner: TreePath?, for process: VerifiedCredential) async throws(SectorError)
+    -> [Quota]?
+  {
+    try self.gate.reach()
+    if self.gate.hidesFacts.withLock({ $0 }) { throw .permissionDenied }
+    return try await self.base.quotas(covering: file, owner: owner, for: process)
+  }
   func space(below directory: FileID, owners: [TreePath], for process: VerifiedCredential) async throws(SectorError)
     -> UsableSpace?
   {
@@ -367,6 +377,7 @@ struct GatedVolume: Volume {
   }
   func filesNotOpen(among files: [FileID]) async throws(SectorError) -> [FileID] {
     try self.gate.reach()
+    if self.gate.hidesFacts.withLock({ $0 }) { throw .permissionDenied }
     return try await self.base.filesNotOpen(among: files)
   }
   func registerForeign(session: [UInt8], owner: TreePath) async throws(SectorError) {

@@ -37,7 +37,7 @@ struct LargeWriteTests {
       try await eventually { memory.largeCommitCount == 0 }
 
       var held: [WriteMemory.Reservation] = (1..<40).map { _ in memory.registerUpload() }
-      for _ in 0..<40 { if let more = await memory.reserveLargeCommit(at: nil) { held.append(more) } }
+      for _ in 0..<40 { if let more = memory.reserveLargeCommit() { held.append(more) } }
       #expect(memory.largeCommitCount * SectorLimits.largeCommitByteCountMax <= 32 << 20)
       var upload: Upload = try await Self.begin("/other", filesystem)
       try await upload.receive(data, zeros: 0)

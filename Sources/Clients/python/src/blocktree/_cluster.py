@@ -41,6 +41,10 @@ PROCESS_COUNT_MAX = 128
 LOOKUP_INTERVAL = 2.0
 # How long to try to cancel the change of an interrupted call.
 CANCEL_TIMEOUT: float = 2.0
+# How long all nodes must decline a call before each route check.
+ROUTE_CHECK_INTERVAL: float = 1.0
+# The answers of the nodes of a removed site.
+DECLINED: set[str] = {"NOT_LEADER", "NOT_SERVING", "PEER_UNREACHABLE"}
 
 FILES = "/blocktree.v1.FilesystemService/"
 OPEN_SESSION = Method(
@@ -66,11 +70,13 @@ FIND = Method(
 class Patience:
     """The time limit for the attempts of a call. Time in which a transfer makes progress does not count."""
 
-    __slots__ = ("cancellation", "end", "has_progressed", "timeout", "transfers_left")
+    __slots__ = ("cancellation", "end", "has_progressed", "route_check", "timeout", "transfers_left")
 
     def __init__(self, timeout: float, is_transfer: bool = False, cancellation: Cancellation | None = None) -> None:
         #: Prevents further attempts.
         self.cancellation: Cancellation | None = cancellation
+        #: Tells, within the given seconds, whether another cluster serves the call's path now.
+        self.route_check: Callable[[float], bool] | None = None
         self.timeout: float = timeout
         self.end = time.monotonic() + timeout
         #: Whether the running attempt has got further than all before it. The timeout then begins again.
@@ -161,7 +167,8 @@ class Cluster:
         """
         asked: set[Process] = set()
         pause = PAUSE_MIN
-        first_end = time.monotonic() + FIRST_PATIENCE
+        start = time.monotonic()
+        first_end, next_check = start + FIRST_PATIENCE, start + ROUTE_CHECK_INTERVAL
         may_be_done = False
         # The processes that have refused the credential. Their other addresses may lead nowhere.
         refusing: set[str] = set()
@@ -179,6 +186,11 @@ class Cluster:
                     raise error
                 if refusing == {process.path for process in asked}:
                     raise self._outcome(self._refusal(), may_be_done)
+                if patience.route_check and error.reason in DECLINED and time.monotonic() >= next_check:
+                    if patience.route_check(patience.left / 2):
+                        error.may_be_done, error._is_unreachable = may_be_done, True
+                        raise error
+                    next_check = time.monotonic() + ROUTE_CHECK_INTERVAL
                 if pause > patience.left or (time.monotonic() > first_end and not self._has_served):
                     raise self._outcome(error, may_be_done)
                 time.sleep(pause * random.uniform(0.5, 1))
@@ -246,7 +258,8 @@ class Cluster:
                         raise self._outcome(failure, may_be_done or not was_not_sent(error)) from None
                     if is_refusal(error):
                         refusing.add(process.path)
-                if not was_not_sent(error) and error.reason not in UNDONE and not error._is_undone:
+                is_removed = error.reason == "NOT_SERVING" and error.metadata.get("cause") == "REMOVED"
+                if not (was_not_sent(error) or error.reason in UNDONE or error._is_undone or is_removed):
                     may_be_done = True
                     if not is_repeatable:
                         raise self._outcome(error, may_be_done)
@@ -386,8 +399,15 @@ class Cluster:
 
     def _open_session(self, patience: Patience) -> bytes:
         request = fs.FilesystemServiceOpenSessionRequest()
-        return self.call(
-            lambda connection, timeout: connection.call(OPEN_SESSION)(request, timeout=timeout).session,
-            Patience(patience.left, cancellation=patience.cancellation),
-            is_repeatable=True,
-        )
+        own = Patience(patience.left, cancellation=patience.cancellation)
+        own.route_check = patience.route_check
+        try:
+            return self.call(
+                lambda connection, timeout: connection.call(OPEN_SESSION)(request, timeout=timeout).session,
+                own,
+                is_repeatable=True,
+            )
+        except Error as error:
+            if error._is_unreachable:
+                error.may_be_done = False  # The change itself was not sent, so it can go to another cluster.
+            raise

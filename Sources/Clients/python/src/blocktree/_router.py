@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import copy
+import functools
 import time
 import traceback
 from collections.abc import Callable, Collection
@@ -12,8 +13,8 @@ from urllib.parse import unquote
 
 import grpc
 
-from ._cluster import Cluster, Patience
-from ._connection import Connection
+from ._cluster import FILES, Cluster, Patience
+from ._connection import Connection, Method
 from ._errors import Error, make_error
 from ._fork import GUARD
 from ._memory import Memory
@@ -21,6 +22,7 @@ from ._paths import depth, is_within, parent
 from ._process import LONG_HEAD_START, Dialer, Process
 from ._profile import Profile
 from .v1 import discovery_pb2 as discovery
+from .v1 import filesystem_pb2 as fs
 from .v1.types_pb2 import OperationId
 
 Answer = TypeVar("Answer")
@@ -28,6 +30,10 @@ Answer = TypeVar("Answer")
 REDIRECT_COUNT_MAX = 64
 LEARNED_COUNT_MAX = 256
 LIFETIME_MAX = 600.0
+# How long a route check may delay a call while the cluster above is unreachable.
+ROUTE_CHECK_TIMEOUT: float = 2.0
+
+STAT = Method("unary_unary", FILES + "Stat", fs.StatRequest.SerializeToString, fs.StatResponse.FromString)
 
 
 class Redirect(NamedTuple):
@@ -202,6 +208,9 @@ class Router:
         unreachable: dict[str, Error] = {}
         has_new_session = False
         while True:
+            # A cluster that a redirect has just named needs no check.
+            may_be_gone = not hop_count and cluster.directory != "/" and is_within(path, cluster.directory)
+            patience.route_check = functools.partial(self._check_route, cluster, path) if may_be_gone else None
             try:
                 if not changes:
                     return cluster.call(
@@ -265,6 +274,29 @@ class Router:
             cluster = self.learn(redirect)
             if cluster.directory in unreachable and cluster.processes == processes:
                 raise unreachable.pop(cluster.directory)._about(original)
+
+    def _check_route(self, cluster: Cluster, path: str, timeout: float) -> bool:
+        """Whether a cluster above serves the path now. If so, the route to `cluster` expires."""
+        directory = cluster.directory
+        # The parent cluster always answers for the directory itself, and redirects only for names in it.
+        request = fs.StatRequest(path=f"{path}/-" if path == directory else path)
+        known = [each for each, _ in self._clusters.values() if is_within(parent(directory), each.directory)]
+        for above in sorted(known, key=lambda each: -depth(each.directory)):
+            patience = Patience(min(timeout, ROUTE_CHECK_TIMEOUT) / len(known))
+            try:
+                above.call(lambda connection, left: connection.call(STAT)(request, timeout=left), patience, True)
+            except Error as error:
+                if error.reason == "REDIRECTED":
+                    redirect = Redirect.from_error(error)
+                    if is_within(directory, redirect.directory) and not is_within(above.directory, redirect.directory):
+                        self.learn(redirect)  # New nodes of the site, or a nearer cluster for the next check.
+                        return False
+                elif error.reason != "NOT_FOUND":
+                    continue
+            with GUARD.lock:
+                self._clusters = {**self._clusters, directory: (cluster, 0.0)}
+            return True
+        return False
 
     @staticmethod
     def _check(redirect: Redirect, origin: str, path: str, hops: list[str], has_two_names: bool) -> None:

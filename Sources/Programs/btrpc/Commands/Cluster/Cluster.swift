@@ -65,6 +65,10 @@ struct ClusterTransfer: ClientCommand {
     } catch let error as BlocktreeError {
       throw self.explained(error)
     }
+    if answer.willHandBack {
+      CommandOutput.printNote(
+        "\(answer.leader.process) has no keys, so it will hand leadership back to a node that has them")
+    }
     if self.options.json {
       return try JSONOutput.print(Leader(leader: answer.leader.process, term: answer.term))
     }

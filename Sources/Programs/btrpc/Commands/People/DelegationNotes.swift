@@ -3,7 +3,7 @@
 internal import Trees
 internal import BlocktreeClient
 
-/// Says how the limits on space and the trash of a directory change when it gets a process.
+/// Says how the limits on space of a directory change when it gets a process.
 struct DelegationNotes: Sendable {
   private let directory: String
   private var notes: [String] = []
@@ -11,12 +11,6 @@ struct DelegationNotes: Sendable {
   /// Reads the limits that the caller may see. Call this before the process can start.
   init(adding process: RemotePath, hosting services: [String], _ client: Client) async {
     self.directory = process.parent?.text ?? "/"
-    if services.contains("filesystem"), !services.contains("sector"),
-      let info = try? await client.stat(self.directory), info.servedByGeneration != nil,
-      case .kept(let seconds)? = info.trash, seconds > 0
-    {
-      self.notes.append("a gateway keeps removed files, but no versions of replaced files")
-    }
     guard services.contains("sector"), let path = process.parent, path.parent != nil,
       let info = try? await client.stat(path.text), info.servedByGeneration == nil,
       let status = try? await client.statFilesystem(path.text)

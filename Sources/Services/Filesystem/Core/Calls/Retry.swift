@@ -4,7 +4,7 @@ internal import Support
 internal import Sectors
 
 /// All retries of the filesystem service. Each cause is retried where the data is known that must be read again. The
-/// retries of one operation share a `RetryBudget`. Only the waits for locks are limited by time alone.
+/// retries of one operation share a `RetryBudget`. Only the waits for locks and handovers are limited by time alone.
 enum Retry {
   /// Runs `body`, and runs it again while it returns nil, because another change has interfered.
   ///
@@ -101,19 +101,32 @@ enum Retry {
     }
   }
 
-  /// Runs `body`, and runs it again while it throws an error that `isLocked` accepts. Throws the last error.
+  /// Runs `body`, a whole call, and runs it again while it needs the leader, and that is a storage-only node.
+  ///
+  /// - Throws: `leaderWithoutKeys` if that node does not hand over in time.
+  static func untilLeaderHasKeys<Value>(
+    _ body: () async throws(FilesystemError) -> Value
+  ) async throws(FilesystemError) -> Value {
+    do throws(FilesystemError) {
+      return try await Self.waiting(with: .untilHandover, body) { $0.keylessLeader != nil }
+    } catch {
+      throw error.keylessLeader.map { .leaderWithoutKeys($0) } ?? error
+    }
+  }
+
+  /// Runs `body`, and runs it again while it throws an error that `isBlocked` accepts. Throws the last error.
   ///
   /// This takes nothing from the budget: the caller has asked to wait for a certain time.
   ///
   /// - Parameter now: the clock for the timeout of `pauses`.
-  static func waitingForLocks<Value, Failure: Error>(
+  static func waiting<Value, Failure: Error>(
     with pauses: RetryPauses, now: () -> ContinuousClock.Instant = { .now }, _ body: () async throws(Failure) -> Value,
-    while isLocked: (Failure) -> Bool
+    while isBlocked: (Failure) -> Bool
   ) async throws(Failure) -> Value {
     var pauses = pauses
     let start = now()
     return try await Self.repeating(body) { error in
-      guard isLocked(error), let pause = pauses.next(elapsed: now() - start) else { return false }
+      guard isBlocked(error), let pause = pauses.next(elapsed: now() - start) else { return false }
       return (try? await Task.sleep(for: pause)) != nil
     }
   }
@@ -163,6 +176,11 @@ struct RetryPauses: Sendable {
   /// disconnected.
   static let duringElection = RetryPauses(
     backoff: Backoff(from: .milliseconds(10), to: .milliseconds(10)), timeout: .seconds(3))
+
+  /// For calls that need a leader with keys. A storage-only leader hands over within a second if it can. The caller
+  /// must learn of a failure before a short deadline, such as the doctor's three seconds.
+  static let untilHandover: RetryPauses = RetryPauses(
+    backoff: Backoff(from: .milliseconds(10), to: .milliseconds(160)), timeout: .milliseconds(2_500))
 
   /// For retiring a frozen cluster, which must wait until its locks have expired: their lease, plus some time to retry.
   static let untilLocksExpire = RetryPauses(

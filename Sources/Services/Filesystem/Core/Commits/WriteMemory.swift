@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Sectors
 private import Synchronization
 
 /// Shares the memory of this process among large writes. No write waits for it, so a stalled one cannot block another:
@@ -17,9 +16,6 @@ final class WriteMemory: Sendable {
 
   /// The most large commits that are being gathered or stored.
   static let largeCommitsMax: Int = 4
-  /// On a fuller disk, a large commit could be refused although its parts fit, and cause a change of leaders.
-  private static let freeDiskByteCountMin: UInt64 = 64 * UInt64(BulkPlan.pieceByteCountMax)
-
   private let counts: Mutex<(uploads: Int, largeCommits: Int)> = Mutex((0, 0))
 
   var largeCommitCount: Int { self.counts.withLock { $0.largeCommits } }
@@ -30,10 +26,9 @@ final class WriteMemory: Sendable {
     return Reservation { self.counts.withLock { $0.uploads -= 1 } }
   }
 
-  /// Nil if memory or the member's disk space is short.
-  func reserveLargeCommit(at member: SectorCluster?) async -> Reservation? {
-    if let free = try? await member?.usage().freeBytes, free < Self.freeDiskByteCountMin { return nil }
-    return self.counts.withLock { counts in
+  /// Nil if memory is short.
+  func reserveLargeCommit() -> Reservation? {
+    self.counts.withLock { counts in
       guard counts.largeCommits < Self.largeCommitsMax else { return nil }
       counts.largeCommits += 1
       return Reservation { self.counts.withLock { $0.largeCommits -= 1 } }

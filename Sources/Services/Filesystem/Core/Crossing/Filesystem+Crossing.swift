@@ -25,11 +25,13 @@ extension Filesystem {
     let parted = try edit.splitByDirectoryGeneration()
     var own = parted.own
     guard let directory = parted.directory else { throw .crossGeneration }
-    guard !parted.others.isEmpty else { return try await self.commit(try await own.prepare(), of: own) }
+    guard !parted.others.isEmpty else {
+      return try await self.commit(try await own.prepare(), of: own, makingRoomFor: edit)
+    }
     guard let marked = try await self.markInodes(parted.others, of: directory, for: edit) else { return nil }
     let sealed = try await own.sealDirectories()
     let prepared = Edit.PreparedCommit(commit: try own.sign(), directories: sealed)
-    guard var records = try await self.commit(prepared, of: own) else { return nil }
+    guard var records = try await self.commit(prepared, of: own, makingRoomFor: edit) else { return nil }
     // The change is visible now. If the rest fails, a process that finds the marks completes it.
     for file in marked.keys { self.pendingCrossClusterInodes.removeInodeAwaitingName(file) }
     let state = own.directories[directory]?.state
@@ -94,9 +96,17 @@ extension Filesystem {
     guard !changed.isEmpty else { return marked }
     let step = Edit(self, of: changed)
     let commit = try step.sign()
-    guard let records = try await self.commit(Edit.PreparedCommit(commit: commit, directories: []), of: step) else {
+    let stored: [FileID: InodeRecord]?
+    do throws(FilesystemError) {
+      stored = try await self.commit(Edit.PreparedCommit(commit: commit, directories: []), of: step)
+    } catch {
+      guard await self.hooks.makeRoom(for: commit, edit.effectiveRoomRequest, after: error, in: self) else {
+        throw error
+      }
+      // Making room may have changed the directory. Begin again, so that a conflict leaves no marks behind.
       return nil
     }
+    guard let records = stored else { return nil }
     marked.merge(records) { _, second in second }
     // Reuse only marks of nameless inodes in a retry: other processes may remove the marks of inodes with names.
     for draft in changed where (draft.old?.links.part.count ?? 0) == 0 {

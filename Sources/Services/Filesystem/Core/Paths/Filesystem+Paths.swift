@@ -186,7 +186,8 @@ extension Filesystem {
       }
       if directory.key == nil {
         try await self.redirectForMissingKey(
-          directory, at: way, then: Array(names), for: caller, access, needsMember: needsMember)
+          directory, at: way, then: Array(names), asked: expectedTarget.isNamed ? path : nil, for: caller, access,
+          needsMember: needsMember)
       }
       guard let looked = try await self.recordAndEntry(for: name, in: directory) else {
         if let step, step.entry.fileID == directory.fileID {
@@ -300,14 +301,17 @@ extension Filesystem {
   /// Throws the error for a directory whose key this process does not have: a redirect to the directory's own
   /// processes, if any, otherwise `noKey`.
   private func redirectForMissingKey(
-    _ directory: InodeState, at way: PathWalk, then names: [PathComponent], for caller: CallerIdentity,
+    _ directory: InodeState, at way: PathWalk, then names: [PathComponent], asked: TreePath?,
+    for caller: CallerIdentity,
     _ access: PathAccess, needsMember: Bool
   ) async throws(FilesystemError) {
     guard let known = try await self.newestVersion(directory) else { return }
     let isLetIn = access.entering(known.record.attributes.part, for: caller).isOpen
     guard isLetIn || self.holdsReadcap(caller, known.record) else { throw .permissionDenied }
+    // Clients take another path in a redirect for a symbolic link, and then refuse a rename.
+    let path: TreePath = try Self.path(way.walkedComponents + names)
     try await self.redirectIfServedElsewhere(
-      known.record, at: way.path(), then: Self.path(way.walkedComponents + names), needsMember: needsMember)
+      known.record, at: way.path(), then: path == asked ? nil : path, needsMember: needsMember)
     throw .noKey(directory.fileID)
   }
 
@@ -385,7 +389,9 @@ extension Filesystem {
       process.services.contains(.filesystem) && (!needsMember || process.services.contains(.sector))
     }
     guard !processes.isEmpty else { return }
-    throw .redirected(Redirection(directory: directory, processes: processes, path: path))
+    // Clients try them in this order. A gateway needs a further hop, and grants no leases.
+    let ordered: [KnownProcess] = processes.filter { $0.hosts(.sector) } + processes.filter { !$0.hosts(.sector) }
+    throw .redirected(Redirection(directory: directory, processes: ordered, path: path))
   }
 
   /// The volume that stores new inodes named in a directory; nil when the directory was removed.

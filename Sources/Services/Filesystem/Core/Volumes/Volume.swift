@@ -71,8 +71,8 @@ package protocol Volume: Sendable {
   /// Tells the cluster which files are open at this process; see ``SectorCluster/keepOpen(_:closed:)``. Repeat this
   /// well within `LockLimits.lease`, for at most `LockLimits.renewedHoldersMax` files in a call.
   func keepOpen(_ opened: [OpenInode], closed: [LockHolder]) async throws(SectorError)
-  /// The files that no client has open, of at most `LockLimits.renewedHoldersMax`. Empty if the leader runs a release
-  /// that cannot tell.
+  /// The files that no client has open, of at most `LockLimits.renewedHoldersMax`. Leaves out files that the leader
+  /// cannot or may not tell about.
   func filesNotOpen(among files: [FileID]) async throws(SectorError) -> [FileID]
   /// The disk usage of the member that answers.
   func usage() async throws(SectorError) -> VolumeUsage
@@ -87,6 +87,12 @@ package protocol Volume: Sendable {
   /// The limits on space that this process takes over; see ``SectorCluster/quotaSettings(for:)``. Nil if the cluster
   /// may have limits, but runs a release that does not list them.
   func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]?
+  /// The quotas that cover a file and an owner, innermost directory first. Nil if the cluster runs a release that
+  /// cannot tell.
+  ///
+  /// - Throws: `permissionDenied` unless the process serves all names of the file.
+  func quotas(covering file: FileID, owner: TreePath?, for process: VerifiedCredential) async throws(SectorError)
+    -> [Quota]?
   /// The space for a new file; nil if the cluster runs a release that cannot tell.
   func space(below directory: FileID, owners: [TreePath], for process: VerifiedCredential) async throws(SectorError)
     -> UsableSpace?
@@ -176,6 +182,12 @@ extension SectorCluster: Volume {
 
   package func filesNotOpen(among files: [FileID]) async throws(SectorError) -> [FileID] {
     try await self.openFiles.filesNotOpen(among: files)
+  }
+
+  package func quotas(covering file: FileID, owner: TreePath?, for process: VerifiedCredential)
+    async throws(SectorError) -> [Quota]?
+  {
+    try await self.quotas.possiblyStaleQuotas(covering: file, owner: owner)
   }
 
   package func space(below directory: FileID, owners: [TreePath], for process: VerifiedCredential)

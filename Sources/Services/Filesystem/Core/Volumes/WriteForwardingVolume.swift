@@ -245,6 +245,11 @@ struct WriteForwardingVolume: Volume {
   func report(_ removal: ReportedRemoval, by process: VerifiedCredential) async throws(SectorError) -> Bool {
     try await self.own.report(removal, by: process)
   }
+  func quotas(covering file: FileID, owner: TreePath?, for process: VerifiedCredential) async throws(SectorError)
+    -> [Quota]?
+  {
+    try await self.own.quotas(covering: file, owner: owner, for: process)
+  }
   func space(below directory: FileID, owners: [TreePath], for process: VerifiedCredential) async throws(SectorError)
     -> UsableSpace?
   {

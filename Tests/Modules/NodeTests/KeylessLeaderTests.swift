@@ -1,0 +1,131 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import BlocktreeClient
+import BlocktreeSchema
+import DaemonClusters
+import EmbeddedClusters
+import Foundation
+import GRPCCore
+import Raft
+import SwiftProtobuf
+import TestSupport
+import Testing
+import Transport
+
+@testable import Node
+
+@Suite("A storage-only leader", .timeLimit(.minutes(10)))
+struct KeylessLeaderTests {
+  private typealias Files = Blocktree_V1_FilesystemService.Client<NodeClientTransport>
+
+  @Test("Handovers to a voter get rarer, until it restarts or an hour has passed")
+  func backoff() {
+    var backoff = HandoverBackoff()
+    let start = ContinuousClock.now
+    func attempts(_ seconds: Range<Int>, to voter: UInt64 = 1, run: UInt64 = 1) -> [Int] {
+      seconds.filter { backoff.beginAttempt(to: MemberID(voter), run: run, at: start + .seconds($0)) }
+    }
+    #expect(attempts(0..<7_000) == [0, 2, 10, 42, 170, 682, 2_730, 6_330])
+    #expect(attempts(7_000..<7_005, to: 2) == [7_000, 7_002])
+    #expect(attempts(7_005..<7_020, run: 2) == [7_005, 7_007, 7_015])
+    #expect(attempts(11_000..<11_005, run: 2) == [11_000, 11_002])
+  }
+
+  @Test("The root cluster keeps its last member with keys")
+  func lastFullNode() async throws {
+    try await EmbeddedCluster.with(2) { cluster in
+      try await cluster.add(1, to: "/", services: ["sector"])
+      // A node that has not joined does not count.
+      _ = try await cluster.enroll(in: "/")
+      try await cluster.remove(1)
+      let removal = await #expect(throws: BlocktreeError.self) {
+        try await cluster.withClient { try await $0.removeCredential(cluster.path(of: 0)) }
+      }
+      let change = await #expect(throws: BlocktreeError.self) {
+        try await cluster.changeServices(of: 0, to: ["sector"])
+      }
+      for error in [removal, change] { #expect(error?.reason == .lastProcess && error?.metadata["cause"] == "keys") }
+      try await cluster.remove(2)
+      try await cluster.withClient { _ = try await $0.write([1], to: "/file") }
+    }
+  }
+
+  /// Leadership returns to the storage-only node so often that it backs off from both other members for half a minute.
+  @Test("It hands back, and while it stays, its followers serve all changes of present users")
+  func stays() async throws {
+    try await EmbeddedCluster.with(2) { cluster in
+      try await cluster.add(1, to: "/", services: ["sector"])
+      try await cluster.withClient { _ = try await $0.makeDirectory("/open", mode: 0o777) }
+      var users: [Profile] = []
+      for number in Self.changes.indices { users.append(try await cluster.addUser("/user\(number)")) }
+      func handoverCount() -> Int { cluster.logText(of: 2).ranges(of: "because this node has no keys").count }
+      while handoverCount() < 6 {
+        let count = handoverCount()
+        try await eventually("the transfer warns") {
+          let answer = try? await cluster.withClient {
+            try await $0.cluster.transferLeadership(to: cluster.path(of: 2))
+          }
+          return answer?.willHandBack == true
+        }
+        try await eventually("it hands back") { handoverCount() > count }
+        _ = try await cluster.leader(except: [2])
+      }
+      try await cluster.transferLeadership(to: 2)
+
+      try await cluster.withClient { client in
+        async let refusal = #expect(throws: BlocktreeError.self) { try await client.tasks(at: "/") }
+        try await Self.work(client)
+        #expect(await refusal?.reason?.rawValue == "LEADER_WITHOUT_KEYS")
+        #expect(await refusal?.message.contains("btrpc cluster transfer") == true)
+      }
+      try await cluster.withConnection(to: 0) { connection in
+        let watch = Blocktree_V1_WatchRequest.with { ($0.path, $0.waitMs) = ("/work", 1) }
+        try await Files(wrapping: connection.client).watch(watch, metadata: Self.leaderOnly) { response in
+          for try await message in response.messages { #expect(!message.position.isEmpty) }
+        }
+      }
+      for (number, change) in Self.changes.enumerated() {
+        try await cluster.withConnection(to: 1, as: users[number]) { connection in
+          let files = Files(wrapping: connection.client)
+          try await change(files, "/open/before\(number)")
+          try await withClient(cluster.profile(startingFrom: 0)) { try await $0.removeCredential("/user\(number)") }
+          await #expect(throws: (any Error).self) { try await change(files, "/open/after\(number)") }
+        }
+      }
+      let names = try await cluster.withClient { try await $0.list("/open").reduce(into: []) { $0.append($1.name) } }
+      #expect(names.sorted() == Self.changes.indices.map { "before\($0)" })
+    }
+  }
+
+  /// Our client asks for the leader in each of these calls.
+  private static func work(_ client: Client) async throws {
+    let content = [UInt8](repeating: 7, count: 3 << 20)
+    try await client.makeDirectory("/work")
+    try await client.write([1], to: "/work/small")
+    #expect(try await client.write(to: "/work/pipe") { try await $0.write(content) }.size == content.count)
+    try await client.rename("/work/small", to: "/work/renamed")
+    #expect(try await client.readAll("/work/renamed").bytes == [1])
+  }
+
+  private static let leaderOnly: Metadata = ["blocktree-leader": "only"]
+
+  /// Each creates a path, and asks for the leader: by a unary call, a stream, and a session.
+  private static let changes: [@Sendable (Files, String) async throws -> Void] = [
+    { files, path in _ = try await files.makeDirectory(.with { $0.path = path }, metadata: Self.leaderOnly) },
+    { files, path in
+      _ = try await files.write(metadata: Self.leaderOnly) {
+        try await $0.write(.with { ($0.header.path, $0.header.writeMode, $0.data) = (path, .create, Data([1])) })
+      }
+    },
+    { files, path in
+      try await files.session(metadata: Self.leaderOnly) {
+        try await $0.write(.with { $0.operations = [.with { ($0.id, $0.makeDirectory.path) = (1, path) }] })
+      } onResponse: { response in
+        for try await message in response.messages {
+          if case .info? = message.results.first?.result { return }
+        }
+        throw TestError("the session has not made \(path)")
+      }
+    },
+  ]
+}
