@@ -13,7 +13,7 @@ import Trust
 
 @testable import Node
 
-/// Tests processes with the filesystem mark that store nothing.
+/// Tests how gateways start, change and fail. `TopologyTests` covers everyday work through them.
 @Suite("Gateways", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct GatewayTests {
   private static let marker = "the-plain-text-that-must-not-be-there\n"
@@ -23,73 +23,6 @@ struct GatewayTests {
     #expect(try await client.readAll(path).bytes == bytes, "\(path)")
   }
 
-  /// Uses files below a directory as people do, through one process.
-  private static func useFiles(in directory: String, _ client: Client) async throws {
-    let base = directory == "/" ? "/work" : "\(directory)/work"
-    try await client.makeDirectory(base)
-    try await client.write(Self.bytes, to: "\(base)/large")
-    try await client.write(Array("small".utf8), to: "\(base)/small")
-    try await Self.expect("\(base)/large", client, has: Self.bytes)
-    try await client.rename("\(base)/small", to: "\(base)/renamed")
-    try await client.makeLink("\(base)/link", to: "\(base)/renamed")
-    try await client.makeSymbolicLink("\(base)/symbolic", to: "renamed")
-    try await Self.expect("\(base)/symbolic", client, has: Array("small".utf8))
-    try await client.write(Array("SMALLER".utf8), to: "\(base)/renamed")
-    try await client.makeDirectory("\(base)/directory")
-    try await client.write([1, 2, 3], to: "\(base)/directory/file")
-    try await client.rename("\(base)/directory", to: "\(base)/moved")
-    try await Self.expect("\(base)/moved/file", client, has: [1, 2, 3])
-    try await client.remove("\(base)/link")
-    let names = try await client.listPage(base).entries.map(\.name).sorted()
-    #expect(names == ["large", "moved", "renamed", "symbolic"])
-  }
-
-  /// The bytes that a member has sent in plain text and sealed.
-  private static func sent(_ cluster: some LiveCluster, by member: Int) async throws -> (plain: Double, sealed: Double)
-  {
-    (
-      try await cluster.metric("blocktree_plain_bytes_sent_total", of: member),
-      try await cluster.metric("blocktree_sealed_bytes_sent_total", of: member)
-    )
-  }
-
-  @Test("a gateway serves the root directory, and passes on to a member what only members do")
-  func root() async throws {
-    try await EmbeddedCluster.with(1, metrics: true) { cluster in
-      let gateway = try await cluster.addGateway()
-      let owner = try cluster.profile(startingFrom: gateway)
-      let ann = try await cluster.addUser("/ann")
-      try await withClient(owner) { client in
-        // The profile has only the gateway's address, so all calls go there unless the gateway redirects them.
-        #expect(try await client.listPage("/").entries.map(\.name).contains("node1"))
-        #expect(try await client.stat("/").id.generation == 1)
-        try await client.write(Self.bytes, to: "/first")
-        let before = try await Self.sent(cluster, by: 0)
-        try await Self.expect("/first", client, has: Self.bytes)
-        #expect(try await Self.sent(cluster, by: gateway).plain == Double(Self.bytes.count))
-        let after = try await Self.sent(cluster, by: 0)
-        #expect(after.plain == before.plain && after.sealed - before.sealed >= Double(Self.bytes.count))
-        try await Self.useFiles(in: "/", client)
-        try await client.grant("/first", to: "/ann", permission: 4, withKey: true)
-        let (_, task) = try await client.rekey("/work")
-        #expect(task?.kind == .rekey)
-      }
-      // Other processes see the gateway's changes at once.
-      try await cluster.withClient { client in
-        try await Self.expect("/work/renamed", client, has: Array("SMALLER".utf8))
-      }
-      try await withClient(try cluster.profile(ann, startingFrom: [gateway])) { client in
-        try await Self.expect("/first", client, has: Self.bytes)
-        let error = await #expect(throws: BlocktreeError.self) { try await client.write([1], to: "/first") }
-        #expect(error?.code == .permissionDenied)
-      }
-      try await withClient(try cluster.profile(ann, startingFrom: [gateway]).anonymous) { client in
-        let names = try await client.listPage("/").entries.map(\.name)
-        #expect(names.contains("work"))
-      }
-    }
-  }
-
   @Test("a gateway serves a directory without a cluster of its own, and its cluster as soon as it has one")
   func ordinaryDirectory() async throws {
     try await EmbeddedCluster.with(1) { cluster in
@@ -97,7 +30,7 @@ struct GatewayTests {
       let gateway = try await cluster.addGateway(to: "/dir")
       let owner = try cluster.profile(startingFrom: gateway)
       try await withClient(owner) { client in
-        try await Self.useFiles(in: "/dir", client)
+        try await client.makeDirectory("/dir/work/inner", makesParents: true)
         #expect(try await client.stat("/dir/work").id.generation == 1)
         // Processes above answer for files outside the directory.
         #expect(try await client.stat("/").id.generation == 1)
@@ -106,9 +39,9 @@ struct GatewayTests {
         #expect(contained.processes.map(\.path) == [cluster.path(of: gateway)])
       }
       try await cluster.withClient { client in
-        let nearest = try await client.find(.nearest, service: "filesystem", scope: "/dir/work/moved").found
+        let nearest = try await client.find(.nearest, service: "filesystem", scope: "/dir/work/inner").found
         #expect(nearest.directory == "/dir" && nearest.processes.map(\.path) == [cluster.path(of: gateway)])
-        let sector = try await client.find(.nearest, service: "sector", scope: "/dir/work/moved").found
+        let sector = try await client.find(.nearest, service: "sector", scope: "/dir/work/inner").found
         #expect(sector.directory == "/" && sector.processes.map(\.path) == ["/node1"])
       }
       try await cluster.add(1, to: "/dir")
@@ -119,25 +52,8 @@ struct GatewayTests {
           return try await client.stat(name).id.generation == 2
         }
         try await Self.expect("/dir/file", client, has: [4])
-        try await Self.useFiles(in: "/dir/work", client)
-      }
-    }
-  }
-
-  @Test("a gateway follows the trash rule from above", arguments: [false, true])
-  func inheritedTrash(isDelegated: Bool) async throws {
-    try await DaemonCluster.with(1) { cluster in
-      try await cluster.btrpc("trash", "keep", "/", "1d")
-      try await cluster.withClient { client in _ = try await client.makeDirectory("/dir") }
-      if isDelegated { try await cluster.add(1, to: "/dir", services: "sector") }
-      let gateway = try await cluster.addGateway(to: "/dir")
-      let owner = try cluster.profile(Profile(contentsOf: cluster.profileDirectory), startingFrom: [gateway])
-      try await withClient(owner) { client in
-        try await client.write([1], to: "/dir/file")
-        try await client.discard("/dir/file")
-        let item = try #require(try await client.trash(of: "/dir").first)
-        try await client.rename("/dir/\(item.name)", to: "/dir/file")
-        try await Self.expect("/dir/file", client, has: [1])
+        #expect(try await client.write(Self.bytes, to: "/dir/work/large").id.generation == 1)
+        try await Self.expect("/dir/work/large", client, has: Self.bytes)
       }
     }
   }
@@ -180,37 +96,16 @@ struct GatewayTests {
     }
   }
 
-  @Test("a gateway reads and writes files that the processes of its directory only store")
+  @Test("storage-only nodes hold no plain text, and the nodes above serve their files after the gateway is removed")
   func storedOnly() async throws {
-    try await DaemonCluster.with(1, metrics: true) { cluster in
+    try await DaemonCluster.with(1) { cluster in
       try await cluster.withClient { client in _ = try await client.makeDirectory("/vault") }
       let stores = try await cluster.add(1, to: "/vault", services: "sector")
       let gateway = try await cluster.addGateway(to: "/vault")
-      let ann = try await cluster.addUser("/ann")
       try await cluster.withClient { client in
-        try await client.write(Self.bytes, to: "/vault/file")
-        #expect(try await client.stat("/vault/file").id.generation == 2)
-        let before = (root: try await Self.sent(cluster, by: 0), own: try await Self.sent(cluster, by: gateway))
-        try await Self.expect("/vault/file", client, has: Self.bytes)
-        // The client was redirected to the gateway, which opened the sectors.
-        #expect(try await Self.sent(cluster, by: gateway).plain - before.own.plain == Double(Self.bytes.count))
-        #expect(try await Self.sent(cluster, by: 0).plain == before.root.plain)
-        try await Self.useFiles(in: "/vault", client)
-        let refusal = await #expect(throws: TestError.self) { _ = try await cluster.addUser("/vault/work/bea") }
-        #expect(refusal?.description.contains("storage-only site") == true)
-        // No process in `/vault` has both services, so the gateway redirects these commands to a process above.
-        try await client.grant("/vault/work", to: "/ann", permission: 5, withKey: true)
-        let (_, task) = try await client.revoke("/vault/work", from: "/ann")
-        #expect(task?.kind == .rekey)
-        try await eventually("the keys are drawn anew") {
-          try await client.tasks(at: "/vault").allSatisfy { $0.state == .finished }
-        }
-        try await Self.expect("/vault/work/large", client, has: Self.bytes)
+        #expect(try await client.write(Self.bytes, to: "/vault/file").id.generation == 2)
         let found = try await client.find(.contained, service: "filesystem", scope: "/vault").found
         #expect(found.processes.map(\.path) == [cluster.path(of: gateway)])
-      }
-      try await withClient(ann) { client in
-        try await Self.expect("/vault/file", client, has: Self.bytes)
       }
       try await cluster.withClient { client in
         // Without the gateway, processes above serve the directory again. Clients skip processes that they cannot

@@ -9,15 +9,6 @@ import Trust
 
 @Suite("Reading ahead under leases", .needsMake, .timeLimit(.minutes(10)))
 struct LeasedReadTests {
-  private struct EmptyCache: LeaseUser {
-    var isIdle: Bool { false }
-    func leasesRenewed(until expiry: ContinuousClock.Instant, returned: [FileID], asked: ContinuousClock.Instant) {}
-    func leasesLost() {}
-    func directoriesToReturn() -> [FileID] { [] }
-    func forget(_ recall: LeaseRecall) {}
-    func finish(_ recall: LeaseRecall) async {}
-  }
-
   private static let chain = ["a", "a/b", "a/b/c", "a/b/c/d"]
   private static let wide = ["wide", "wide/1", "wide/2", "wide/3"]
   private static let bytes = (0..<400_000).map { UInt8($0 % 251) }
@@ -38,7 +29,7 @@ struct LeasedReadTests {
         try await withClient(guest) { client in
           let holder = LeaseHolder(client, at: try TreePath(parsing: "/top"))
           holder.want()
-          async let _ = holder.run(for: EmptyCache())
+          async let _ = holder.run(for: EmptyLeaseCache())
           try await self.expectListings(Self.chain + Self.wide, holder)
           try await body(owner, holder)
         }
@@ -67,7 +58,7 @@ struct LeasedReadTests {
       try await cluster.withClient { client in
         let holder = LeaseHolder(client, at: .root)
         holder.restart()
-        async let _ = holder.run(for: EmptyCache())
+        async let _ = holder.run(for: EmptyLeaseCache())
         try await eventually("the holder has a lease") {
           holder.want()
           return try await holder.stat(PathAndFileID(.root), leasesFileItself: true).grant != nil

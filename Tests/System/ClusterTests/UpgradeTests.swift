@@ -21,14 +21,14 @@ struct UpgradeTests {
     try await Self.isFormerBefore([1, 1])
   }
 
-  private static func isFormerBefore(_ release: [Int]) async throws -> Bool {
+  static func isFormerBefore(_ release: [Int]) async throws -> Bool {
     guard let former = ReleasePrograms.former else { return false }
     let version = try await Program.run(former.program("btnode"), ["--version"]).output
     return version.split { !$0.isNumber }.compactMap { Int($0) }.lexicographicallyPrecedes(release)
   }
 
   /// Restarts a member with the programs of a release.
-  private static func exchange(_ member: Int, of cluster: DaemonCluster, by release: ReleasePrograms) async throws {
+  static func exchange(_ member: Int, of cluster: DaemonCluster, by release: ReleasePrograms) async throws {
     try await cluster.stop(member)
     cluster.use(release)
     try await cluster.start(member)

@@ -1,0 +1,93 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import BlocktreeClient
+import EmbeddedClusters
+import Synchronization
+import TestSupport
+import Testing
+import Trust
+
+extension EverydayWork {
+  func removedOpenFile() async throws {
+    try await self.put("still here", "open")
+    try await self.ann.withOpenFile(self.path("open"), writes: true) { file in
+      try await self.ann.remove(self.path("open"))
+      try await file.write(Array("STILL".utf8), at: 0)
+      #expect(try await file.read(count: 100) == Array("STILL here".utf8))
+    }
+  }
+
+  /// A program that has a replaced file open cannot change the version in the trash.
+  func replacedOpenFile() async throws {
+    try await self.put("old text", "essay")
+    try await self.ann.withOpenFile(self.path("essay"), writes: true) { file in
+      try await self.put("new text", "essay")
+      try await file.write(Array("OLD".utf8), at: 0)
+      #expect(try await file.read(count: 100) == Array("OLD text".utf8))
+    }
+    #expect(try await self.text("essay") == "new text")
+    let version = try #require(try await self.trashItems("essay").first)
+    #expect(try await self.text(version.name) == "old text")
+  }
+
+  func locks() async throws {
+    try await self.put("", "lock")
+    try await self.ann.withOpenFile(self.path("lock"), writes: true) { first in
+      try await self.bob.withOpenFile(self.path("lock")) { second in
+        _ = try await first.lock(.exclusive, patience: .seconds(120))
+        await expectError("LOCKED") { try await second.lock(.shared) }
+        _ = try await first.unlock()
+        _ = try await second.lock(.shared, patience: .seconds(120))
+      }
+    }
+  }
+
+  /// The kinds of events that a watch has reported for one file.
+  private final class ReportedKinds: Sendable {
+    /// Nil until the watch has begun.
+    private let kinds = Mutex<Set<WatchEvent.Kind>?>(nil)
+
+    func add(_ new: [WatchEvent.Kind]) { self.kinds.withLock { $0 = ($0 ?? []).union(new) } }
+
+    func wait(for wanted: Set<WatchEvent.Kind>) async throws {
+      try await eventually("the watch reports \(wanted)") { self.kinds.withLock { $0?.isSuperset(of: wanted) == true } }
+    }
+  }
+
+  func watches() async throws {
+    let (path, reported) = (self.path("news"), ReportedKinds())
+    try await withThrowingTaskGroup(of: Void.self) { group in
+      group.addTask {
+        try await self.bob.watch(self.folder.path) { report in
+          reported.add(report.events.filter { $0.path == path }.map(\.kind))
+        }
+        throw TestError("the watch has ended")
+      }
+      group.addTask {
+        try await reported.wait(for: [])
+        try await self.put("a", "news")
+        try await reported.wait(for: [.created])
+        try await self.put("b", "news", .append)
+        try await reported.wait(for: [.changed])
+        try await self.ann.discard(path)
+        try await reported.wait(for: [.removed])
+      }
+      try await group.next()
+      group.cancelAll()
+    }
+  }
+
+  /// A mount gets the lease that it needs to cache the folder. A node does not say that it will never grant one.
+  func leases(attemptCount: Int) async throws {
+    try await self.put("text", "cached")
+    let file = PathAndFileID(try TreePath(parsing: self.path("cached")))
+    let holder = LeaseHolder(self.ann, at: try TreePath(parsing: self.folder.path))
+    async let _ = holder.run(for: EmptyLeaseCache())
+    for _ in 0..<attemptCount {
+      holder.want()
+      if try await holder.stat(file).grant?.isUsable == true { return }
+      try await Task.sleep(for: .milliseconds(50))
+    }
+    throw TestError("the folder got no lease")
+  }
+}
