@@ -172,6 +172,7 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
   case recoveryRefused // = 41
 
   /// FAILED_PRECONDITION: the credential belongs to the only node that stores the domain, and cannot be removed.
+  /// With the metadata "cause" keys, the other members of the root cluster are storage-only nodes.
   case lastProcess // = 42
 
   /// FAILED_PRECONDITION: the credential belongs to a member that the cluster needs now, because too few of the other

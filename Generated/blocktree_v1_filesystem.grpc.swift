@@ -613,7 +613,7 @@ extension Blocktree_V1_FilesystemService {
     /// >   calls about credentials in a key-isolated site (a directory with its own cluster).
     /// > 
     /// > NOT_LEADER never names a storage-only node. While such a node leads, the other nodes ignore `blocktree-leader`, and
-    /// > accept changes in a Session. A call that needs the leader itself waits up to five seconds for it to hand over, and
+    /// > accept changes in a Session. A call that needs the leader itself waits about two seconds for it to hand over, and
     /// > then fails with LEADER_WITHOUT_KEYS.
     public protocol StreamingServiceProtocol: GRPCCore.RegistrableRPCService {
         /// Handle the "Stat" method.
@@ -1573,7 +1573,7 @@ extension Blocktree_V1_FilesystemService {
     /// >   calls about credentials in a key-isolated site (a directory with its own cluster).
     /// > 
     /// > NOT_LEADER never names a storage-only node. While such a node leads, the other nodes ignore `blocktree-leader`, and
-    /// > accept changes in a Session. A call that needs the leader itself waits up to five seconds for it to hand over, and
+    /// > accept changes in a Session. A call that needs the leader itself waits about two seconds for it to hand over, and
     /// > then fails with LEADER_WITHOUT_KEYS.
     public protocol ServiceProtocol: Blocktree_V1_FilesystemService.StreamingServiceProtocol {
         /// Handle the "Stat" method.
@@ -2531,7 +2531,7 @@ extension Blocktree_V1_FilesystemService {
     /// >   calls about credentials in a key-isolated site (a directory with its own cluster).
     /// > 
     /// > NOT_LEADER never names a storage-only node. While such a node leads, the other nodes ignore `blocktree-leader`, and
-    /// > accept changes in a Session. A call that needs the leader itself waits up to five seconds for it to hand over, and
+    /// > accept changes in a Session. A call that needs the leader itself waits about two seconds for it to hand over, and
     /// > then fails with LEADER_WITHOUT_KEYS.
     public protocol SimpleServiceProtocol: Blocktree_V1_FilesystemService.ServiceProtocol {
         /// Handle the "Stat" method.
@@ -4835,7 +4835,7 @@ extension Blocktree_V1_FilesystemService {
     /// >   calls about credentials in a key-isolated site (a directory with its own cluster).
     /// > 
     /// > NOT_LEADER never names a storage-only node. While such a node leads, the other nodes ignore `blocktree-leader`, and
-    /// > accept changes in a Session. A call that needs the leader itself waits up to five seconds for it to hand over, and
+    /// > accept changes in a Session. A call that needs the leader itself waits about two seconds for it to hand over, and
     /// > then fails with LEADER_WITHOUT_KEYS.
     public protocol ClientProtocol: Sendable {
         /// Call the "Stat" method.
@@ -5983,7 +5983,7 @@ extension Blocktree_V1_FilesystemService {
     /// >   calls about credentials in a key-isolated site (a directory with its own cluster).
     /// > 
     /// > NOT_LEADER never names a storage-only node. While such a node leads, the other nodes ignore `blocktree-leader`, and
-    /// > accept changes in a Session. A call that needs the leader itself waits up to five seconds for it to hand over, and
+    /// > accept changes in a Session. A call that needs the leader itself waits about two seconds for it to hand over, and
     /// > then fails with LEADER_WITHOUT_KEYS.
     public struct Client<Transport>: ClientProtocol where Transport: GRPCCore.ClientTransport {
         private let client: GRPCCore.GRPCClient<Transport>

@@ -127,6 +127,7 @@ const (
 	// Recover).
 	Reason_REASON_RECOVERY_REFUSED Reason = 41
 	// FAILED_PRECONDITION: the credential belongs to the only node that stores the domain, and cannot be removed.
+	// With the metadata "cause" keys, the other members of the root cluster are storage-only nodes.
 	Reason_REASON_LAST_PROCESS Reason = 42
 	// FAILED_PRECONDITION: the credential belongs to a member that the cluster needs now, because too few of the other
 	// members are running. Retry when more of them run. Metadata: "process"; and "cause" is "relay" if the others run,
