@@ -210,10 +210,15 @@ final class MockCluster: Sendable {
     }
 
     /// Stops responding, as after SIGSTOP: connections stay open, and the kernel accepts new ones.
+    /// Returns when the event loop has stopped. While it is still reading, it would answer the next call.
     func freeze() {
-      self.isStopped.store(true, ordering: .relaxed)
-      let stop = self.stop
-      self.group.next().execute { stop.wait() }
+      guard !self.isStopped.exchange(true, ordering: .relaxed) else { return }
+      let (stop, loop, hasStopped) = (self.stop, self.group.next(), DispatchSemaphore(value: 0))
+      loop.execute {
+        hasStopped.signal()
+        stop.wait()
+      }
+      if !loop.inEventLoop { _ = hasStopped.wait(timeout: .now() + 30) }
     }
 
     func thaw() { if self.isStopped.exchange(false, ordering: .relaxed) { self.stop.signal() } }
