@@ -216,7 +216,7 @@ extension BlocktreeError {
   }
 
   /// Whether a process has judged the request itself, and refused it. Retries and other processes would not help.
-  var isRefusal: Bool {
+  package var isRefusal: Bool {
     self.reason != nil && !self.hadNoEffect && ![.unavailable, .deadlineExceeded, .cancelled].contains(self.code)
   }
 

@@ -138,6 +138,7 @@ extension Node {
         cluster: cluster, connections: member.connections, incarnations: member.incarnations, run: run,
         dialer: member.dialer, transfers: member.transfers,
         members: MemberListFile(self.directory, jobs: jobs, logger: self.logger), logger: self.logger),
+      ViolationWatch(cluster: cluster, end: server.context.end, logger: self.logger),
       KeylessLeaderHandover(
         cluster: cluster, connections: member.connections, inbox: member.inbox, ownRun: run, logger: self.logger),
       AbandonedImportCleanup(cluster: cluster, location: member.storage.storeLocation, jobs: jobs, logger: self.logger),

@@ -166,8 +166,10 @@ package struct Node: Sendable {
         await context.closeSocketOfWonClaim()
       } catch {
         await context.closeSocketOfWonClaim()
-        try await self.replaceDamagedStore(error, context, storage)
+        if !end.hasStoreDiverged { try await self.replaceDamagedStore(error, context, storage) }
       }
+      // This comes before a snapshot that has arrived meanwhile can replace the store.
+      if end.hasStoreDiverged { try self.setDivergedStoreAside(place) }
       if end.reason == .storeReplacementGranted { try self.setDamagedStoreAside(place) }
       if end.reason == .storeRolledBack {
         throw NodeError.inconsistent(

@@ -45,6 +45,8 @@ package enum NodeError: Error, Sendable {
   case storeDamaged(String)
   /// The leader has not permitted deleting the store. The text says why.
   case storeNeeded(String)
+  /// Other members answer, but none shows a quorum without this stopped member.
+  case storeNeededForQuorum
   /// Deleting the store could lose data. The text says why.
   case storeMayBeUnique(String)
   /// The store does not belong to this node.
@@ -74,6 +76,10 @@ extension NodeError: CustomStringConvertible {
     case .inUse(let path): "\(path) is in use by another running node, or by 'btnode restore'"
     case .notANode(let path): "\(path) is not a node's directory; make one with 'btnode init' or 'btnode request'"
     case .storeNeeded(let why): "the store was kept, because the cluster may need it: \(why); see 'btrpc doctor'"
+    case .storeNeededForQuorum:
+      "the store was kept, because the other members have no quorum without it; start them, wait until each is a "
+        + "follower, and try again, or add --force, after which the cluster may need 'btrpc cluster recover'; if this "
+        + "store was rolled back to an older copy, do not start the node with it"
     case .storeMayBeUnique(let why): "the store was kept, because \(why); --accept-loss deletes it anyway"
     case .missing(let path): "\(path) is missing"
     case .tooOpen(let path, let mode):

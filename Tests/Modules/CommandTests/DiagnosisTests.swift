@@ -544,6 +544,17 @@ struct DiagnosisTests {
       ])
   }
 
+  @Test("A diverged store is a problem, and is never offered for deletion")
+  func divergedStore() {
+    let processes = Self.members { number, status in
+      if number == 1 { status.storesSetAside = ["generation-1.diverged-1", "generation-1.replaced-1"] }
+    }
+    let diagnosis = Self.diagnosis(processes)
+    self.expect(
+      diagnosis, [(.critical, "the cluster has lost acknowledged changes"), (.info, "/node1 has set stores aside")])
+    #expect(diagnosis.findings.last?.command == "rm -r DIR/generation-1.replaced-1")
+  }
+
   @Test("Damage that a process does not list is not taken for repaired")
   func unlistedDamage() {
     let processes = Self.members { number, status in

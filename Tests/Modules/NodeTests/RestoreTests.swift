@@ -146,7 +146,7 @@ struct RestoreTests {
     #expect(
       try await restoration.run(from: RestoreSource(path: target)).answeringMembers.map(\.description) == ["/node1"])
     try await process.stop()
-    #expect(throws: NodeError.self) { try Rejoining.prepare(NodeDirectory(node.directory)) }
+    await #expect(throws: NodeError.self) { try await Rejoining.prepare(NodeDirectory(node.directory)) }
   }
 
   @Test("a salvage needs the root key while another member is off")

@@ -193,7 +193,7 @@ package final class DaemonCluster: LiveCluster {
 
   /// Runs `btnode` to its end. Fails unless it succeeds.
   @discardableResult
-  private func btnode(_ arguments: String...) async throws -> Program.End {
+  package func btnode(_ arguments: String...) async throws -> Program.End {
     try await Program.succeed(self.release.program("btnode"), arguments)
   }
 

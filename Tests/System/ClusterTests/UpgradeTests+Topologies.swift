@@ -79,6 +79,18 @@ extension UpgradeTests {
     }
   }
 
+  @Test("'node remove' protects a site if it or its parent runs the former release", arguments: [true, false])
+  func siteRemoval(isParentOlder: Bool) async throws {
+    let former = try #require(ReleasePrograms.former)
+    try await DaemonCluster.with(1, release: isParentOlder ? former : .present) { cluster in
+      try await cluster.btrpc("mkdir", "/site")
+      cluster.use(isParentOlder ? .present : former)
+      let site = try await cluster.add(3, to: "/site")
+      cluster.use(.present)
+      try await SiteRemovalTests.shrink(site, of: cluster)
+    }
+  }
+
   @Test(
     "gateways and sites work below a parent of the other release, also after restarts", Self.needsFormatLevel4,
     arguments: [true, false])

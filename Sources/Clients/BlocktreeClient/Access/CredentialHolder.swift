@@ -61,12 +61,19 @@ extension Client {
   /// - Throws: `error` unless it means an outage and the parent has the credential. Also for a node that stores data,
   ///   because the site may need that node for its quorum.
   package func removableCredential(at path: String, after error: BlocktreeError) async throws -> VerifiedCredential {
-    guard error.canTryOtherProcess || error.code == .deadlineExceeded, try self.parsedPath(path).depth > 1,
-      let bytes = try? await self.readCredential(path, levels: 2),
-      let file = try? CredentialFile(bytes: bytes).verifyAsOfIssue(with: ChainVerifier(root: self.profile.root)),
-      !file.services.contains(.sector)
+    guard error.canTryOtherProcess || error.code == .deadlineExceeded,
+      let file = try? await self.credentialFromAbove(at: path), !file.services.contains(.sector)
     else { throw error }
     return file.credential
+  }
+
+  /// Reads a credential without asking the nodes of its own directory. Nil in the root directory, and if the path has
+  /// no valid credential.
+  package func credentialFromAbove(at path: String) async throws -> VerifiedCredentialFile? {
+    guard try self.parsedPath(path).depth > 1, let bytes = try await self.readCredential(path, levels: 2) else {
+      return nil
+    }
+    return try? CredentialFile(bytes: bytes).verifyAsOfIssue(with: ChainVerifier(root: self.profile.root))
   }
 
   package func credentialHolder(_ id: FileID, at path: String) async -> CredentialHolder {

@@ -104,6 +104,29 @@ public struct ClusterClient: Sendable {
     }
   }
 
+  /// Makes a node leave a site's cluster, before its credential is removed.
+  ///
+  /// - Returns: whether the site still has the node's credential, so that the node can join again.
+  package func removeMember(_ path: TreePath) async throws -> Bool {
+    var state: ClusterCallState = ClusterCallState(hasFallback: true)
+    return try await self.cluster.call(timeout: self.timeout, &state) { connection, options in
+      try await connection.cluster.removeMember(.with { $0.process = path.description }, options: options)
+    }.mayReturn
+  }
+
+  /// The leader's status; nil if no leader answers. Usually faster than ``overview()``, which waits for every member.
+  package func leaderStatus() async throws -> Blocktree_V1_ClusterServiceGetStatusResponse? {
+    let first: Blocktree_V1_ClusterServiceGetStatusResponse = try await self.status()
+    if first.role == .leader { return first }
+    if let leader = first.members.first(where: { $0.member == first.leader.member }),
+      let status = try? await self.status(of: leader, isThorough: false), status.role == .leader
+    {
+      return status
+    }
+    let overview: ClusterOverview = try await self.overview()
+    return overview.hasLeader ? overview.view : nil
+  }
+
   /// Lets the cluster store data in formats that earlier releases cannot read. This cannot be undone.
   ///
   /// - Parameter level: the new format level; nil for the highest one that the leader supports.

@@ -74,7 +74,6 @@ final class MembershipKeeper: ServiceLifecycle.Service {
       await withDiscardingTaskGroup { tasks in
         let (rounds, round) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
         tasks.addTask { for await _ in self.cluster.clusterChanges { round.yield() } }
-        tasks.addTask { await ViolationLogFilter.logViolations(in: self.cluster, to: self.logger) }
         tasks.addTask {
           while !Task.isCancelled {
             round.yield()
@@ -117,6 +116,8 @@ final class MembershipKeeper: ServiceLifecycle.Service {
     self.state.withLock { $0.lastIdleRevision = self.cluster.isLeading ? nil : moment }
     guard status.leadership.role == .leader else { return }
     self.logNewTerm(status)
+    // The end of a departure changes no revision, but its member may have to return.
+    let hasDepartures: Bool = self.cluster.members.hasDepartures
     guard self.cluster.replica.readyLeadingTerm != nil, let paths = self.cluster.members.wantedMembers else {
       // The leader's first entry may need a member that can continue only from a snapshot.
       return self.sendSnapshots(&tasks)
@@ -129,7 +130,7 @@ final class MembershipKeeper: ServiceLifecycle.Service {
     await self.changeMembership(status, to: wanted)
     self.sendSnapshots(&tasks)
     // Wanted processes that are still unknown must be asked again.
-    if wanted.count == paths.count, self.isMembershipAsWanted(status, wanted) {
+    if !hasDepartures, wanted.count == paths.count, self.isMembershipAsWanted(status, wanted) {
       self.state.withLock { $0.lastIdleRevision = moment }
     }
   }

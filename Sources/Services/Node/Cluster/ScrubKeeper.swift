@@ -175,7 +175,10 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
           try await self.verifyNextPiece(&work)
         } else {
           let due = self.mayRunPass(work) ? work.nextStepTime : nil
-          let isBusy = !work.damagedPlaces.isEmpty
+          // Notice when an operator deletes a store, so that the doctor stops reporting it.
+          let hasStoresSetAside: Bool = !self.storesSetAside.isEmpty
+          if hasStoresSetAside { _ = self.listStoresSetAside() }
+          let isBusy = !work.damagedPlaces.isEmpty || hasStoresSetAside
           try await ProcessWideTimer.next(every: .seconds(8)) {
             isBusy || self.hasRequestOrDamage || due.map { $0 <= .now } ?? false
           }
@@ -386,9 +389,14 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
     self.updateSharedStatus(work)
   }
 
+  private func listStoresSetAside() -> [String] {
+    let names: [String] = self.storeLocation.setAsideStoreNames
+    self.sharedState.withLock { $0.setAside = names }
+    return names
+  }
+
   private func requestStoreRelease() async -> DamagedStoreReleaseRequester.Answer {
-    let kept = self.storeLocation.setAsideStoreNames
-    self.sharedState.withLock { $0.setAside = kept }
+    let kept = self.listStoresSetAside()
     guard kept.count(where: { $0.contains(".damaged-") }) < StoreLocation.damagedStoresMax else {
       return .refused("the maximum number of damaged stores is set aside already; remove those that you do not need")
     }

@@ -18,6 +18,8 @@ package final class StopOrRestartRequest: Sendable {
     /// Another member has shown the warrant of a recovery that began with this very store, but the store does not know
     /// it: its disk was rolled back.
     case storeRolledBack
+    /// The leader has contradicted committed entries. The store is set aside, and the process joins as a new member.
+    case storeDiverged
     /// Another cluster has taken over the directory of a gateway.
     case homeClusterChanged
     /// The process continues with another certificate.
@@ -26,6 +28,7 @@ package final class StopOrRestartRequest: Sendable {
 
   private struct State {
     var reason: Reason?
+    var hasStoreDiverged: Bool = false
     var waiters: [CheckedContinuation<Void, Never>] = []
   }
 
@@ -35,6 +38,9 @@ package final class StopOrRestartRequest: Sendable {
 
   var reason: Reason? { self.state.withLock { $0.reason } }
 
+  /// Whether ``Reason/storeDiverged`` was requested, even if another reason counts.
+  var hasStoreDiverged: Bool { self.state.withLock { $0.hasStoreDiverged } }
+
   /// Whether the services should not restart with the present credential: no restart was requested, or there is a new
   /// credential.
   var mustNotReuseContext: Bool { [nil, .credentialRenewed].contains(self.reason) }
@@ -43,6 +49,7 @@ package final class StopOrRestartRequest: Sendable {
   package func request(_ reason: Reason) {
     let waiters = self.state.withLock { state in
       if state.reason == nil || reason == .stop { state.reason = reason }
+      if reason == .storeDiverged { state.hasStoreDiverged = true }
       defer { state.waiters = [] }
       return state.waiters
     }
@@ -53,7 +60,7 @@ package final class StopOrRestartRequest: Sendable {
   func resetForRestart() -> Bool {
     self.state.withLock { state in
       guard state.reason != .stop else { return false }
-      state.reason = nil
+      (state.reason, state.hasStoreDiverged) = (nil, false)
       return true
     }
   }

@@ -72,8 +72,13 @@ struct StoreLocation: Sendable {
 
   /// Deletes the store, and an incomplete new one. Renames each first, so that a crash leaves it whole or not at all.
   /// Call it after ``installIncomingStore()``, while no store is open.
-  func deleteStore() throws(NodeError) {
-    for path in [self.incomingStorePath, self.path] where OwnerOnlyFiles.exists(path) {
+  func deleteStore() throws(NodeError) { try self.delete([self.incomingStorePath, self.path]) }
+
+  /// Deletes a snapshot that was being received, even if it is complete. Call it while no store is open.
+  func deleteIncomingStore() throws(NodeError) { try self.delete([self.incomingStorePath]) }
+
+  private func delete(_ stores: [String]) throws(NodeError) {
+    for path in stores where OwnerOnlyFiles.exists(path) {
       do throws(FileError) {
         if let fixed, path == self.path { return try fixed.deleteStore() }
         try self.files.rename(path, to: self.replacedStorePath)

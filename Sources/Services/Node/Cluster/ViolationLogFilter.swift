@@ -1,9 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Logging
 internal import Raft
-internal import Replication
-internal import Sectors
 
 /// Decides which violations of the consensus's rules are logged. A lasting violation is reported with each heartbeat,
 /// but logged rarely.
@@ -18,18 +15,5 @@ struct ViolationLogFilter {
     // Bounded by the number of members and kinds.
     self.lastLogged[violation] = now
     return true
-  }
-
-  /// Logs violations by other members, or by this one, until the task is cancelled.
-  static func logViolations(in cluster: SectorCluster, to logger: Logger) async {
-    var notes = ViolationLogFilter()
-    for await violation in cluster.protocolViolations where notes.shouldLog(violation, at: .now) {
-      // This member's own disk has lost the entry, and the other member is right. `ScrubKeeper` handles the loss.
-      if violation.kind == .commitBeyondLog, cluster.replica.firstLostEntry != nil { continue }
-      let member = violation.member.map { cluster.members.path(of: $0).map { "\($0)" } ?? "\($0.rawValue)" }
-      logger.error(
-        "ignored a message that breaks the rules of the consensus",
-        metadata: ["member": "\(member ?? "this one")", "violation": "\(violation.kind)"])
-    }
   }
 }

@@ -83,6 +83,18 @@ extension Node {
 
   private static let storeReplacementPermissionTimeout = Duration.seconds(40)
 
+  func setDivergedStoreAside(_ storeLocation: StoreLocation) throws(NodeError) {
+    // A snapshot can share data files with this store, and would write into them.
+    try storeLocation.deleteIncomingStore()
+    let path: String = try storeLocation.setStoreAside("diverged")
+    self.logger.critical(
+      """
+      the cluster has lost acknowledged changes that this store has: it is set aside, and a new one is copied from the \
+      other members; 'btrpc doctor' says how to save its files
+      """,
+      metadata: ["store": "\(path)"])
+  }
+
   func setDamagedStoreAside(_ storeLocation: StoreLocation) throws(NodeError) {
     guard storeLocation.hasStore else { return }
     let path = try storeLocation.setStoreAside("damaged")

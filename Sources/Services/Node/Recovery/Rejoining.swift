@@ -1,14 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Inodes
-internal import SectorStore
 internal import Support
+internal import Transport
 internal import Trust
 
 /// Sets aside the store of a stopped member. At its next start, the process joins as a new member.
 package enum Rejoining {
-  /// - Returns: the new location of the store, if there was one, and the number of other members that the node knows.
-  package static func prepare(_ directory: NodeDirectory) throws -> (store: String?, otherMemberCount: Int) {
+  /// - Parameters:
+  ///   - isForced: whether to go on without asking the other members.
+  ///   - warn: gets each line for users before the store is moved.
+  /// - Returns: the new location of the store, if there was one.
+  package static func prepare(
+    _ directory: NodeDirectory, isForced: Bool = false, warn: (String) -> Void = { _ in }
+  ) async throws -> String? {
     let identity: NodeDirectory.Identity = try directory.identity(at: WallClock.date())
     let lock: CInt = try OwnerOnlyFiles.lock(directory: directory.path)
     defer { OwnerOnlyFiles.unlock(lock) }
@@ -17,10 +21,23 @@ package enum Rejoining {
         "\(identity.credential.path) is the only member of its cluster, so no other node has its data; use 'btnode "
           + "restore'")
     }
-    let state: StoredNodeState = try StoredNodeState(readingFrom: directory.stateFile)
-    let generation: Generation =
-      state.ownGeneration(in: try DelegatedHome(state, of: identity.credential.path)) ?? .root
-    let location: StoreLocation = StoreLocation(directory.store(generation: generation.rawValue), files: HostFiles())
-    return (try location.vacate(), MemberListFile.read(directory).count)
+    let node: StoppedMember = try StoppedMember(identity, in: directory)
+    if node.others.count == 1 {
+      warn("if the cluster has only one other member, that has no quorum: run 'btrpc cluster recover' there")
+    } else if node.others.count > 1, !isForced, node.location.hasStore {
+      try await node.withDialer { try await self.requireDispensable(node, $0, warn: warn) }
+    }
+    return try node.location.vacate()
+  }
+
+  private static func requireDispensable(_ node: StoppedMember, _ dialer: Dialer, warn: (String) -> Void) async throws {
+    switch try await QuorumSearch(without: node.identity.credential.path, dialer: dialer).run(among: node.others) {
+    case .quorum: return
+    case .noAnswer: warn("no other member answers, so it is unknown whether they have a quorum without this node")
+    case .noQuorum(let incarnation):
+      // After a restore or recovery, this store does not count for a quorum anyway.
+      if incarnation > 1, let own = try? await node.position(), own.incarnation < incarnation { return }
+      throw NodeError.storeNeededForQuorum
+    }
   }
 }

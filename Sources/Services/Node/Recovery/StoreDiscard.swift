@@ -1,10 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Inodes
-internal import NIOCore
-internal import NIOPosix
-internal import Raft
-internal import SectorStore
 internal import Sectors
 internal import Support
 internal import Transport
@@ -24,46 +19,25 @@ package enum StoreDiscard {
     let identity = try directory.identity(at: WallClock.date())
     let lock = try OwnerOnlyFiles.lock(directory: directory.path)
     defer { OwnerOnlyFiles.unlock(lock) }
-    let state = try StoredNodeState(readingFrom: directory.stateFile)
-    let generation = state.ownGeneration(in: try DelegatedHome(state, of: identity.credential.path)) ?? .root
-    let location = StoreLocation(directory.store(generation: generation.rawValue), files: HostFiles())
+    let node: StoppedMember = try StoppedMember(identity, in: directory)
+    let location: StoreLocation = node.location
     try location.installIncomingStore()
     guard location.hasStore else { throw NodeError.missing(location.path) }
     if !acceptsLoss { try OpenFileLimit.require(forStoreAt: location.path) }
 
-    let members = MemberListFile.read(directory)
-    let (loop, limits) = (MultiThreadedEventLoopGroup.singleton.next(), MemberLimits.transport())
-    let network = try NodeNetwork(
-      identity, knowing: KnownProcesses(state, members: members), group: loop, limits: limits, isTraced: false)
-    let dialer = Dialer(
-      try identity.transportSecurity(), group: loop, limits: limits, broker: network.links.broker,
-      links: network.links.registry)
-    try await network.withRunningConnections {
-      let requester = DamagedStoreReleaseRequester(generation: generation, memberIDInStore: nil, dialer: dialer)
+    try await node.withDialer { dialer in
+      let requester = DamagedStoreReleaseRequester(generation: node.generation, memberIDInStore: nil, dialer: dialer)
       if !acceptsLoss {
-        let position: StoreLossRisk.Position = try await self.position(ofStoreAt: location.path, root: identity.root)
-        try await self.requireNoLoss(position, members, requester, report: report)
+        let position: StoreLossRisk.Position
+        do { position = try await node.position() } catch {
+          throw NodeError.storeMayBeUnique("it cannot be compared with the cluster: \(error)")
+        }
+        try await self.requireNoLoss(position, node.others, requester, report: report)
       }
-      try await self.requireRelease(by: members, requester)
+      try await self.requireRelease(by: node.others, requester)
     }
     try location.deleteStore()
     return location.path
-  }
-
-  private static func position(ofStoreAt path: String, root: RootCertificate) async throws -> StoreLossRisk.Position {
-    do throws(StoreError) {
-      let store: SectorStore = try SectorStore.open(at: path, appliesLog: false)
-      let incarnation: Result<ClusterIncarnation, StoreError> = Result { () throws(StoreError) in
-        try ClusterIncarnation(of: store, root: root)
-      }
-      // Nothing was changed, and the disk may be full.
-      try? await store.close()
-      return StoreLossRisk.Position(
-        member: store.configuration.presetMemberID, incarnation: try incarnation.get().number.rawValue,
-        appliedIndex: store.recoveredLog.applied.rawValue)
-    } catch {
-      throw NodeError.storeMayBeUnique("it cannot be compared with the cluster: \(error)")
-    }
   }
 
   private static func requireNoLoss(

@@ -97,7 +97,7 @@ package final class ClusterMembers: Sendable {
     let entries = self.credentials.all.filter { entry in
       entry.directory == self.home.directory && entry.credential.claims.services.contains(.sector)
     }
-    let leaving = self.departures.withLock { Set($0.paths) }
+    let leaving = self.departures.withLock { $0.paths }
     return Set(entries.map(\.credential.claims.domainPath.path)).subtracting(leaving)
   }
 
@@ -188,6 +188,24 @@ package final class ClusterMembers: Sendable {
     }
   }
 
+  /// Removes a site's member, and keeps it out for a while, so that the caller can remove its credential in the parent
+  /// cluster. This member must lead.
+  ///
+  /// - Throws: `delegated` for the site's only node, and the errors of ``removeMember(_:)``.
+  func removeSiteMember(_ path: TreePath) async throws(SectorError) {
+    // The credential of a new node may not have been copied from the parent cluster yet.
+    let end: ContinuousClock.Instant = .now + Self.credentialCopyDelayMax
+    while self.wantedMembers == [path] {
+      guard ContinuousClock.now < end, !Task.isCancelled else { throw .delegated(self.home.path) }
+      try? await Task.sleep(for: .milliseconds(100))
+    }
+    defer { self.endDeparture(of: [path]) }
+    try await self.removeMember(path)
+    // Without a credential, the node cannot return. A new node may then take its path at once.
+    let until: ContinuousClock.Instant? = self.credentials.entry(path).map { _ in .now + Self.siteDepartureLength }
+    self.departures.withLock { $0.keepOut(path, until: until) }
+  }
+
   /// Whether any process is leaving, or has left, before its credential is removed.
   package var hasDepartures: Bool { self.departures.withLock { !$0.paths.isEmpty } }
 
@@ -200,14 +218,23 @@ package final class ClusterMembers: Sendable {
 
   /// How long to wait until a process has left the cluster. Shorter than the time that callers wait for an answer.
   private static let departureTimeout = Duration.seconds(10)
+  private static let credentialCopyDelayMax: Duration = .seconds(3)
+  private static let siteDepartureLength: Duration = .seconds(60)
 }
 
 /// Processes whose credentials are about to be removed, with the number of commits that wait for each to leave the
 /// cluster.
 private struct DepartingMembers: Sendable {
   private var waitingCommitCounts: [TreePath: Int] = [:]
+  /// The members that have left a site, with the time at which each may return. No commit waits for them.
+  private var returnTimes: [TreePath: ContinuousClock.Instant] = [:]
 
-  var paths: some Collection<TreePath> { self.waitingCommitCounts.keys }
+  var paths: Set<TreePath> { Set(self.waitingCommitCounts.keys).union(self.returnTimes.filter { $1 > .now }.keys) }
+
+  mutating func keepOut(_ path: TreePath, until time: ContinuousClock.Instant?) {
+    self.returnTimes = self.returnTimes.filter { $1 > .now }
+    self.returnTimes[path] = time
+  }
 
   mutating func beginDeparture(_ path: TreePath) { self.waitingCommitCounts[path, default: 0] += 1 }
 

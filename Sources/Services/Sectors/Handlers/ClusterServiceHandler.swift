@@ -107,6 +107,22 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
     }
   }
 
+  package func removeMember(
+    request: Blocktree_V1_RemoveMemberRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_RemoveMemberResponse {
+    let caller: VerifiedCredential = try self.cluster.roles.caller(context)
+    // Only the leader is sure to know the present owners.
+    try await self.cluster.requireLeadingTerm()
+    guard try await self.cluster.roles.isOwner(caller) else { throw SectorError.permissionDenied }
+    guard self.cluster.generation != .root, let path = try? TreePath(parsing: request.process),
+      path.parent == self.cluster.home.path
+    else { throw SectorError.invalid(field: "process") }
+    try await self.cluster.members.removeSiteMember(path)
+    // The leader has left itself, and its successor does not know that the node must stay out.
+    guard path != self.cluster.memberPath else { throw SectorError.notLeader(self.cluster.members.leader) }
+    return .with { $0.mayReturn = self.cluster.credentials.entry(path) != nil }
+  }
+
   package func raiseFormatLevel(
     request: Blocktree_V1_RaiseFormatLevelRequest, context: ServerContext
   ) async throws -> Blocktree_V1_RaiseFormatLevelResponse {

@@ -2,7 +2,7 @@
 
 internal import Trees
 internal import BlocktreeClient
-internal import BlocktreeSchema
+package import BlocktreeSchema
 
 /// Findings about clusters, disks, stored data and background tasks.
 extension Diagnosis {
@@ -201,18 +201,28 @@ extension Diagnosis {
             .info, [name], "the last check of \(name) found \(scrub.last.found) damaged places, and repaired them",
             "check whether its disk is failing", "smartctl --all DEVICE"))
       }
-      if !status.storesSetAside.isEmpty {
+      findings += status.divergedStores.map { (store: String) -> Finding in
+        Finding(
+          .critical, [name],
+          "the cluster has lost acknowledged changes, which \(name) keeps in its store \(store); the disk of another "
+            + "node was probably rolled back",
+          "to save the files, restore a copy of the node's directory on a machine that cannot reach the cluster, as "
+            + "\"A node has a diverged store\" in the manual's recovery.md shows; then delete that store",
+          "btnode restore --dir COPY --from COPY/\(ShellWord.quoted(store)) --set-aside --accept-loss --root-key FILE")
+      }
+      let abandoned: [String] = status.storesSetAside.filter { !status.divergedStores.contains($0) }
+      if !abandoned.isEmpty {
         let hasDamage: Bool = facts.processes.contains {
           $0.directory == process.directory && $0.status?.scrub.damages.isEmpty == false
         }
         findings.append(
           Finding(
-            status.storesSetAside.count > 2 ? .warning : .info, [name],
-            "\(name) has set stores aside: \(self.list(status.storesSetAside))",
+            abandoned.count > 2 ? .warning : .info, [name],
+            "\(name) has set stores aside: \(self.list(abandoned))",
             hasDamage
               ? "keep them while data is damaged, because they may have its last good copy"
               : "look at its disk, and remove them on its machine",
-            hasDamage ? again : "rm -r DIR/\(ShellWord.quoted(status.storesSetAside[0]))"))
+            hasDamage ? again : "rm -r DIR/\(ShellWord.quoted(abandoned[0]))"))
       }
       return findings
     }
@@ -293,4 +303,9 @@ extension Diagnosis {
   static func pathOption(_ directory: String) -> String {
     directory == "/" ? "" : " --path \(ShellWord.quoted(directory))"
   }
+}
+
+extension Blocktree_V1_ClusterServiceGetStatusResponse {
+  /// The stores that were set aside because they have acknowledged changes that the cluster has lost.
+  package var divergedStores: [String] { self.storesSetAside.filter { $0.contains(".diverged-") } }
 }

@@ -13,6 +13,12 @@ extension Table {
           try: Clusters.transferLeadership, ends: ["TRANSFER_FAILED"],
           why: "For who owns the directory, and for members. (Here is nobody to take over.)"),
     ]),
+    CallRows("blocktree.v1.ClusterService/RemoveMember", [
+      Row("of the root directory's cluster",             yes, no,  no,  no,   no,  no,  no,  no,   no,  no,
+          try: Clusters.removeMember, ends: ["INVALID_REQUEST"], why: "Its members leave with their credentials."),
+      Row("of a cluster below",                          yes, yes, no,  no,   no,  no,  no,  no,   no,  no,
+          at: .vault, try: Clusters.removeMember, why: "For the owners alone: a member must not expel the others."),
+    ]),
     CallRows("blocktree.v1.ClusterService/Scrub", [
       Row("the root directory's cluster",                yes, no,  no,  no,   yes, yes, no,  no,   no,  no,
           try: Clusters.scrub, why: "It takes the disk for a while: as above."),

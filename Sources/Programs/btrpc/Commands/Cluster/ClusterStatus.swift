@@ -267,7 +267,11 @@ extension ClusterReport.Member {
     }
     if !own.storesSetAside.isEmpty {
       self.storesSetAside = own.storesSetAside
-      self.remarks += own.storesSetAside.map { "an old store is kept as \($0); remove it when you do not need it" }
+      self.remarks += own.storesSetAside.map { (store: String) -> String in
+        own.divergedStores.contains(store)
+          ? "the store \(store) has changes that the cluster has lost; see 'btrpc doctor'"
+          : "an old store is kept as \(store); remove it when you do not need it"
+      }
     }
     if !own.storeFailure.isEmpty {
       self.problem = "its store has failed: \(own.storeFailure)"

@@ -18,15 +18,19 @@ struct ProcessRemove: ClientCommand {
         btrpc node remove /node2
         btrpc node remove /node2 --keys-only
 
-      First, the node leaves its cluster. This fails if too few of the other nodes are running. Then its credential is \
-      removed: all nodes refuse it and close its connections, and it is deleted from your profile. The data on its \
-      disk is not erased.
+      First, the node leaves its cluster. This fails if too few of the other nodes are running, or have its data. Then \
+      its credential is removed: all nodes refuse it and close its connections, and it is deleted from your profile. \
+      Once the command has succeeded, you can stop the node. The data on its disk is not erased.
 
       The node knew encryption keys, so all files that it could read get new keys, and are encrypted again in the \
       background. This rewrites up to the amount that 'btrpc df' shows as used, and the next backup copies all of it. \
       If you still trust the machine, --keys-only avoids that work.
 
       DETAILS:
+      A site must confirm that it can do without its node. If the node was stolen, and the site refuses or is down, \
+      --force removes the credential without asking. The site can then lose its quorum, or the only copy of its files. \
+      --force has no effect in the root cluster, and cannot remove a site's last node.
+
       Removing another node later does not make up for --keys-only. That removal encrypts only the files that the \
       other node could read, and files that were moved out of a directory with key holders, whose earlier readers are \
       unknown. To encrypt a directory again, use 'btrpc rekey'.
@@ -39,6 +43,9 @@ struct ProcessRemove: ClientCommand {
 
   @Flag(help: "For a machine that you trust: use new keys for future writes, but do not encrypt existing data again.")
   var keysOnly: Bool = false
+
+  @Flag(help: "Do not ask the node's site, which can lose its quorum or its only copy.")
+  var force: Bool = false
 
   @Argument(
     help: "The path of the node's credential.", completion: RemotePath.completion, transform: RemotePath.parse)
@@ -55,16 +62,28 @@ struct ProcessRemove: ClientCommand {
 
   /// The other members that are away, and have not confirmed the last change of members. Only a leader reports them.
   private func outdatedMembers(_ client: Client, of directory: String) async throws -> [String] {
-    let cluster: ClusterClient = try await client.cluster(serving: directory)
-    var status: Blocktree_V1_ClusterServiceGetStatusResponse = try await cluster.status()
-    if status.role != .leader, let leader = status.members.first(where: { $0.member == status.leader.member }) {
-      status = try await cluster.status(of: leader)
-    }
+    guard let status = try await client.cluster(serving: directory).leaderStatus() else { return [] }
     let others: [Blocktree_V1_ClusterMember] = status.members.filter { $0.process != self.path.pathInDomain }
     guard others.count < status.members.count else { return [] }
     return others.filter { (member: Blocktree_V1_ClusterMember) -> Bool in
       member.progress.silenceMs >= Self.absenceMillisecondsMin && member.progress.matchIndex < status.membershipIndex
     }.map(\.process)
+  }
+
+  /// Asks the cluster above first, so that a stolen node cannot hide its credential.
+  private func credential(_ client: Client) async throws -> VerifiedCredentialFile {
+    var file: VerifiedCredentialFile?
+    do { file = try await client.credentialFromAbove(at: self.path.text) } catch let error as BlocktreeError {
+      guard error.isRefusal else { throw error }
+    }
+    if file == nil {
+      let info: FileInfo = try await client.stat(self.path.text, followsLink: false)
+      if info.type == .credential { file = try await client.storedCredential(info.id, at: self.path.text) }
+    }
+    guard let file, file.credential.kind == .process else {
+      throw CommandFailure("\(self.path): this is not the credential of a process; see 'btrpc process list'")
+    }
+    return file
   }
 
   func run(_ client: Client) async throws {
@@ -74,12 +93,17 @@ struct ProcessRemove: ClientCommand {
       try await self.outdatedMembers(client, of: directory)
     }
     let removed: Removed = try await withErrorPath(self.path.text) {
-      try await CredentialRemoval(client: client, kind: .process).requireKind(of: self.path)
+      let file: VerifiedCredentialFile = try await self.credential(client)
+      let atSite: SiteMemberRemoval? = self.force ? nil : try await SiteMemberRemoval(file, client)
       // The directory's cluster may be lost. That must not delay the removal for long.
       let used: UInt64? = try? await withTimeout(.seconds(2)) {
         try await client.statFilesystem(directory).usedByteCount
       }
-      let keysOnly: Bool = try await client.removeCredential(self.path.text, keysOnly: self.keysOnly)
+      var keysOnly: Bool = false
+      func removeCredential() async throws {
+        keysOnly = try await client.removeCredential(self.path.text, keysOnly: self.keysOnly)
+      }
+      if let atSite { try await atSite.run(removeCredential: removeCredential) } else { try await removeCredential() }
       return Removed(path: path, keysOnly: keysOnly, rewriteBytes: keysOnly ? 0 : used)
     }
     await self.options.updateProfile { try Profile.removeUnlessOnlyProcess(at: path, in: $0) }
