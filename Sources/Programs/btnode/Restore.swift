@@ -32,9 +32,13 @@ struct Restore: AsyncParsableCommand {
 
       If the command is interrupted, repeat it with the same backup. It keeps the data that it has already copied.
 
+      Root can restore into a directory that belongs to another user, such as the service's. It reads the backup and \
+      the keys as root, and writes as that user.
+
       DETAILS:
-      The owner's old profile keeps working if it is beside the root key, or if you name it with --profile. Otherwise \
-      the owner gets new keys, and the old ones are refused. The node keeps the addresses that you chose for it.
+      The owner's old profile keeps working if you name it with --profile, or if it is beside the root key and was not \
+      replaced later. Otherwise the owner gets new keys, and the old ones are refused. The node keeps the addresses \
+      that you chose for it.
 
       The root key cannot decrypt key-isolated directories (see 'btrpc help revoke'). For those, you need the owner's \
       old profile, or another holder of their key, which you name with --key-from.
@@ -50,10 +54,11 @@ struct Restore: AsyncParsableCommand {
       To test a backup while the cluster is running, use 'btrpc backup verify', or restore it on a machine that cannot \
       reach the cluster. --apart works only in a node's existing directory.
 
-      A backup still contains the users, devices and nodes that were removed or got new keys later. The node's \
-      existing directory remembers them, and keeps them locked out. A new directory cannot know them, so the command \
-      lists everyone in the backup. Use --except for each one that must stay locked out. The node then replaces the \
-      keys that those users and devices held.
+      A backup still contains the users, devices and nodes that were removed or got new keys later. The command keeps \
+      them locked out if the node's existing directory or the newest backup in the same folder records that. It names \
+      them, and --readmit lets one in again. A new directory cannot know of removals after the newest backup, so the \
+      command lists everyone who has access. Use --except for each one that must stay locked out. The node then \
+      replaces the keys that those users and devices held.
 
       Permissions and the members of shared folders return to their state in the backup. Restoring the root cluster \
       revokes all links from 'btrpc share link'.
@@ -150,17 +155,46 @@ struct Restore: AsyncParsableCommand {
 
   func run() async throws {
     let directory = NodeDirectory(self.directoryOption.directory)
+    let unit: SystemdUnit? = SystemdUnit.isAvailable ? SystemdUnit(of: directory.path) : nil
+    let journal: RestoreJournal = RestoreJournal(directory)
+    if let installed = try await journal.resume() {
+      let earlier: RestoreConclusion? = try? JSONDecoder().decode(RestoreConclusion.self, from: installed.report)
+      let isRepeat: Bool = earlier?.options == self.decidingOptions
+      if !isRepeat { Output.line("an interrupted restore with other options was finished first:") }
+      await earlier?.perform(in: directory, storeSetAside: installed.storeSetAside, unit: unit)
+      try await journal.end()
+      if isRepeat { return }
+    }
+    let result: ClusterRestoration.Result = try await self.restore(in: directory, unit: unit)
+    await self.conclusion(of: result, in: directory, unit: unit)
+      .perform(in: directory, storeSetAside: result.storeSetAside, unit: unit)
+    try await journal.end()
+  }
+
+  /// All options that affect the restored node. `--set-aside` does not.
+  private var decidingOptions: [String] {
+    let single: [String?] = [
+      self.from, self.backup, self.rootKey, self.ownerProfile, self.listen.map { "\($0)" },
+      self.advertise.map { "\($0)" }, "\(self.keepsIncarnation)", "\(self.skipsDamage)",
+    ]
+    return single.map { $0 ?? "" }
+      + [self.excludedPrincipals, self.readmittedPrincipals, self.keyDirectories].map { "\($0)" }
+  }
+
+  private func conclusion(of result: ClusterRestoration.Result, in directory: NodeDirectory, unit: SystemdUnit?)
+    -> RestoreConclusion
+  {
+    // Scripts that use --backup expect the profile in the directory. But systemd gives that to another user.
+    let movesProfile: Bool = self.from != nil || unit != nil
+    return RestoreConclusion(
+      result, options: self.decidingOptions,
+      profile: movesProfile ? OwnerProfileInstaller(directory: directory).chooseDestination() : nil)
+  }
+
+  private func restore(in directory: NodeDirectory, unit: SystemdUnit?) async throws -> ClusterRestoration.Result {
     let present = FileManager.default.fileExists(atPath: directory.rootKey) ? directory.rootKey : nil
     var place = ClusterRestoration.RecreatedProcessSettings()
     (place.listen, place.advertise, place.ownerProfile) = (self.listen, self.advertise, self.ownerProfile)
-    place.sudoUserID = OwnerProfileInstaller.sudoUser?.number
-    // A profile renews its certificates when it is used. Use a copy, so that root does not write into another user's
-    // folder.
-    let copy = try self.ownerProfile.flatMap {
-      place.sudoUserID == nil ? nil : try OwnerProfileInstaller.privateCopy(of: $0)
-    }
-    defer { if let copy { try? FileManager.default.removeItem(atPath: copy) } }
-    if let copy { place.ownerProfile = copy }
     var restoration = ClusterRestoration(
       directory, rootKey: self.keepsIncarnation ? nil : self.rootKey ?? present, choice: try self.principalSelection(),
       place: place)
@@ -171,17 +205,7 @@ struct Restore: AsyncParsableCommand {
     defer { progress?.finish() }
     restoration.progress = progress
     let source: RestoreSource = try self.from.map(RestoreSource.init(path:)) ?? .backup(self.backup ?? "")
-    let report: RestoreReport = RestoreReport(result: try await restoration.run(from: source), directory: directory)
-    progress?.finish()
-    report.printOutcome()
-    let unit: SystemdUnit? = SystemdUnit.isAvailable ? SystemdUnit(of: directory.path) : nil
-    var profile: OwnerProfileInstaller.LocationWithAdvice? = report.result.recreatedOwner.map { _ in
-      .init(path: directory.profile)
-    }
-    // Scripts that use --backup expect the profile in the directory. But systemd gives that to another user.
-    if profile != nil, self.from != nil || unit != nil {
-      profile = try await OwnerProfileInstaller(directory: directory).install()
-    }
-    report.printNextSteps(profile: profile, unit: unit)
+    restoration.makeReport = { try JSONEncoder().encode(self.conclusion(of: $0, in: directory, unit: unit)) }
+    return try await restoration.run(from: source)
   }
 }

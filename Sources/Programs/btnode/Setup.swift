@@ -120,7 +120,8 @@ struct Setup: AsyncParsableCommand {
     }
     let directory = outcome.directory
     // Move the profile before systemd gives the directory to another user.
-    let profile = try await OwnerProfileInstaller(directory: directory).install()
+    let installer: OwnerProfileInstaller = OwnerProfileInstaller(directory: directory)
+    let profile = await installer.install(at: installer.chooseDestination())
     Output.line(
       """
       domain   \(made.domain)

@@ -133,7 +133,11 @@ package struct BackupStore: Sendable {
   // MARK: Backups
 
   /// All backups, oldest first.
-  package func listBackups() async throws -> [BackupEntry] {
+  ///
+  /// - Parameter isTolerated: whether an error only marks one backup as unreadable, instead of being thrown.
+  package func listBackups(
+    tolerating isTolerated: (BlocktreeError) -> Bool = { $0.isBackupDamage }
+  ) async throws -> [BackupEntry] {
     var entries: [BackupEntry] = []
     for name in try await self.location.list("") ?? [] where name.hasSuffix(Self.suffix) {
       if KnownNames.name(name, is: .systemData) { continue }
@@ -142,7 +146,7 @@ package struct BackupStore: Sendable {
         // Skip a backup that was removed since the names were read.
         guard let backup = try await self.backup(id) else { continue }
         entries.append(BackupEntry(id: id, backup: .success(backup)))
-      } catch let error as BlocktreeError where error.isBackupDamage {
+      } catch let error as BlocktreeError where isTolerated(error) {
         if await ForeignFiles.isForeign(name, at: self.location) { continue }
         entries.append(BackupEntry(id: id, backup: .failure(error)))
       }

@@ -10,6 +10,7 @@
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/statfs.h>
+#include <sys/syscall.h>
 #include <sys/utsname.h>
 #include <unistd.h>
 
@@ -74,5 +75,10 @@ int blocktree_sync_filesystem(int folder) {
   /* On filesystems without a journal, only fsync flushes the disk's cache after the last write. */
   return syncfs(folder) == 0 ? fsync(folder) : -1;
 }
+
+int blocktree_act_as_user(unsigned user) { return setresuid(user, user, 0); }
+
+/* The C library's function would signal all other threads to follow. */
+int blocktree_act_as_user_on_thread(unsigned user) { return (int)syscall(SYS_setresuid, user, user, 0U); }
 
 void blocktree_start_writing(int file) { sync_file_range(file, 0, 0, SYNC_FILE_RANGE_WRITE); }

@@ -118,23 +118,21 @@ struct StoreLocation: Sendable {
     return location
   }
 
-  /// Replaces the store by the one at ``restoringStorePath``, and then calls `finish`. If that fails, the new store is
-  /// deleted, so that the restore can be repeated.
-  ///
-  /// - Returns: the new location of the former store.
-  func installRestoredStore(then finish: () throws -> Void) throws -> String? {
-    let former: String? = try self.vacate()
-    do {
-      do { try self.files.rename(self.restoringStorePath, to: self.incomingStorePath) } catch {
-        throw NodeError.inconsistent("\(self.restoringStorePath) cannot be renamed: \(error)")
-      }
-      try self.installIncomingStore()
-      try finish()
-    } catch {
-      try? self.deleteStore()
-      throw former.map { NodeError.restoreFailed("\(error); the former store is in \($0)") } ?? error
+  /// Completes a move into or out of a mount point that a crash has interrupted.
+  func finishInterruptedMove() throws(NodeError) {
+    try self.requireReachable()
+    do { try self.fixed?.finishInterruptedMove() } catch {
+      throw .inconsistent("the store in \(self.path) cannot be moved: \(error)")
     }
-    return former
+  }
+
+  /// Sets aside all data here, and hands the store at ``restoringStorePath`` to ``installIncomingStore()``.
+  func makeRestoredStoreIncoming() throws {
+    try ImportSavepoint(in: self.restoringStorePath).remove()
+    _ = try self.vacate()
+    do { try self.files.rename(self.restoringStorePath, to: self.incomingStorePath) } catch {
+      throw NodeError.inconsistent("\(self.restoringStorePath) cannot be renamed: \(error)")
+    }
   }
 
   // MARK: Stores that were set aside

@@ -74,20 +74,41 @@ enum InPlaceDirectoryCreation {
       let result = try await fill(temporary)
       try OwnerOnlyFiles.synchronize(directory: temporary)
       guard chmod(path, 0o700) == 0 else { throw NodeError.systemError("chmod", path) }
-      let names = try OwnerOnlyFiles.list(temporary) ?? []
-      for name in names.filter({ !self.namesMovedLast.contains($0) }) + names.filter(self.namesMovedLast.contains) {
-        guard rename("\(temporary)/\(name)", "\(path)/\(name)") == 0 else {
-          throw NodeError.systemError("rename", path)
-        }
-        moved.append(name)
-      }
-      guard rmdir(temporary) == 0 else { throw NodeError.systemError("rmdir", temporary) }
-      try OwnerOnlyFiles.synchronize(directory: path)
+      try self.moveContent(into: path) { moved.append($0) }
       return result
     } catch {
       for name in moved.reversed() { OwnerOnlyFiles.removeTree("\(path)/\(name)") }
       OwnerOnlyFiles.removeTree(temporary, keeping: kept)
       throw error
     }
+  }
+
+  /// Continues the moves of a restore that was killed after its journal had arrived.
+  static func finishInterruptedMoves(in directory: NodeDirectory) throws(NodeError) {
+    let temporary: String = "\(directory.path)/\(self.temporaryName)"
+    guard OwnerOnlyFiles.exists(temporary) else { return }
+    if OwnerOnlyFiles.exists(directory.stateFile) {
+      rmdir(temporary)
+    } else {
+      try self.moveContent(into: directory.path)
+    }
+  }
+
+  private static func moveContent(into path: String, moved: (_ name: String) -> Void = { _ in }) throws(NodeError) {
+    let temporary: String = "\(path)/\(self.temporaryName)"
+    let names: [String] = try OwnerOnlyFiles.list(temporary) ?? []
+    // A restore's journal comes first: it tells a repeated command that the remaining files are complete.
+    let first: [String] = names.filter { $0 == RestoreJournal.fileName }
+    let last: [String] = names.filter(self.namesMovedLast.contains)
+    for group in [first, names.filter { !(first + last).contains($0) }, last] where !group.isEmpty {
+      for name in group {
+        guard rename("\(temporary)/\(name)", "\(path)/\(name)") == 0 else {
+          throw NodeError.systemError("rename", path)
+        }
+        moved(name)
+      }
+      try OwnerOnlyFiles.synchronize(directory: path)
+    }
+    guard rmdir(temporary) == 0 else { throw NodeError.systemError("rmdir", temporary) }
   }
 }

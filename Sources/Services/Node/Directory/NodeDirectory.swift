@@ -17,6 +17,7 @@ internal import Trust
 /// | `generation-1` | the store of the sectors; for another generation, with its number |
 /// | `warrant-1` | the latest recovery warrant that the process knows, if there was one |
 /// | `former-1` | the credentials that the cluster has removed or replaced, which a restored store does not know |
+/// | `restore.json` | the journal of a restore that was killed in its last steps |
 /// | `members.json` | the other members of the cluster, in case the store is damaged |
 /// | `scrub.json` | the progress in verifying the store |
 /// | `above` | in a delegated directory, copies of the records above it, for when their cluster cannot be reached |

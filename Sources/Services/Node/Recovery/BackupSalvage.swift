@@ -49,9 +49,12 @@ struct BackupSalvage: Sendable {
 
   /// Adds the remains of a backup to a new store. Blocks.
   ///
-  /// - Parameter last: the last item that was added before.
+  /// - Parameters:
+  ///   - last: the last item that was added before.
+  ///   - user: writes the store, while the backup is read with the caller's rights.
   mutating func copy(
-    _ file: BackupFileReader, after last: SnapshotCursor? = nil, sectorSize: Int, to store: StoreFromSnapshotBuilder
+    _ file: BackupFileReader, after last: SnapshotCursor? = nil, sectorSize: Int, to store: StoreFromSnapshotBuilder,
+    as user: ActingUser = .caller
   ) throws -> BackupSummary {
     let remains: BackupRemains = BackupRemains(file)
     var scanner: SnapshotItemScanner = .init(sectorSize: sectorSize, prefixByteCount: remains.itemPrefixByteCount)
@@ -60,7 +63,9 @@ struct BackupSalvage: Sendable {
       let items: [SnapshotItem] = try self.add(found)
       try store.add(items, areOriginal: !scanner.mayHaveMissedItems && self.damagedInodes.isEmpty)
     }
-    let summary: BackupSummary? = try remains.read(copy)
+    let summary: BackupSummary? = try user.performOnThreadAsCaller {
+      try remains.read { stretch in try user.performOnThread { try copy(stretch) } }
+    }
     try copy(.gap)
     guard let summary, self.lostRecordCount != nil,
       summary.generation != Generation.root.rawValue || self.hasRootDirectory

@@ -4,7 +4,7 @@ internal import Backups
 package import BlocktreeClient
 internal import BlocktreeSchema
 internal import Filesystem
-internal import FoundationEssentials
+package import FoundationEssentials
 internal import Inodes
 internal import SectorStore
 internal import Sectors
@@ -15,16 +15,17 @@ package import Trust
 /// Makes the store of a node from a backup or from a damaged store, as the only member of its cluster.
 ///
 /// The root principal's key issues whatever the node's directory lacks. The store gets its final name when it is
-/// complete and verified, so a failure leaves the directory as it was, except for an ``UnfinishedRestore``.
+/// complete and verified, so a failure leaves the directory as it was, except for an ``UnfinishedRestore``. The
+/// ``RestoreJournal`` covers the last steps. Root works with the rights of the directory's owner.
 ///
 /// All changes after the backup are lost. The other processes of the cluster must not continue with their stores, which
 /// belong to another history. With the root principal's key, the restored store begins another incarnation of the
 /// cluster, and the other processes give up their stores when they meet it. Without the key, only a jump of the term
 /// separates the two histories, so their stores must be set aside first. Without stores they join again by themselves.
 ///
-/// In the backup, credentials that were removed or replaced later are still valid. The node's directory remembers
-/// removals, and they are applied, so that these credentials stay invalid. If it does not remember them, people must
-/// decide.
+/// In the backup, credentials that were removed or replaced later are still valid. The node's directory and
+/// ``LaterBackups`` record removals, which are applied, so that these credentials stay invalid. The operator must
+/// decide about removals that neither records.
 package struct ClusterRestoration: Sendable {
   let directory: NodeDirectory
   /// The root principal's key file; nil to stay in the incarnation of the backup.
@@ -39,6 +40,12 @@ package struct ClusterRestoration: Sendable {
   /// Profiles and directories of processes, whose keys may open cut-off directories.
   package var keyDirectories: [String] = []
   package var progress: (any WorkProgress)?
+  /// Makes the bytes that the journal keeps for the caller. If this is set, the caller must end the journal.
+  package var makeReport: (@Sendable (Result) throws -> Data)?
+  /// The owner of the node's directory.
+  let user: ActingUser
+  /// Empty until the restore runs.
+  private(set) var supplied: SuppliedKeys = SuppliedKeys()
 
   /// The settings of a process that is recreated.
   package struct RecreatedProcessSettings: Sendable {
@@ -49,8 +56,6 @@ package struct ClusterRestoration: Sendable {
     /// The profile of the domain's owner, if it was not lost; nil for the one next to the root key, where `init` makes
     /// it.
     package var ownerProfile: String?
-    /// The id of the user who runs this with `sudo`. The named profiles may belong to this user.
-    package var sudoUserID: UInt32?
 
     package init() {}
   }
@@ -105,6 +110,8 @@ package struct ClusterRestoration: Sendable {
     /// Whether the node's directory still had the list of removed and replaced credentials. If not, it is unknown which
     /// credentials were removed after the backup.
     package let hasFormerCredentialList: Bool
+    /// The id of the later backup whose removals were applied.
+    package var laterBackup: String?
     /// Sorted by path.
     package var principals: [PrincipalInBackup] = []
     /// The incarnation that the cluster begins; nil when it stays in that of the backup.
@@ -133,6 +140,7 @@ package struct ClusterRestoration: Sendable {
     self.rootKeyPath = rootKey
     self.credentialValidityChoices = choice
     self.processSettings = place
+    self.user = ActingUser(owning: directory.path)
   }
 
   /// The node that is restored, as far as its directory tells.
@@ -148,10 +156,20 @@ package struct ClusterRestoration: Sendable {
     var incarnations: IncarnationRecord { .init(self.directory, root: self.root, generation: self.generation) }
   }
 
+  /// Call ``RestoreJournal/resume()`` first, in case an earlier restore was killed in its last steps.
   package func run(from source: RestoreSource) async throws -> Result {
     guard self.skipsDamage || !source.isStore else {
       throw NodeError.restoreFailed("\(source.path) is a store; to salvage its intact files, add --accept-loss")
     }
+    var restoration: ClusterRestoration = self
+    restoration.supplied = try await SuppliedKeys(for: self)
+    let result: Result = try await self.user.perform { try await restoration.runAsOwner(source) }
+    if self.makeReport == nil { try await RestoreJournal(self.directory).end() }
+    return result
+  }
+
+  private func runAsOwner(_ source: RestoreSource) async throws -> Result {
+    var inNewDirectory: Result?
     if !OwnerOnlyFiles.exists(self.directory.credential) {
       guard self.rootKeyPath != nil else {
         throw NodeError.restoreFailed(
@@ -162,24 +180,35 @@ package struct ClusterRestoration: Sendable {
         // The next step reports a failure.
         try? FileManager.default.createDirectory(
           atPath: OwnerOnlyFiles.split(self.directory.path).parent, withIntermediateDirectories: true)
-        return try await OwnerOnlyFiles.createDirectoryAtomically(
+        inNewDirectory = try await OwnerOnlyFiles.createDirectoryAtomically(
           self.directory.path, keeping: UnfinishedRestore.nameInNewDirectory
         ) { temporary in
           try await self.restore(source, in: NodeDirectory(temporary))
         }
-      }
-      guard OwnerOnlyFiles.exists(self.directory.key), OwnerOnlyFiles.exists(self.directory.stateFile) else {
+      } else if !OwnerOnlyFiles.exists(self.directory.key) || !OwnerOnlyFiles.exists(self.directory.stateFile) {
         throw NodeError.directoryInUse(self.directory.path)
       }
     }
     try OwnerOnlyFiles.requirePrivate(directory: self.directory.path)
     let lock = try OwnerOnlyFiles.lock(directory: self.directory.path)
     defer { OwnerOnlyFiles.unlock(lock) }
+    var result: Result
     do {
-      return try await self.restore(source, in: self.directory)
+      result = if let inNewDirectory { inNewDirectory } else { try await self.restore(source, in: self.directory) }
     } catch let error as NodeError where self.isLossOfNodeFile(error) {
       throw NodeError.restoreFailed("\(error); repair this file, or restore into an empty directory with --root-key")
     }
+    guard let installed = try RestoreJournal(self.directory).installStore() else {
+      throw NodeError.restoreFailed(
+        "the restored store has disappeared from \(self.directory.path); repeat the command")
+    }
+    result.storeSetAside = installed.storeSetAside
+    return result
+  }
+
+  /// Reads a backup with the caller's rights. A store is read with those of the directory's owner.
+  private func reading<Value>(_ source: RestoreSource, _ body: () async throws -> Value) async throws -> Value {
+    source.isStore ? try await body() : try await self.user.performAsCaller(body)
   }
 
   /// Whether the node's directory has lost a file that a restore creates only in a new directory.
@@ -191,6 +220,7 @@ package struct ClusterRestoration: Sendable {
     }
   }
 
+  /// Builds the store beside its final place, writes the node's files, and begins the journal.
   private func restore(_ given: RestoreSource, in directory: NodeDirectory) async throws -> Result {
     var node: Destination = try self.destination(directory)
     var source: RestoreSource = given
@@ -206,25 +236,16 @@ package struct ClusterRestoration: Sendable {
     if source.isStore { _ = try await self.answeringMembers(among: MemberListFile.read(directory), source, node) }
     let temporary: String = location.restoringStorePath
     do {
-      var (result, reissued): (Result, CredentialReissue.Outcome?) = try await self.build(source, at: temporary, node)
-      let sectorSize: Int = result.backup.sectorSize
-      let (warrant, hasNewProfile): (RecoveryWarrant?, Bool) = (
-        result.warrant, result.recreatedOwner?.hasFormerKeys == false
-      )
-      func writeNodeFiles() throws {
-        try reissued?.write(to: directory, sectorSize: sectorSize)
-        try Self.saveGenerationNumber(node.generation, in: directory)
-        try node.incarnations.note(warrant)
-        // The new profile can then explain why former members refuse it.
-        if let warrant, hasNewProfile {
-          try KnownIncarnations.saveMerged([.root: warrant], into: directory.profile, node.root)
-        }
+      let (result, reissued): (Result, CredentialReissue.Outcome?) = try await self.build(source, at: temporary, node)
+      try reissued?.write(to: directory, sectorSize: result.backup.sectorSize)
+      try Self.saveGenerationNumber(node.generation, in: directory)
+      try node.incarnations.note(result.warrant)
+      // The new profile can then explain why former members refuse it.
+      if let warrant = result.warrant, result.recreatedOwner?.hasFormerKeys == false {
+        try KnownIncarnations.saveMerged([.root: warrant], into: directory.profile, node.root)
       }
-      // A new directory is not visible yet, so the import can stay resumable until these files are written.
-      let isNew: Bool = directory.path != self.directory.path
-      if isNew { try writeNodeFiles() }
-      try ImportSavepoint(in: temporary).remove()
-      result.storeSetAside = try location.installRestoredStore { if !isNew { try writeNodeFiles() } }
+      let report: Data? = try await self.user.performAsCaller { try self.makeReport?(result) }
+      try RestoreJournal(directory).begin(generation: node.generation, report: report ?? Data())
       return result
     } catch {
       let failure: any Error = Self.userFacingError(error, source.path, location.path)
@@ -237,7 +258,7 @@ package struct ClusterRestoration: Sendable {
   }
 
   private func destination(_ directory: NodeDirectory) throws -> Destination {
-    let rootKeys: PrincipalKeys? = try self.rootKeys()
+    let rootKeys: PrincipalKeys? = self.supplied.root
     var identity: NodeDirectory.Identity?
     do throws(NodeError) {
       if OwnerOnlyFiles.exists(directory.credential) { identity = try directory.identity(at: WallClock.date()) }
@@ -276,12 +297,15 @@ package struct ClusterRestoration: Sendable {
       node.home = home?.clusterHome ?? .root
     }
     let homePath: TreePath = node.home.path
-    let source: RestoreSource = try await given.resolved(domain: node.root.domain) { backup in
-      known.map { $0 == backup.generation } ?? ((try? TreePath(parsing: backup.process))?.parent == homePath)
+    let source: RestoreSource = try await self.reading(given) {
+      try await given.resolved(domain: node.root.domain) { backup in
+        known.map { $0 == backup.generation } ?? ((try? TreePath(parsing: backup.process))?.parent == homePath)
+      }
     }
-    let found: UInt64? = known == nil || node.identity == nil ? try await source.generation() : nil
+    let found: UInt64? = known == nil || node.identity == nil ? try await self.reading(source, source.generation) : nil
     if node.identity == nil, let found, found != Generation.root.rawValue {
-      let process: String = source.isStore ? "PATH" : try BackupFileReader(source.path).header.process
+      let process: String =
+        source.isStore ? "PATH" : try await self.reading(source) { try BackupFileReader(source.path).header.process }
       throw NodeError.restoreFailed(
         "\(source.path) is a \(source.noun) of the cluster of a directory below the root: the parent cluster gives its "
           + "node new keys. Run 'btnode request', 'btrpc node add \(process) --replace' and 'btnode join', then "
@@ -302,16 +326,16 @@ package struct ClusterRestoration: Sendable {
   private func build(
     _ source: RestoreSource, at place: String, _ node: Destination
   ) async throws -> (Result, CredentialReissue.Outcome?) {
-    let holders: [AgreementPrivateKey] = try self.suppliedKeys(besides: node.rootKeys)
+    let holders: [AgreementPrivateKey] = self.supplied.holders
     let list = FormerCredentialListFile(path: node.directory.formerCredentials(generation: node.generation))
     let hasList: Bool = OwnerOnlyFiles.exists(list.path)
     var former: FormerCredentials = try list.read()
     let copy: RestoreImport = RestoreImport(
       source: source, directory: place, generation: node.generation, domain: node.root.domain,
-      skipsDamage: self.skipsDamage, progress: self.progress)
+      skipsDamage: self.skipsDamage, progress: self.progress, user: self.user)
     let imported: RestoreImport.Outcome
     do { imported = try await LocalFile.onThread { try copy.run() } } catch NodeError.malformed(let path, let why) {
-      let other: String? = try? await source.completeAlternative()
+      let other: String? = try? await self.reading(source, source.completeAlternative)
       throw NodeError.malformed(
         path, why: why + (other.map { "; or restore the earlier backup \($0), which has all its files" } ?? ""))
     }
@@ -320,6 +344,17 @@ package struct ClusterRestoration: Sendable {
     let answering: [TreePath] = try await self.answeringMembers(
       among: review.members + MemberListFile.read(node.directory), source, node)
     if source.isStore, node.rootKeys == nil { try self.requireSingleHistory(review, node) }
+    let later: LaterBackups = try await self.reading(source) {
+      await LaterBackups(than: source, imported.summary, root: node.root)
+    }
+    former.merge(later.removals)
+    let ownerWarnings: [String] = self.readmitNamedOwner(review.owner, in: &former)
+    var incarnations: IncarnationRecord = node.incarnations
+    incarnations.laterWarrant = later.warrant
+    incarnations.seenByProfiles = try await self.user.performAsCaller {
+      self.supplied.directories.map { KnownIncarnations(of: $0, root: node.root).incarnation(of: node.generation) }
+        .max() ?? 1
+    }
     var (reissued, hasNewKeys): (CredentialReissue.Outcome?, Bool) = (nil, false)
     if let rootKeys = node.rootKeys, node.generation == Generation.root.rawValue {
       let reissue: CredentialReissue = try CredentialReissue(
@@ -334,14 +369,14 @@ package struct ClusterRestoration: Sendable {
       process: identity.file, keys: identity.keys, holders: holders, home: node.home, isOnNewMachine: hasNewKeys)
     let made: (warrant: RecoveryWarrant?, principals: [PrincipalInBackup], keyWarnings: [String]) =
       try await SoleMemberTransition.run(
-        place, identity, term: imported.term, known: node.incarnations, key: node.rootKeys?.signing, &former,
+        place, identity, term: imported.term, known: incarnations, key: node.rootKeys?.signing, &former,
         self.credentialValidityChoices, keys)
     // Do not begin a list in an old directory: the next restore would take it for complete.
     if hasList || !OwnerOnlyFiles.exists(node.directory.credential) { try list.write(former) }
     var result: Result = Result(
       source: source, backup: imported.summary, process: identity.credential.path, hasFormerCredentialList: hasList,
-      principals: made.principals, warrant: made.warrant, storeWarnings: imported.storeWarnings,
-      warnings: made.keyWarnings + review.warnings, answeringMembers: answering)
+      laterBackup: later.id, principals: made.principals, warrant: made.warrant, storeWarnings: imported.storeWarnings,
+      warnings: made.keyWarnings + review.warnings + later.warnings + ownerWarnings, answeringMembers: answering)
     let hasAddresses: Bool = self.processSettings.listen != nil || self.processSettings.advertise != nil
     if hasAddresses, OwnerOnlyFiles.exists(node.directory.credential) {
       result.warnings.append(
@@ -354,6 +389,21 @@ package struct ClusterRestoration: Sendable {
     let reader: BackupReaderKeys = .init(root: node.root, agreement: (node.rootKeys ?? identity.keys).agreement)
     result.losses = try await imported.salvage?.losses(of: imported.summary, reader, store: imported.storeLosses)
     return (result, reissued)
+  }
+
+  /// Keeps the owner's credential valid if the operator has named its profile, and returns a warning if it was not.
+  private func readmitNamedOwner(_ owner: CredentialClaims?, in former: inout FormerCredentials) -> [String] {
+    guard let owner, former.contains(owner), let profile = try? self.supplied.namedProfile?.get(),
+      profile.caller?.credential.keyID == owner.keyID,
+      !self.credentialValidityChoices.invalidated.contains(owner.domainPath.path)
+    else { return [] }
+    let path: TreePath = owner.domainPath.path
+    let event: String = former[path]?.isReplaced == true ? "replaced" : "removed"
+    former.forget(path)
+    return [
+      "the profile of \(path) was \(event) after the backup, and works again because --profile names it; if it was "
+        + "stolen, run 'btrpc profile recover' as soon as the node runs"
+    ]
   }
 
   /// Refuses a salvage in the same incarnation if other nodes may know a newer state. Only a new incarnation makes
@@ -386,30 +436,6 @@ package struct ClusterRestoration: Sendable {
       (storedState.generation, storedState.claimedGeneration) = (generation, nil)
     }
   }
-
-  private func rootKeys() throws(NodeError) -> PrincipalKeys? {
-    guard let rootKeyPath else { return nil }
-    do { return try RootKeyFile.load(from: rootKeyPath) } catch {
-      throw .keyFile(rootKeyPath, error)
-    }
-  }
-
-  /// The root key, the owner's key if its profile is there, and the keys that the operator has named.
-  private func suppliedKeys(besides rootKeys: PrincipalKeys?) throws -> [AgreementPrivateKey] {
-    func keys(in directory: String) throws(NodeError) -> PrincipalKeys {
-      let path: String = NodeDirectory(directory).key
-      do { return try KeyFile.load(from: path, orOf: self.processSettings.sudoUserID) } catch {
-        throw .keyFile(path, error)
-      }
-    }
-    let owner: PrincipalKeys? = (self.processSettings.ownerProfile ?? self.profileBesideRootKey).flatMap {
-      try? keys(in: $0)
-    }
-    let named: [PrincipalKeys] = try self.keyDirectories.map { try keys(in: $0) }
-    return ([rootKeys, owner].compactMap(\.self) + named).map(\.agreement)
-  }
-
-  var profileBesideRootKey: String? { self.rootKeyPath.map { "\(OwnerOnlyFiles.split($0).parent)/profile" } }
 
   static func userFacingError(_ error: any Error, _ path: String, _ place: String) -> any Error {
     switch error {

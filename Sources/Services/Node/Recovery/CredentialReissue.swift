@@ -129,7 +129,7 @@ struct CredentialReissue {
 
   /// The keys that the owner got after the backup, if the operator has named their profile.
   private func successor(of entry: CredentialEntry) -> (PrincipalKeys, Profile.Authority?)? {
-    guard let profile = self.restoration.processSettings.ownerProfile.flatMap({ try? Profile(contentsOf: $0) }),
+    guard let profile = try? self.restoration.supplied.namedProfile?.get(),
       profile.root.verifyingKey == self.root.root.verifyingKey, let caller = profile.caller,
       caller.credential.path == entry.path, caller.credential.keyID != entry.credential.claims.keyID
     else { return nil }
@@ -192,8 +192,8 @@ struct CredentialReissue {
   /// The owner from a profile that was not lost, if the backup knows that user. A profile that was named explicitly
   /// must match, because its user does not want new keys.
   private func ownerFromProfile(_ entry: CredentialEntry) throws -> Owner? {
-    let named: Profile? = try self.restoration.processSettings.ownerProfile.map { try Profile(contentsOf: $0) }
-    guard let profile = named ?? self.restoration.profileBesideRootKey.flatMap({ try? Profile(contentsOf: $0) }),
+    let named: Profile? = try self.restoration.supplied.namedProfile?.get()
+    guard let profile = named ?? self.restoration.supplied.profileBesideRootKey,
       profile.root.verifyingKey == self.root.root.verifyingKey, let caller = profile.caller,
       caller.credential.path == entry.path, caller.credential.keyID == entry.credential.claims.keyID
     else {

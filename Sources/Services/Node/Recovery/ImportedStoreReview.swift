@@ -14,6 +14,8 @@ struct ImportedStoreReview: Sendable {
   private(set) var members: [KnownProcess] = []
   /// False if the store has lost its membership.
   private(set) var hasOneMember: Bool = false
+  /// The credential of the root directory's owner.
+  private(set) var owner: CredentialClaims?
   /// The owner of the root directory, if that user's credential is lost.
   private(set) var lostOwner: TreePath?
 
@@ -39,10 +41,10 @@ struct ImportedStoreReview: Sendable {
     self.members = credentials.processes(in: home).filter { $0.credential.claims.services.contains(.sector) }
       .map { KnownProcess(path: $0.path, addresses: $0.credential.addresses?.addresses.addresses ?? []) }
     self.hasOneMember = (try? store.membership()).flatMap { Membership(bytes: $0.bytes) }?.members.count == 1
-    guard home.isRoot, let owner = try UnservedStore.record(.rootDirectory, in: store)?.attributes.part.rules.owner,
-      owner.parent?.isRoot == true, credentials.entry(owner) == nil
+    guard home.isRoot, let owner = try UnservedStore.record(.rootDirectory, in: store)?.attributes.part.rules.owner
     else { return }
-    self.lostOwner = owner
+    self.owner = credentials.entry(owner)?.credential.claims
+    if owner.parent?.isRoot == true, self.owner == nil { self.lostOwner = owner }
   }
 
   /// Later backups cannot see that a record is missing. Without this fact, pruning would take them for complete.

@@ -14,6 +14,11 @@ struct IncarnationRecord: Sendable {
   private let directory: NodeDirectory
   private let recorded: RecoveryWarrantFile
   private let received: RecoveryWarrantFile
+  /// The warrant of a backup that is later than the restored one.
+  var laterWarrant: RecoveryWarrant?
+  /// The highest incarnation that the operator's profiles have seen. It may be that of a test restore, so it only
+  /// raises the number of a new incarnation.
+  var seenByProfiles: UInt64 = 1
 
   init(_ directory: NodeDirectory, root: RootCertificate, generation: UInt64) {
     self.directory = directory
@@ -30,8 +35,8 @@ struct IncarnationRecord: Sendable {
   /// The number of an incarnation that supersedes the source's and all known ones.
   func next(after source: ClusterIncarnation) throws(NodeError) -> UInt64 {
     max(
-      source.number.rawValue, try self.received.read()?.incarnation ?? 1, (try? self.recorded.read())?.incarnation ?? 1)
-      + 1
+      source.number.rawValue, try self.received.read()?.incarnation ?? 1, (try? self.recorded.read())?.incarnation ?? 1,
+      self.laterWarrant?.incarnation ?? 1, self.seenByProfiles) + 1
   }
 
   /// Throws if the cluster cannot continue in the incarnation of a backup or store.
@@ -42,7 +47,9 @@ struct IncarnationRecord: Sendable {
     // A restore by an earlier release has left only the digest of its warrant.
     let completed: Data? = try StoredNodeState(readingFrom: self.directory.stateFile).completedRecovery
     let isUnknown: Bool = known.isEmpty && completed != nil && completed != source.warrant.map(Self.digest)
-    guard isUnknown || known.contains(where: { $0.supersedes(source.warrant) }) else { return }
+    guard
+      isUnknown || (known + [self.laterWarrant].compactMap(\.self)).contains(where: { $0.supersedes(source.warrant) })
+    else { return }
     throw .restoreFailed(
       "this data is older than the last recovery or restore of the cluster, so clients would refuse it; add "
         + "--root-key FILE")

@@ -25,6 +25,7 @@ extension Node {
       self.directory, root: context.identity.root, generation: storage.generation.rawValue)
     let warrant: RecoveryWarrant?
     do {
+      try RestoreJournal(self.directory).discard()
       let present = try ClusterIncarnation(of: store, root: context.identity.root)
       if let begun = present.warrant, begun.process == own, begun.member == member { self.noteCompletedRecovery(begun) }
       // A full disk must not prevent a start. The next one tries again.

@@ -51,6 +51,8 @@ struct RestoreImport: Sendable {
   let domain: DomainID
   let skipsDamage: Bool
   let progress: (any WorkProgress)?
+  /// Writes the new store. Only a backup is read with the caller's rights.
+  let user: ActingUser
 
   /// Continues an interrupted import of the same source, or starts again if that proves impossible.
   func run() throws -> Outcome {
@@ -58,7 +60,10 @@ struct RestoreImport: Sendable {
     let wasInterrupted: Bool = unfinished.exists
     // A wrong file name must not cost the imported data.
     let reader: BackupFileReader?
-    do { reader = self.source.isStore ? nil : try BackupFileReader(self.source.path) } catch {
+    do {
+      reader =
+        self.source.isStore ? nil : try self.user.performOnThreadAsCaller { try BackupFileReader(self.source.path) }
+    } catch {
       throw ClusterRestoration.userFacingError(error, self.source.path, self.directory)
     }
     do {
@@ -67,7 +72,7 @@ struct RestoreImport: Sendable {
       if UnfinishedRestore.isDoubtful(after: error) {
         unfinished.remove()
         if wasInterrupted, !unfinished.exists {
-          if try self.source.canBeReadAgain() { return try self.run() }
+          if try self.user.performOnThreadAsCaller(self.source.canBeReadAgain) { return try self.run() }
           throw NodeError.restoreFailed("the interrupted restore cannot continue; repeat the command to start again")
         }
       }
@@ -131,14 +136,14 @@ struct RestoreImport: Sendable {
     }
     reader.report(to: self.progress, as: "restoring")
     let summary: BackupSummary =
-      try salvage?.copy(reader, after: lastKept, sectorSize: Int(reader.header.sectorSize), to: builder)
+      try salvage?.copy(reader, after: lastKept, sectorSize: Int(reader.header.sectorSize), to: builder, as: self.user)
       ?? self.copy(reader, to: builder)
     try builder.finish(hardState: LogTermAndVote(term: term))
     return Outcome(header: reader.header, summary: summary, term: term, salvage: salvage)
   }
 
   private func copy(_ reader: BackupFileReader, to builder: StoreFromSnapshotBuilder) throws -> BackupSummary {
-    while let encoded = try reader.next() {
+    while let encoded = try self.user.performOnThreadAsCaller(reader.next) {
       let items: [SnapshotItem] = encoded.compactMap { SnapshotItem(encoded: $0) }
       guard items.count == encoded.count else { throw NodeError.malformed(self.source.path, why: "an item is damaged") }
       try builder.add(items, areOriginal: true)

@@ -20,6 +20,7 @@ struct UnfinishedRestore: Sendable {
   /// Why a directory that is missing or empty cannot be used as a node.
   static func error(forMissingNodeAt directory: String) -> NodeError {
     if access(directory, X_OK) != 0, errno == EACCES { return .foreignOwner(directory) }
+    if OwnerOnlyFiles.exists("\(directory)/\(RestoreJournal.fileName)") { return .unfinishedRestore(directory) }
     return [OwnerOnlyFiles.incompletePath(beside: directory), "\(directory)/\(InPlaceDirectoryCreation.temporaryName)"]
       .first { OwnerOnlyFiles.exists("\($0)/\(self.nameInNewDirectory)") }.map { .unfinishedRestore($0) }
       ?? .notANode(directory)

@@ -22,7 +22,7 @@ package struct ClusterIncarnation: Hashable, Sendable {
   // MARK: In a store
 
   /// The fact that stores the warrant. Snapshots and backups include it.
-  private static let factKey = "group.incarnation"
+  static let factKey = "group.incarnation"
 
   /// The incarnation that a store belongs to.
   ///
@@ -32,8 +32,11 @@ package struct ClusterIncarnation: Hashable, Sendable {
       self = .first
       return
     }
-    guard let warrant = try? RecoveryWarrant(verifying: bytes, root: root),
-      warrant.generation == store.configuration.generation
+    try self.init(fact: bytes, root: root, generation: store.configuration.generation)
+  }
+
+  init(fact bytes: [UInt8], root: RootCertificate, generation: UInt64) throws(StoreError) {
+    guard let warrant = try? RecoveryWarrant(verifying: bytes, root: root), warrant.generation == generation
     else { throw .damaged(.fact(Self.factKey)) }
     self.init(warrant)
   }

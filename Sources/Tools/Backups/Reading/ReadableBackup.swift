@@ -2,6 +2,7 @@
 
 package import BlocktreeClient
 internal import Inodes
+internal import SnapshotItems
 
 /// A backup of one cluster, from which single files can be read.
 package struct ReadableBackup: Sendable {
@@ -26,6 +27,16 @@ package struct ReadableBackup: Sendable {
     (self.id, self.summary, self.chunks) = (name, summary, chunks)
   }
 
+  /// The encoded items of the facts whose keys begin with one of the prefixes. Throws if damage may hide one.
+  package func factItems(withPrefixes prefixes: [String]) async throws -> [[UInt8]] {
+    let finder: BackupItemFinder = BackupItemFinder(self.chunks)
+    var items: [[UInt8]] = []
+    for prefix in prefixes {
+      items += try await finder.items(withPrefix: [SnapshotItemKind.fact.rawValue] + Array(prefix.utf8)).map(\.bytes)
+    }
+    return items
+  }
+
   /// The backups at a location: those in a store, oldest first; or a single file, which is a
   /// complete backup or the description of a stored one.
   ///
@@ -41,9 +52,13 @@ package struct ReadableBackup: Sendable {
   }
 
   /// The backups in a store, oldest first.
-  package static func all(in store: BackupStore) async throws -> BackupCatalog {
+  ///
+  /// - Parameter isTolerated: whether an error only marks one backup as unreadable, instead of being thrown.
+  package static func all(
+    in store: BackupStore, tolerating isTolerated: (BlocktreeError) -> Bool = { $0.isBackupDamage }
+  ) async throws -> BackupCatalog {
     var catalog: BackupCatalog = BackupCatalog()
-    for entry in try await store.listBackups() {
+    for entry in try await store.listBackups(tolerating: isTolerated) {
       switch entry.backup {
       case .success(let backup): catalog.readable.append(ReadableBackup(entry.id, backup, in: store))
       case .failure(let error): catalog.unreadable.append((entry.id, error))

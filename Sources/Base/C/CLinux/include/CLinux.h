@@ -41,6 +41,12 @@ int blocktree_sync_filesystem(int folder);
 /* Asks the disk to start writing a file. Makes nothing durable. */
 void blocktree_start_writing(int file);
 
+/* Sets the real and the effective user of all threads. Takes root, and keeps root as the saved user. */
+int blocktree_act_as_user(unsigned user);
+
+/* Like blocktree_act_as_user, but for this thread alone. */
+int blocktree_act_as_user_on_thread(unsigned user);
+
 struct blocktree_limits {
   unsigned long memory_bytes, output_bytes, processor_seconds;
   int milliseconds;

@@ -13,7 +13,7 @@ package struct CredentialRemovals: Sendable {
 
   /// Prefix of facts that store former credentials. The path's digest follows, because a path may be too long for a
   /// key.
-  private static let formerCredentialFactPrefix = "credential-former."
+  static let formerCredentialFactPrefix = "credential-former."
   /// Prefix of facts that store minimum serials. The digest of the directory's path follows.
   private static let minimumSerialFactPrefix = "credential-floor."
 

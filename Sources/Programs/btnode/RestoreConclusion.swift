@@ -1,0 +1,87 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import BlocktreeClient
+internal import Node
+internal import Transport
+internal import Trust
+
+/// The steps that follow when a restored store is in place: the report, the owner's profile, and advice. The restore's
+/// journal stores this value, so that a repeated command can perform them.
+struct RestoreConclusion: Codable {
+  private struct Owner: Codable {
+    let path: String
+    let hasFormerKeys: Bool
+    /// Nil if the profile stays in the node's directory.
+    let profile: OwnerProfileInstaller.Destination?
+  }
+
+  private struct NewNode: Codable {
+    let path: String
+    let listen: String
+    let address: String
+  }
+
+  /// The options that decide the result. A command with other options is a new restore.
+  let options: [String]
+  private let report: [String]
+  private let owner: Owner?
+  private let newNode: NewNode?
+
+  /// - Parameter profile: where to move the owner's profile, if the restore has made one.
+  init(_ result: ClusterRestoration.Result, options: [String], profile: OwnerProfileInstaller.Destination?) {
+    self.options = options
+    self.report = RestoreReport(result).lines
+    self.owner = result.recreatedOwner.map {
+      Owner(path: "\($0.path)", hasFormerKeys: $0.hasFormerKeys, profile: profile)
+    }
+    self.newNode = result.recreatedProcess.map {
+      NewNode(path: "\(result.process)", listen: "\($0.listen)", address: "\($0.address)")
+    }
+  }
+
+  /// Idempotent.
+  func perform(in directory: NodeDirectory, storeSetAside: String?, unit: SystemdUnit?) async {
+    for line in self.report { Output.line(line) }
+    if let storeSetAside { Output.line("the former store is in \(storeSetAside); delete it when all is well") }
+    Output.line("")
+    if let node = self.newNode {
+      Output.line(
+        "\(node.path) has new keys, and listens on \(node.listen); other machines connect to \(node.address).")
+    }
+    var profile: OwnerProfileInstaller.LocationWithAdvice = .init(path: directory.profile)
+    if let owner = self.owner {
+      if let destination = owner.profile {
+        profile = await OwnerProfileInstaller(directory: directory).install(at: destination)
+      }
+      Output.line(
+        owner.hasFormerKeys
+          ? "\(profile.path) is the profile of \(owner.path), with its old keys."
+          : "\(profile.path) is a new profile of \(owner.path). Old profiles of that user are refused from now on.")
+      if let advice = profile.advice { Output.line(advice) }
+    }
+    self.printNextSteps(in: directory, profile: self.owner == nil ? nil : profile.path, unit: unit)
+  }
+
+  private func printNextSteps(in directory: NodeDirectory, profile: String?, unit: SystemdUnit?) {
+    let asOwner: [String] = ActingUser(owning: directory.path).otherUserID.map { ["sudo", "-u", "#\($0)"] } ?? []
+    let start: [String] =
+      unit.map(OwnerProfileInstaller.startCommand) ?? asOwner + ["btnode", "run", "--dir", directory.path]
+    let btrpc: String = profile.map { "btrpc --profile \(ShellWord.quoted($0))" } ?? "btrpc"
+    let unless: String = profile == nil ? ", unless your profile still has the schedule" : ""
+    Output.line(
+      """
+
+      Start the node:      \(start.map(ShellWord.quoted).joined(separator: " "))
+      Look around:         \(btrpc) ls /
+      Resume backups:      \(btrpc) backup schedule FOLDER\(unless)
+      Back up now:         \(btrpc) backup create FOLDER
+      Lost for good:       \(btrpc) node remove PATH, for each other node
+      """)
+    guard let node = self.newNode else { return }
+    Output.line(
+      """
+      Other users:         btrpc --address \(node.address) ls /, or that address in their profile.json
+      In others' hands:    \(btrpc) rekey /, if a stranger may have the lost machine
+      """)
+  }
+}
