@@ -383,8 +383,8 @@ package.targets += folder(
     tests(
       "WebTests",
       [
-        "Administration", "BlocktreeClient", "TestSupport", "Trees", "Trust", "Web", "btnode", .httpTypes, .nioCore,
-        .nioEmbedded, .nioHTTP1,
+        "Administration", "BlocktreeClient", "ClientFixtures", "TestSupport", "Trees", "Trust", "Web", "btnode",
+        .httpTypes, .nioCore, .nioEmbedded, .nioHTTP1,
       ]),
   ])
 

@@ -18,6 +18,13 @@ package struct KnownProcess: Hashable, Sendable, CustomStringConvertible {
 
   package var description: String { self.path.description }
 
+  /// A copy with the further addresses that a list has for this process, after its own.
+  package func addingAddresses(from others: [KnownProcess]) -> KnownProcess {
+    var seen: Set<NetworkAddress> = []
+    let all: [NetworkAddress] = self.addresses + others.filter { $0.path == self.path }.flatMap(\.addresses)
+    return KnownProcess(path: self.path, services: self.services, addresses: all.filter { seen.insert($0).inserted })
+  }
+
   /// Whether the process hosts the service. True for nil, which stands for any service. False if its services are
   /// unknown.
   package func hosts(_ service: Service?) -> Bool {

@@ -131,6 +131,8 @@ package struct Node: Sendable {
         identity: identity, home: home, network: network, listen: listen, pool: pool, eventLoops: eventLoops, end: end,
         run: run, metrics: metrics, start: start, whenReady: whenReady)
       try await network.withRunningConnections {
+        // Start before the services, which may wait for another cluster.
+        async let _: Void = SeedAdoption(self.configuration.seeds, context, logger: self.logger).run()
         guard services.contains(.sector) else { return try await self.serveAsGateway(context) }
         guard let claim = try await self.awaitGenerationUnlessStopped(context, storedState) else { return }
         let storage = MemberStorage(self.directory, claim.generation, root: identity.root, files: self.files)

@@ -356,6 +356,32 @@ struct DiagnosisTests {
     #expect(finding(.expired)?.problem.hasSuffix("the certificate has expired") == true)
   }
 
+  @Test("A site that cannot reach its working parent is told the addresses for cluster.seeds")
+  func strandedSite() {
+    func remedy(_ site: DomainFacts.Process, parent: [DomainFacts.Process] = Self.members()) -> String {
+      Self.diagnosis(parent + [site]).findings.first { $0.about == ["/site/node1"] }?.remedy ?? "no finding"
+    }
+    let advice = #"set cluster.seeds to ["10.0.0.1:7777", "10.0.0.2:7777", "10.0.0.3:7777"]"#
+    var site = Self.process(Self.status(1, of: 1, in: "/site"))
+    let errors = [
+      BlocktreeError(code: .unavailable, reason: .parentUnreachable, message: "The parent cluster cannot be reached."),
+      BlocktreeError(code: .deadlineExceeded, message: "No answer."),
+    ]
+    for error in errors {
+      site.answer = site.answer.map { examination in
+        var examination = examination
+        examination.status = .failure(error)
+        return examination
+      }
+      #expect(remedy(site).contains(advice))
+      #expect(remedy(site, parent: [Self.silent(1, .refused)]) == "see the log of the node")
+    }
+    var hidden = Self.silent(1, .refused, in: "/site")
+    #expect(remedy(hidden) == "start it on its machine")
+    hidden.relayAnswer = "/site/node1 is not connected to /node1"
+    #expect(remedy(hidden).contains(advice))
+  }
+
   @Test("The causes of failed connections are recognized")
   func faults() throws {
     let address = try NetworkAddress(parsing: "10.0.0.1:7777")

@@ -32,10 +32,11 @@ package final class MemberMemory: Sendable {
   package let remembered: [Profile.StartingPoint]
   /// The addresses of the profile, and then the remembered ones. Preferred ones come first, and silent ones last.
   package let startingPoints: [Profile.StartingPoint]
+  /// The directories of the profile's own clusters.
+  let directories: Set<TreePath>
   private let profileDirectory: String
   private let isWritable: Bool
   private let configured: Set<Member>
-  private let directories: Set<TreePath>
   private let state: Mutex<State>
 
   /// Nil for a profile without a directory. Also nil if the user has named other addresses or another DNS name: these

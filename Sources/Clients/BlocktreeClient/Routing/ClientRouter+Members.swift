@@ -85,13 +85,20 @@ extension ClusterCaller {
       return failure?.isTransient == true ? .failed : .unchanged
     }
     let former = Set(self.endpoints)
+    self.learnMembers(members)
+    return Set(self.endpoints) == former ? .unchanged : .changed
+  }
+
+  /// Adds the members that a status names, and returns them.
+  @discardableResult
+  func learnMembers(_ members: [Blocktree_V1_ClusterMember]) -> [KnownProcess] {
     let processes: [KnownProcess] = members.prefix(Self.memberCountMax).compactMap { member in
       guard let path = try? TreePath(parsing: member.process) else { return nil }
       return KnownProcess(path: path, addresses: member.addresses.compactMap { try? NetworkAddress(parsing: $0) })
     }
     for process in processes { self.learn(process) }
     self.shared.memory?.noteMembers(processes, of: self.home)
-    return Set(self.endpoints) == former ? .unchanged : .changed
+    return processes
   }
 
   /// Turns to a node of the gateway's directory that both stores and serves files. The gateway stays as a fallback.

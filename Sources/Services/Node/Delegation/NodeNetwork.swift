@@ -2,6 +2,7 @@
 
 internal import BlocktreeClient
 internal import BlocktreeSchema
+internal import Discovery
 internal import Filesystem
 internal import GRPCCore
 internal import Links
@@ -86,6 +87,8 @@ final class KnownProcesses: Sendable {
     var credentials: CredentialIndex?
     /// The processes that answer at the addresses of `cluster.seeds`.
     var seeds: [NetworkAddress: TreePath] = [:]
+    /// The directories whose last lookup was answered by a cluster with a quorum.
+    var currentDirectories: Set<TreePath> = []
     var find: Find?
     var readCredential: ReadCredential?
     var confirmAbsence: ConfirmAbsence?
@@ -177,10 +180,32 @@ final class KnownProcesses: Sendable {
 
   /// Replaces the known processes in a directory by those that another process has named. Ignores a new directory
   /// if too many are known already.
-  func setProcesses(_ processes: [KnownProcess], in directory: TreePath) {
+  ///
+  /// - Parameter isCurrent: false if the answer may be outdated.
+  func setProcesses(_ processes: [KnownProcess], in directory: TreePath, isCurrent: Bool) {
     self.state.withLock { state in
       guard state.ancestors[directory] != nil || state.ancestors.count < Self.directoryCountMax else { return }
       state.ancestors[directory] = processes
+      if isCurrent { state.currentDirectories.insert(directory) } else { state.currentDirectories.remove(directory) }
+    }
+  }
+
+  func noteFailedLookup(in directory: TreePath) { self.state.withLock { _ = $0.currentDirectories.remove(directory) } }
+
+  /// Whether the last lookup of a directory's processes got a current answer.
+  func hasCurrentList(of directory: TreePath) -> Bool {
+    self.state.withLock { $0.currentDirectories.contains(directory) }
+  }
+
+  /// Makes a process the first one to try in its directory. Its known addresses stay, after the given ones.
+  func addProcess(_ process: KnownProcess) {
+    guard let directory = process.path.parent else { return }
+    self.state.withLock { state in
+      guard state.ancestors[directory] != nil || state.ancestors.count < Self.directoryCountMax else { return }
+      let known: [KnownProcess] = state.ancestors[directory] ?? []
+      let merged: KnownProcess = process.addingAddresses(from: known)
+      state.ancestors[directory] =
+        [merged] + known.filter { $0.path != process.path }.prefix(DiscoveryLimits.foundProcessesMax - 1)
     }
   }
 

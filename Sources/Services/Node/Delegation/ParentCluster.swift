@@ -28,7 +28,8 @@ struct ParentCluster: Sendable {
     return try await self.volume(cluster)
   }
 
-  private func volume(_ cluster: FilesystemHome.Cluster) async throws(SectorError) -> RemoteVolume {
+  /// The volume of any cluster above.
+  func volume(_ cluster: FilesystemHome.Cluster) async throws(SectorError) -> RemoteVolume {
     let volume = try await self.volumes.volume(cluster.generation, serving: cluster.path, cluster.fileID)
     guard let remote = volume as? RemoteVolume else { throw .internalFault("volume") }
     return remote

@@ -29,6 +29,8 @@ struct ParentWatch: PeriodicService {
   static let startsAtOnce: Bool = true
   /// The known processes are looked up again once in this many rounds.
   private static let roundsPerProcessUpdate = 10
+  /// A parent that answers is asked more often, because a script can replace its nodes within seconds.
+  private static let roundsPerParentUpdate: Int = 2
   /// The ancestors' records are written to the disk once in this many rounds, if they have changed.
   private static let roundsPerParentCacheWrite = 5
   private static let roundsPerReclaim: Int = 2
@@ -36,9 +38,7 @@ struct ParentWatch: PeriodicService {
   mutating func runRound(_ round: Int) async {
     await self.filesystem?.core.refreshAncestorsIfUsed()
     if round % Self.roundsPerProcessUpdate == 0 {
-      if let cluster = self.parent.home.ancestors.last, let volume = try? await self.parent.volume() {
-        await self.processes.updateProcesses(in: cluster.path, asking: volume)
-      }
+      await self.processes.updateProcesses(above: self.parent)
       await self.jobs.attempt("reaching the parent cluster") {
         try self.requireCurrentParent()
       } logFailure: {
@@ -49,6 +49,10 @@ struct ParentWatch: PeriodicService {
       // The owners of the home and the root directory may operate the cluster.
       self.cluster.roles.noteHomeAttributes(from: self.ancestors)
       await self.jobs.attempt("creating the superblock") { try await self.createSuperblockIfMissing() }
+    } else if round % Self.roundsPerParentUpdate == 0, let cluster = self.parent.home.ancestors.last,
+      self.processes.knownProcesses.hasCurrentList(of: cluster.path)
+    {
+      await self.processes.updateProcesses(in: cluster.path, asking: try? await self.parent.volume())
     }
     if round % Self.roundsPerReclaim == 0 {
       await self.jobs.attempt("returning its directory") { try await self.requireNoUnfinishedDrain() }

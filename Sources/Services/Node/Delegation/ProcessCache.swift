@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeSchema
+internal import Filesystem
 internal import GRPCCore
 internal import Logging
 internal import NIOPosix
 internal import Sectors
+internal import Support
 internal import SwiftProtobuf
 internal import Trust
 
@@ -15,9 +17,29 @@ struct ProcessCache: Sendable {
   let pool: NIOThreadPool
   let logger: Logger
 
+  private static let indirectLookupTimeout: Duration = .seconds(3)
+
+  /// Looks up the processes of each cluster above. If a cluster above the parent does not answer, the parent may know
+  /// its new nodes.
+  ///
+  /// - Parameter skipped: a directory that the caller updates itself.
+  func updateProcesses(above parent: ParentCluster, except skipped: TreePath? = nil) async {
+    for cluster in parent.home.ancestors.reversed() where cluster.path != skipped {
+      await self.updateProcesses(in: cluster.path, asking: try? await parent.volume(cluster))
+      if self.knownProcesses.hasCurrentList(of: cluster.path) || cluster == parent.home.ancestors.last { continue }
+      let found: [KnownProcess]? = try? await withTimeout(Self.indirectLookupTimeout) {
+        await self.knownProcesses.queryProcesses?(cluster.path, .sector) ?? []
+      }
+      for node in found ?? [] where node.path.parent == cluster.path { self.knownProcesses.addProcess(node) }
+    }
+  }
+
   /// Looks up the processes in a directory, and stores them. If none answers, adds the addresses of a restart.
-  func updateProcesses(in directory: TreePath, asking volume: RemoteVolume) async {
-    guard let found = try? await volume.findProcesses(in: directory) else {
+  ///
+  /// - Parameter volume: nil if its cluster was never reached.
+  func updateProcesses(in directory: TreePath, asking volume: RemoteVolume?) async {
+    guard let found = try? await volume?.findProcesses(in: directory) else {
+      self.knownProcesses.noteFailedLookup(in: directory)
       let stored: StoredNodeState? = try? await self.pool.runIfActive {
         try StoredNodeState(readingFrom: self.directory.stateFile)
       }
@@ -30,8 +52,8 @@ struct ProcessCache: Sendable {
         path: path, services: process.services.compactMap { try? Service($0) },
         addresses: process.addresses.compactMap { try? NetworkAddress(parsing: $0) })
     }
-    guard !processes.isEmpty else { return }
-    self.knownProcesses.setProcesses(processes, in: directory)
+    guard !processes.isEmpty else { return self.knownProcesses.noteFailedLookup(in: directory) }
+    self.knownProcesses.setProcesses(processes, in: directory, isCurrent: !found.isStale)
     if !found.isStale { await self.storeStartingPoints(processes, in: directory) }
   }
 

@@ -28,11 +28,7 @@ struct GatewayClusterWatch: PeriodicService {
     await parts.filesystem.core.refreshAncestorsIfUsed()
     if round % Self.roundsPerProcessUpdate == 0 {
       await parts.processes.updateProcesses(in: home.cluster.path, asking: parts.cluster.volume)
-      if let parent = parts.parent, let directory = home.parentClusterDirectory,
-        directory != home.cluster.path, let volume = try? await parent.volume()
-      {
-        await parts.processes.updateProcesses(in: directory, asking: volume)
-      }
+      if let parent = parts.parent { await parts.processes.updateProcesses(above: parent, except: home.cluster.path) }
       // Refresh the records even without calls, so that the copies on the disk stay up to date.
       if parts.parent != nil { try? await parts.filesystem.core.refreshAncestors() }
     }

@@ -50,7 +50,10 @@ extension Node {
           lastError = "\(error)"
           self.reportWaiting(
             "the cluster that serves the directory cannot be reached: waiting for it",
-            metadata: ["directory": "\(context.home?.path ?? .root)", "error": "\(error)"])
+            metadata: [
+              "directory": "\(context.home?.path ?? .root)", "error": "\(error)",
+              "remedy": "if its nodes were replaced, list a new node's address in cluster.seeds",
+            ])
         }
       }
       self.restartIfCredentialWasRenewed(context)

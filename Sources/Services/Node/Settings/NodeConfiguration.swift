@@ -42,7 +42,7 @@ package struct NodeConfiguration: Sendable {
   /// `cluster.leases`: whether a leader may answer reads without asking the other members, relying on clocks: see
   /// docs/reads.md.
   package var timing = ClusterTiming()
-  /// `cluster.seeds`: addresses where other members answer, if their published ones are outdated.
+  /// `cluster.seeds`: addresses of other members, or of nodes of the clusters above, if the known ones are outdated.
   var seeds: [NetworkAddress] = []
   /// `scrub.rateBytes`: how many bytes of the store are verified per second, in the background; 0 for none.
   /// `scrub.intervalHours`: how often the whole store is verified.

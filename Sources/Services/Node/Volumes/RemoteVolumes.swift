@@ -86,6 +86,13 @@ package final class RemoteVolumes: RemoteVolumeSource {
     return self.cacheVolume(volume)
   }
 
+  /// Makes the volumes of a directory look up their processes again. A call does that only if none can be reached, and
+  /// so would stay with an outdated node that still answers.
+  func refreshProcesses(of directory: TreePath) async {
+    let volumes: [RemoteVolume] = self.state.withLock { $0.volumes.values.map(\.volume) }
+    for volume in volumes where volume.directory == directory { _ = await volume.cluster.searchForNewProcesses() }
+  }
+
   private func circuitBreaker(_ generation: Generation) -> ClusterTimeoutCircuitBreaker {
     self.state.withLock { state in
       if let silence = state.circuitBreakers[generation] { return silence }

@@ -29,7 +29,8 @@ extension Diagnosis {
     var findings = kinds.compactMap { kind -> Finding? in
       guard let processes = groups[kind] else { return nil }
       let cluster = clusters.first { $0.directory == kind.directory }
-      return self.unresponsive(processes, kind.fault, cluster, facts)
+      let finding: Finding = self.unresponsive(processes, kind.fault, cluster, facts)
+      return StrandedSite(processes, kind.fault, facts, clusters)?.addingAdvice(to: finding) ?? finding
     }
     if let problem = facts.dnsProblem {
       findings.append(

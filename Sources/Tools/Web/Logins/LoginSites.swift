@@ -17,6 +17,8 @@ final class LoginSites: Sendable {
   private let locks: DAVLocks = DAVLocks()
   private let transfers: SharedLimit = SharedLimit(LoginSites.transferCountMax)
   private let active: Mutex<[String: ActiveLogin]> = Mutex([:])
+  /// By the id of the domain.
+  private let nodes: Mutex<[String: SharedNodes]> = Mutex([:])
   private let loadedChangeTime: Mutex<Duration?> = Mutex(nil)
   /// The failures of the last reload, which are logged only once. Locked during a reload.
   private let failures: Mutex<Set<String>> = Mutex([])
@@ -40,6 +42,11 @@ final class LoginSites: Sendable {
       group.addTask {
         await PeriodicJob.run(every: Self.reloadInterval) { _ in await WorkerThread.run { self.reload() } }
       }
+      group.addTask {
+        await PeriodicJob.run(every: SharedNodes.refreshInterval, startsAtOnce: true) { _ in
+          for nodes in self.nodes.withLock({ Array($0.values) }) { await nodes.refresh() }
+        }
+      }
       for await login in self.added.stream { group.addTask { await login.run() } }
     }
   }
@@ -60,7 +67,10 @@ final class LoginSites: Sendable {
       attempt {
         let ids = Set(try self.settings.store.ids())
         self.active.withLock { active in
-          for id in active.keys where !ids.contains(id) { active.removeValue(forKey: id)?.stop() }
+          for id in active.keys where !ids.contains(id) {
+            active.removeValue(forKey: id)?.stop()
+            for nodes in self.nodes.withLock({ Array($0.values) }) { nodes.remove(id: id) }
+          }
         }
         for id in ids where self[id] == nil { attempt { try self.load(id) } }
       }
@@ -89,7 +99,15 @@ final class LoginSites: Sendable {
     // All links together get the share of one person.
     site.linkTransferLimiter = TransferLimiter(countMax: Self.linkTransferCountPerLoginMax, sharing: self.transfers)
     let loaded = ActiveLogin(id: id, login: login, person: person, site: site)
+    self.sharedNodes(of: profile.domain).add(client, id: id)
     self.added.continuation.yield(loaded)
     self.active.withLock { $0[id] = loaded }
+  }
+
+  private func sharedNodes(of domain: String) -> SharedNodes {
+    if let known = self.nodes.withLock({ $0[domain] }) { return known }
+    let nodes: SharedNodes = SharedNodes(storedAt: self.settings.store.nodeListPath(domain), note: self.settings.note)
+    self.nodes.withLock { $0[domain] = nodes }
+    return nodes
   }
 }

@@ -14,6 +14,7 @@ internal import Trust
 /// | `logins/ID/` | the profile of a login, and its sessions (``SessionTable``) |
 /// | `logins/ID.json` | its ``WebLogin``; written last, removed first, and never changed |
 /// | `link-key` | the key for the cookies of links with passwords |
+/// | `nodes-DOMAIN.json` | the ``NodeList`` that all logins of a domain share; a cache |
 /// | `unfinished-HASH` | nothing; marks a login that is being added together with its person |
 /// | `url` | the address at which the server last ran |
 package struct LoginStore: Sendable {
@@ -90,6 +91,8 @@ package struct LoginStore: Sendable {
   }
 
   package func profileDirectory(_ id: String) -> String { "\(self.loginsDirectory)/\(id)" }
+
+  func nodeListPath(_ domain: String) -> String { "\(self.directory)/nodes-\(domain).json" }
 
   private func recordPath(_ id: String) -> String { self.profileDirectory(id) + ".json" }
 
