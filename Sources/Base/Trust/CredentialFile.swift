@@ -29,6 +29,9 @@ package struct CredentialClaims: Hashable, Sendable {
     self.issuedAtMilliseconds = issuedAtMilliseconds
   }
 
+  /// The id by which readcaps name ``agreementKey``.
+  package var agreementKeyID: Digest32 { Digest32(sha256: self.agreementKey.x963Representation) }
+
   /// `CanonicalWriter`'s encoding, version 1, of: path (URI), key id, agreement key, services, serial, time.
   package var signedBytes: [UInt8] {
     var writer = CanonicalWriter(label: Self.label)

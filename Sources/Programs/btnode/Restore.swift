@@ -41,7 +41,8 @@ struct Restore: AsyncParsableCommand {
       that you chose for it.
 
       The root key cannot decrypt key-isolated directories (see 'btrpc help revoke'). For those, you need the owner's \
-      old profile, or another holder of their key, which you name with --key-from.
+      old profile, or another holder of their key, which you name with --key-from. If the owner gets new keys, they \
+      inherit those directories from the old ones, so keep a copy of the new profile for the next restore.
 
       If the node's directory still exists, the command uses it, along with the root key if that is still there. If it \
       contains a store, add --set-aside.

@@ -57,6 +57,9 @@ struct RestoreConclusion: Codable {
         owner.hasFormerKeys
           ? "\(profile.path) is the profile of \(owner.path), with its old keys."
           : "\(profile.path) is a new profile of \(owner.path). Old profiles of that user are refused from now on.")
+      if !owner.hasFormerKeys {
+        Output.line("If you have key-isolated directories, keep a copy of it: the next restore needs its keys.")
+      }
       if let advice = profile.advice { Output.line(advice) }
     }
     self.printNextSteps(in: directory, profile: self.owner == nil ? nil : profile.path, unit: unit)

@@ -96,7 +96,7 @@ package struct MemberCluster: OwnCluster, AnsweringCluster {
     if let entry = self.cluster.credentials.entry(path) {
       let stored = StoredCredential(
         bytes: entry.credential.bytes, file: entry.fileID, directory: entry.directory,
-        hasFormerUser: self.hasFormerUser(at: path))
+        hasFormerUser: self.hasFormerUser(at: path), formerKeyIDs: self.cluster.roles.formerKeyIDs(of: entry))
       return .answer(.file(stored, lifetime: AnswerLifetime.positive))
     }
     return switch QueryResponder(self.view).location(ofCredential: path) {

@@ -4,8 +4,9 @@ package import BlocktreeSchema
 internal import Foundation
 package import Inodes
 package import Routes
+internal import Sectors
 internal import SwiftProtobuf
-internal import Trust
+package import Trust
 
 // Conversions between the schema's messages and the types of this module. Answers come from another process, so a
 // client checks them as strictly as a server checks requests.
@@ -183,6 +184,7 @@ package enum CredentialAnswer: Hashable, Sendable {
         $0.credential = .with {
           $0.credential = Data(stored.bytes)
           $0.hasFormerUser_p = stored.hasFormerUser
+          $0.formerKeyIds = stored.formerKeyIDs.map { Data($0.bytes) }
           if let file = stored.file { $0.fileID = file.message }
           if let directory = stored.directory { $0.directory = directory.message }
           $0.lifetimeMs = lifetime.wireMilliseconds
@@ -205,11 +207,13 @@ package enum CredentialAnswer: Hashable, Sendable {
           lifetime: lifetime, isConfirmed: answer.isAbsenceConfirmed, hasFormerUser: answer.hasFormerUser_p)
         return
       }
+      let formerKeyIDs: [Digest32] = answer.formerKeyIds.prefix(KeyLineage.countMax).compactMap { Digest32(bytes: $0) }
+      guard formerKeyIDs.count == answer.formerKeyIds.count else { throw MalformedAnswer(field: "former_key_ids") }
       self = .file(
         StoredCredential(
           bytes: Array(answer.credential), file: try Self.parseFileID(answer.fileID, answer.hasFileID, "file_id"),
           directory: try Self.parseFileID(answer.directory, answer.hasDirectory, "directory"),
-          hasFormerUser: answer.hasFormerUser_p), lifetime: lifetime)
+          hasFormerUser: answer.hasFormerUser_p, formerKeyIDs: formerKeyIDs), lifetime: lifetime)
     case .redirect(let redirect)?: self = .redirect(try Redirect(redirect))
     case nil: throw MalformedAnswer(field: "answer")
     }
@@ -231,8 +235,13 @@ package struct StoredCredential: Hashable, Sendable {
   package let directory: FileID?
   /// Whether an earlier user or device at its path was removed, or got other keys.
   package let hasFormerUser: Bool
+  /// The keys whose readcaps this credential inherits.
+  package let formerKeyIDs: [Digest32]
 
-  package init(bytes: [UInt8], file: FileID?, directory: FileID?, hasFormerUser: Bool = false) {
+  package init(
+    bytes: [UInt8], file: FileID?, directory: FileID?, hasFormerUser: Bool = false, formerKeyIDs: [Digest32] = []
+  ) {
+    self.formerKeyIDs = formerKeyIDs
     self.hasFormerUser = hasFormerUser
     self.bytes = bytes
     self.file = file

@@ -113,7 +113,9 @@ package struct DiscoveryResponder: Sendable {
       let answer: CredentialAnswer = try await self.processFinder.answer(forCredential: path)
       guard case .file(let stored, let lifetime) = answer else { return answer }
       return .file(
-        StoredCredential(bytes: stored.bytes, file: nil, directory: nil, hasFormerUser: stored.hasFormerUser),
+        StoredCredential(
+          bytes: stored.bytes, file: nil, directory: nil, hasFormerUser: stored.hasFormerUser,
+          formerKeyIDs: stored.formerKeyIDs),
         lifetime: lifetime)
     } catch {
       throw .parentUnreachable(self.processFinder.parentCluster?.directory)

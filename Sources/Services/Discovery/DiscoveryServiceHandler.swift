@@ -37,8 +37,8 @@ package struct DiscoveryServiceHandler: Blocktree_V1_DiscoveryService.SimpleServ
     var response: Blocktree_V1_ReadCredentialResponse = try await self.responder.readCredential(
       path, by: context.caller
     ).message
-    if response.credential.hasFormerUser_p {
-      response.credential.hasFormerUser_p = context.caller.credential?.kind == .process
+    if case .credential? = response.answer, context.caller.credential?.kind != .process {
+      (response.credential.hasFormerUser_p, response.credential.formerKeyIds) = (false, [])
     }
     return response
   }

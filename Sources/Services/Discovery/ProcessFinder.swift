@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+package import Filesystem
 internal import GRPCCore
 package import Routes
 private import Synchronization
@@ -137,11 +138,11 @@ package final class ProcessFinder: RouteListProvider, CredentialSource {
   }
 
   /// The credential that another cluster stores at a path, and whether it has removed or replaced a user there.
-  package func history(of path: TreePath) async throws -> (present: CredentialFile?, hasFormerUser: Bool) {
+  package func history(of path: TreePath) async throws -> CredentialHistory {
     switch try await self.answer(forCredential: path) {
-    case .file(let stored, _): (try CredentialFile(bytes: stored.bytes), stored.hasFormerUser)
+    case .file(let stored, _): (try CredentialFile(bytes: stored.bytes), stored.hasFormerUser, stored.formerKeyIDs)
     case .absent(_, let isConfirmed, let hasFormerUser):
-      (nil, hasFormerUser || isConfirmed && self.cluster.hasFormerUser(at: path))
+      (nil, hasFormerUser || isConfirmed && self.cluster.hasFormerUser(at: path), [])
     case .redirect: throw ProcessSearch.SearchFailure.nobodyKnown
     }
   }

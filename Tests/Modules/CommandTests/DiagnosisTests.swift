@@ -114,6 +114,12 @@ struct DiagnosisTests {
       [(.info, "no member of the key-isolated site /vault has keys, so its trash never expires")])
   }
 
+  @Test("An isolated directory whose key only nodes hold is a remark, with the command that grants the key")
+  func nodeOnlyKey() {
+    let diagnosis = Self.diagnosis(Self.members { _, _ in }) { ($0.nodeOnlyKeys, $0.owner) = (["/my vault"], "/ann") }
+    #expect(diagnosis.isWell && diagnosis.findings.map(\.command) == ["btrpc grant '/my vault' /ann --key"])
+  }
+
   @Test("Members from before a restore are a problem, although they have a leader")
   func formerIncarnation() {
     var restored = Self.status(1, of: 1)

@@ -20,6 +20,9 @@ struct RestoredKeyTests {
     for seed in 1...usually(1, soak: 10) { try await self.run("restores.py", "\(seed)") }
   }
 
+  @Test("after two lost machines, the owner reads key-isolated files that were written in between")
+  func lostTwice() async throws { try await self.run("lost_twice.py") }
+
   @Test("the root key stays off the node, a check names what it cannot open, and doctor explains a split")
   func split() async throws { try await self.run("split.py") }
 }

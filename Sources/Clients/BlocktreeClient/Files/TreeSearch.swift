@@ -25,6 +25,8 @@ package struct TreeSearch: Sendable {
     package var trashDirectories: Set<TreePath> = []
     /// The directories with clusters of their own. Earlier releases name none.
     package var delegated: Set<TreePath> = []
+    /// The key-isolated directories whose key only nodes hold, in a search for lost keys. Earlier releases name none.
+    package var nodeOnlyKeys: Set<TreePath> = []
     /// The directories that were not searched, or only in part.
     package var failures: [TreePath: BlocktreeError] = [:]
     /// The directories to search next.
@@ -34,6 +36,7 @@ package struct TreeSearch: Sendable {
       self.credentials.merge(other.credentials) { $1 }
       self.trashDirectories.formUnion(other.trashDirectories)
       self.delegated.formUnion(other.delegated)
+      self.nodeOnlyKeys.formUnion(other.nodeOnlyKeys)
       self.failures.merge(other.failures) { $1 }
       self.pending += other.pending
     }
@@ -113,6 +116,12 @@ package struct TreeSearch: Sendable {
           if entry.kind == .delegated { found.delegated.insert(path) }
           found.pending.append(Start(path: path))
         }
+      }
+      for text in page.nodeOnlyKeyPaths {
+        guard let relative = try? TreePath(parsing: text) else {
+          throw BlocktreeError.malformedAnswer("node_only_key_paths")
+        }
+        found.nodeOnlyKeys.insert(TreePath(found: top.components + relative.components))
       }
       if page.isStale { found.failures[top] = .staleListing }
       cursor = page.nextCursor

@@ -67,8 +67,9 @@ extension Filesystem {
   }
 }
 
-/// The credential at a path, and whether an earlier user or device there was removed or got other keys.
-package typealias CredentialHistory = (present: CredentialFile?, hasFormerUser: Bool)
+/// The credential at a path, whether an earlier user or device there was removed or got other keys, and the keys whose
+/// readcaps the credential inherits.
+package typealias CredentialHistory = (present: CredentialFile?, hasFormerUser: Bool, formerKeyIDs: [Digest32])
 
 /// Functions that look up other processes and their credentials, for a filesystem service whose own data is not enough.
 package struct RemoteLookups: Sendable {
@@ -93,7 +94,7 @@ package struct RemoteLookups: Sendable {
     parent: @escaping @Sendable () -> Redirection? = { nil },
     credential: @escaping @Sendable (TreePath) async -> CredentialFile? = { _ in nil },
     confirmsAbsence: @escaping @Sendable (TreePath) async throws -> Bool = { _ in false },
-    history: @escaping @Sendable (TreePath) async throws -> CredentialHistory = { _ in (nil, false) },
+    history: @escaping @Sendable (TreePath) async throws -> CredentialHistory = { _ in (nil, false, []) },
     freeByteCount: @escaping @Sendable (KnownProcess) async -> UInt64? = { _ in nil },
     processes: @escaping @Sendable (TreePath) async -> [KnownProcess] = { _ in [] },
     confirms: @escaping @Sendable (VerifiedCredential) -> Bool = { _ in false }

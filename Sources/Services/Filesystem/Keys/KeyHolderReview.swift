@@ -11,11 +11,11 @@ internal import Trust
 ///
 /// Only a recorded removal or replacement counts. A missing credential does not, because a restore of its cluster also
 /// loses newer users. Such holders are only reported. So are nodes: the operator decides whether to encrypt all their
-/// data again.
+/// data again. The readcaps of the owner's former keys go to the present key (``KeyInheritance``).
 package struct KeyHolderReview: Sendable {
-  private enum Standing {
+  private enum Standing: Equatable {
     case valid
-    case removed
+    case removed(heir: AgreementPublicKey?)
     case unexplained
   }
 
@@ -37,11 +37,11 @@ package struct KeyHolderReview: Sendable {
     var silent: Set<TreePath> = []
     for (holder, file) in unreviewed {
       let directory: TreePath = holder.principal.parent ?? .root
-      guard !silent.contains(directory), let standing = try? await self.standing(of: holder, member) else {
+      guard !silent.contains(directory), let standing = try? await self.standing(of: holder) else {
         silent.insert(directory)
         continue
       }
-      if standing == .removed { try await self.withdraw(holder) }
+      if case .removed(let heir) = standing { try await self.withdraw(holder, for: heir) }
       do { try await holder.noteStray(at: standing == .valid ? nil : file, in: member) } catch { throw .sector(error) }
       unreviewed[holder] = nil
     }
@@ -63,12 +63,12 @@ package struct KeyHolderReview: Sendable {
         if present == nil { present = try await KeyHolder.all(in: member) }
         file = present?[holder]
       }
-      let standing: Standing? = file == nil ? nil : try? await self.standing(of: holder, member)
+      let standing: Standing? = file == nil ? nil : try? await self.standing(of: holder)
       try await holder.noteStray(at: standing == .valid ? nil : file, in: member)
-      guard standing == .removed, !attempted.contains(holder), let file,
+      guard case .removed(let heir)? = standing, !attempted.contains(holder), let file,
         (try? await self.core.locateInode(file))?.state.key != nil
       else { continue }
-      try await self.withdraw(holder)
+      try await self.withdraw(holder, for: heir)
       attempted.insert(holder)
     }
   }
@@ -101,22 +101,13 @@ package struct KeyHolderReview: Sendable {
   }
 
   /// Throws if the cluster that stores the holder's credential does not answer.
-  private func standing(of holder: KeyHolder, _ member: SectorCluster) async throws -> Standing {
-    let path: TreePath = holder.principal
-    if path.isRoot { return .valid }
-    let entry: CredentialEntry? = member.credentials.entry(path)
-    // A site has only copies of the credentials in its home.
-    let isStoredHere: Bool =
-      entry.map { $0.fileID.generation == member.generation }
-      ?? (member.roles.isAuthoritativeForCredential(path) || member.credentials.isLockedOut(path))
-    let history: CredentialHistory =
-      isStoredHere
-      ? CredentialHistory(present: entry?.credential, hasFormerUser: member.roles.hasFormerUser(at: path))
-      : try await self.core.remoteLookups.history(path)
-    if let key = history.present?.claims.agreementKey, Digest32(sha256: key.x963Representation) == holder.keyID {
-      return .valid
-    }
-    return history.hasFormerUser ? .removed : .unexplained
+  private func standing(of holder: KeyHolder) async throws -> Standing {
+    if holder.principal.isRoot { return .valid }
+    let inheritance: KeyInheritance = KeyInheritance(core: self.core)
+    let history: CredentialHistory = try await inheritance.history(of: holder.principal)
+    if history.present?.claims.agreementKeyID == holder.keyID { return .valid }
+    if let heir = inheritance.heir(of: holder, in: history) { return .removed(heir: heir) }
+    return history.hasFormerUser ? .removed(heir: nil) : .unexplained
   }
 
   private func isWithdrawing(_ holder: KeyHolder) -> Bool {
@@ -125,10 +116,14 @@ package struct KeyHolderReview: Sendable {
     }
   }
 
-  private func withdraw(_ holder: KeyHolder) async throws(FilesystemError) {
+  /// Begins the task that removes a holder's readcaps, and gives them to the heir.
+  func withdraw(_ holder: KeyHolder, for heir: AgreementPublicKey?) async throws(FilesystemError) {
     if self.isWithdrawing(holder) { return }
-    _ = try await self.keys.tasks.beginTask(
+    let task: TaskProgress = try await self.keys.tasks.beginTask(
       .rekey, self.core.home.path, self.core.home.fileID,
-      withdrawing: .init(principal: holder.principal, keyID: holder.keyID))
+      withdrawing: .init(principal: holder.principal, keyID: holder.keyID, successor: heir), isStopped: true)
+    // A survey would miss a readcap for a site's home, because the parent cluster stores that record.
+    task.updateRekeyMemory { ($0.heir, $0.maySkipWalk) = (heir, false) }
+    task.resume()
   }
 }

@@ -80,7 +80,8 @@ extension KeyRotation {
           try? await KeyUse.noteCompleteRekey(in: member)
         }
         let isolated: [String] = try await RemovalReports(core: self.core).problems(in: run.isolated, of: progress)
-        return ([withdrawn, run.problem] + isolated).filter { !$0.isEmpty }.joined(separator: "; ")
+        return ([withdrawn, run.problem] + run.keysNotPassedOn + isolated).filter { !$0.isEmpty }.joined(
+          separator: "; ")
       }
     }
     throw .contended
@@ -108,6 +109,10 @@ struct RekeyRun {
   private var problemCount = 0
   /// The directories that this process cannot open, each with its parent.
   private(set) var isolated: [FileID: FileID] = [:]
+  /// A message for each key-isolated directory whose key an owner has lost, because the withdrawn key has no heir.
+  private(set) var keysNotPassedOn: [String] = []
+  /// Whether a lookup of the heir has failed. Further ones would delay the lockout.
+  private var hasHeirLookupFailed: Bool = false
   /// Whether no file was skipped because it was changing.
   private(set) var skippedNoChangingFile = true
   /// The first error about a cluster that could not be reached. Stays set in later rounds.
@@ -348,13 +353,40 @@ struct RekeyRun {
       else { return }
       // The principal may have been added again with the same keys since this run began, and have a new readcap.
       if holder.keyID != nil, try await run.keys.hasValidCredential(holder) { return }
-      do throws(FilesystemError) { try await run.keys.revokeReadcaps(holder, from: state.fileID) } catch {
-        // The parent cluster replaces the home's key, when it is told of the removal.
+      let heir: AgreementPublicKey? = await run.heir(of: holder)
+      do throws(FilesystemError) { try await run.keys.revokeReadcaps(holder, from: state.fileID, heir: heir) } catch {
+        // The parent cluster replaces the home's key, when it is told of the removal, or has made it.
         guard case .redirected = error, state.fileID == run.filesystem.home.fileID,
-          run.filesystem.home.path.isAncestor(of: holder.principal)
+          run.filesystem.home.path.isAncestor(of: holder.principal) || heir != nil
         else { throw error }
       }
+      if record.attributes.part.isCutOff { try await run.noteIfNotPassedOn(holder, at: state.fileID) }
     }
+  }
+
+  /// Asks for each file, because the heir can be replaced or removed during a long run.
+  private mutating func heir(of holder: TaskRecord.RevokedPrincipal) async -> AgreementPublicKey? {
+    if self.hasHeirLookupFailed { return self.progress.rekeyMemory.heir }
+    do {
+      let heir: AgreementPublicKey? = try await KeyInheritance(core: self.filesystem).heir(of: holder)
+      self.progress.updateRekeyMemory { $0.heir = heir }
+    } catch {
+      self.hasHeirLookupFailed = true
+    }
+    return self.progress.rekeyMemory.heir
+  }
+
+  private mutating func noteIfNotPassedOn(_ holder: TaskRecord.RevokedPrincipal, at directory: FileID)
+    async throws(FilesystemError)
+  {
+    guard self.keysNotPassedOn.count < RemovalReports.problemCountMax,
+      await KeyInheritance(core: self.filesystem).expectsHeir(holder),
+      let record = try await self.filesystem.newestRecord(directory),
+      !record.attributes.part.readcaps.contains(where: { $0.principal == holder.principal }),
+      let path = try await self.keys.absolutePath(of: directory)
+    else { return }
+    self.keysNotPassedOn.append(
+      "the key of \(path) was not passed on to new keys of \(holder.principal); use 'btrpc grant --key' there")
   }
 
   // MARK: Sectors

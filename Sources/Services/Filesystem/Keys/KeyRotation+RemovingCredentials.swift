@@ -79,10 +79,14 @@ extension KeyRotation {
 
   /// Removes a principal's readcaps for a file or directory, which gets a new key. If the principal has replaced its
   /// own credential, the new key is sealed to the new credential.
-  func revokeReadcaps(_ holder: TaskRecord.RevokedPrincipal, from file: FileID) async throws(FilesystemError) {
+  ///
+  /// - Parameter heir: gets the new key if the holder's recorded successor does not; see ``KeyInheritance``.
+  func revokeReadcaps(_ holder: TaskRecord.RevokedPrincipal, from file: FileID, heir: AgreementPublicKey? = nil)
+    async throws(FilesystemError)
+  {
     guard let located = try await self.core.locateInode(file) else { return }
     let present = try await self.credentialFile(at: holder.principal)?.claims.agreementKey
-    let successor = present.flatMap { holder.isSuperseded(by: $0) ? $0 : nil }
+    let successor = present.flatMap { holder.isSuperseded(by: $0) ? $0 : nil } ?? heir
     let isKept: @Sendable (Readcap) -> Bool = { !holder.has($0) }
     try await self.beginKeyEpoch(
       of: located.state, in: located.directory, located.entry?.name, keysOnly: holder.keysOnly, keeping: isKept

@@ -27,6 +27,7 @@ struct EntrySearch {
   private let caller: CallerIdentity
   private let start: TreePath
   private let seeksTrash: Bool
+  private let checksKeys: Bool
   private let guide: SearchGuide
   /// The last visit of the previous page.
   private let cursor: [PathComponent]?
@@ -39,6 +40,7 @@ struct EntrySearch {
   {
     (self.listings, self.caller, self.seeksTrash) = (listings, caller, request.subject == .trash)
     guard self.seeksTrash || request.subject == .credentials else { throw .invalid(field: "subject") }
+    self.checksKeys = request.checksKeys && !self.seeksTrash && caller.path != nil
     self.start = try TreePath(request: request.path)
     self.cursor = (try? TreePath(parsing: Array(request.cursor)))?.components
     guard self.cursor != nil || request.cursor.isEmpty else { throw .invalid(field: "cursor") }
@@ -47,8 +49,7 @@ struct EntrySearch {
     if self.seeksTrash {
       self.guide = try await SearchGuide(forTrashIn: listings.core, caller)
     } else {
-      self.guide = try await SearchGuide(
-        forCredentialsIn: listings.core, checksKeys: request.checksKeys && caller.path != nil)
+      self.guide = try await SearchGuide(forCredentialsIn: listings.core, checksKeys: self.checksKeys)
     }
   }
 
@@ -83,6 +84,7 @@ struct EntrySearch {
           if isNew { self.reportDelegated(names, at: place) }
           return
         }
+        if self.checksKeys, isNew, cursor.isEmpty { await self.reportNodeOnlyKey(of: record, names) }
         for entry in page.entries {
           if entry.type == .credential, !self.seeksTrash {
             below.append(Visit(names: names + [entry.name], credential: entry.fileID))
@@ -115,6 +117,13 @@ struct EntrySearch {
     try await self.listings.page(
       of: path, after: cursor, count: Listings.pageEntryCountMax, withInfo: false, inTrash: inTrash, lease: nil,
       for: self.caller)
+  }
+
+  private mutating func reportNodeOnlyKey(of directory: InodeRecord, _ names: [PathComponent]) async {
+    guard await NodeOnlyKey(core: self.listings.core).applies(to: directory.attributes.part) else { return }
+    let path: String = "\(TreePath(found: names))"
+    self.byteCount += path.utf8.count + 8
+    self.response.nodeOnlyKeyPaths.append(path)
   }
 
   private mutating func reportTrash(of path: TreePath, _ names: [PathComponent], isSticky: Bool) async {

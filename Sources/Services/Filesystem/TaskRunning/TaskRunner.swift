@@ -60,8 +60,12 @@ package struct TaskRunner: Sendable {
 
   private func recheckKeyHolders(_ jobs: JobMonitor) async {
     var attempted: Set<KeyHolder> = []
+    var ownerKeys: OwnerKeyWatch = OwnerKeyWatch(keys: self.keys)
     while !Task.isCancelled {
       try? await ProcessWideTimer.next(every: .seconds(4)) { false }
+      await jobs.attempt("passing keys on to the owner's new keys") {
+        if self.core.member?.isLeading == true { try await ownerKeys.check() }
+      }
       await jobs.attempt("checking the holders of restored keys") {
         if self.core.member?.isLeading == true { try await KeyHolderReview(keys: self.keys).recheck(&attempted) }
       }

@@ -11,6 +11,8 @@ struct RekeyMemory: Sendable {
   /// Whether this leader has stored the task, and has not walked yet. Otherwise an earlier release may have removed
   /// readcaps for the task, which leaves no trace.
   var maySkipWalk: Bool = false
+  /// The last known heir of the withdrawn key. It counts while the cluster of its credential does not answer.
+  var heir: AgreementPublicKey?
   /// The clusters that need not be asked again.
   var settled: Set<Generation> = []
   /// The first directory whose cluster has not answered the last survey.

@@ -104,7 +104,7 @@ final class KnownProcesses: Sendable {
 
   /// Asks other processes whether a path certainly has no credential.
   typealias ConfirmAbsence = @Sendable (TreePath) async throws -> Bool
-  typealias ReadHistory = @Sendable (TreePath) async throws -> (present: CredentialFile?, hasFormerUser: Bool)
+  typealias ReadHistory = @Sendable (TreePath) async throws -> CredentialHistory
 
   /// The maximum number of directories above that are remembered.
   private static let directoryCountMax = 64

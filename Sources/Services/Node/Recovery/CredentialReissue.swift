@@ -156,6 +156,9 @@ struct CredentialReissue {
       root: self.rootKeys, process: identity.credential, key: identity.keys.signing, time: WallClock.nanoseconds())
     var records: [InodeRecord] = []
     for (old, new) in replacements {
+      // The restored node passes the old key's readcaps on when it withdraws them, and so do the sites.
+      try await UnservedStore.write(
+        KeyLineage.facts(replacing: old.credential, by: new, in: store), to: store, term: term)
       records.append(recovery.replacing(try await Self.record(old.fileID, in: store), by: new))
     }
     records.append(

@@ -125,6 +125,9 @@ extension SectorCluster {
       try await self.validateRecord(record, over: old, by: committer, policy, view, &accepted)
       accepted.cachedDataChanges += commit.cachedDataChanges(from: old.record, to: record)
       accepted.featureFacts += self.hooks.facts(from: old.record, to: record)
+      if record.attributes.part.type == .credential {
+        accepted.featureFacts += try await KeyLineage.facts(from: old.record, to: record, in: self)
+      }
     }
     for file in commit.removals {
       guard let old = presentInodes[file]?.record else {

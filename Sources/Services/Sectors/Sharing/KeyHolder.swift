@@ -17,6 +17,10 @@ package struct KeyHolder: Hashable, Sendable {
   private static let factPrefix: String = "stray-key."
   private static let inodesPerRead: UInt64 = 1_024
 
+  package init(principal: TreePath, keyID: Digest32) { (self.principal, self.keyID) = (principal, keyID) }
+
+  package init(_ readcap: Readcap) { self.init(principal: readcap.principal, keyID: readcap.recipientKeyID) }
+
   package func holdsKey(of record: InodeRecord?) -> Bool {
     record?.attributes.part.readcaps.contains { ($0.principal, $0.recipientKeyID) == (self.principal, self.keyID) }
       ?? false
@@ -42,7 +46,7 @@ package struct KeyHolder: Hashable, Sendable {
         }
         for record in records {
           for readcap in record.attributes.part.readcaps {
-            let holder: KeyHolder = KeyHolder(principal: readcap.principal, keyID: readcap.recipientKeyID)
+            let holder: KeyHolder = KeyHolder(readcap)
             holders[holder] = holders[holder] ?? record.fileID
           }
         }

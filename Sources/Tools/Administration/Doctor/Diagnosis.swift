@@ -119,6 +119,7 @@ package struct Diagnosis: Sendable {
       ("firewalls.md", self.relayedProcesses(facts)),
       ("clusters.md#add-a-process", self.smallClusters(facts, clusters)),
       ("security.md#what-to-do", facts.isOpenToAnonymous ? [self.anonymousReaders] : []),
+      ("sharing.md#isolate-a-directorys-key", MisplacedKeys.nodeOnlyKeys(in: facts)),
       ("security.md#a-stolen-disk", MisplacedKeys.rootKeys(in: facts)),
     ]
   }

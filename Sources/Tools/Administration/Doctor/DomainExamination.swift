@@ -62,8 +62,8 @@ package struct DomainExamination: Sendable {
     async let looked = self.lookForProcesses()
     // Query the profile's processes even if no other process can be found.
     let known = await self.examine(Self.startingPoints(self.client.profile))
-    let (found, gap, dnsProblem, keyless) = await looked
-    facts.keylessDirectories = keyless
+    let (found, gap, dnsProblem, keyless, nodeOnlyKeys) = await looked
+    (facts.keylessDirectories, facts.nodeOnlyKeys) = (keyless, nodeOnlyKeys)
     var processes = Self.updatedFromCredentials(known, found)
     processes += await self.examine(found.filter { !Self.contains(processes, $0) })
     // Members know each other, even if they have no leader and the directory cannot be read.
@@ -108,6 +108,7 @@ package struct DomainExamination: Sendable {
     omissions += await spaceLimits.omissions + deletions.omissions + tasks.omissions
     facts.gaps = omissions
     facts.isRestricted = await isRestricted
+    if !facts.isRestricted { facts.owner = self.client.profile.person }
     if facts.isAnonymous {
       omissions.append("only reachability was checked, as nodes tell more only to callers with a credential")
     } else if tasks.items == nil, tasks.omissions.isEmpty, !facts.clusters.isEmpty {
@@ -254,14 +255,14 @@ package struct DomainExamination: Sendable {
 
   /// Finds the processes of each directory that may have some.
   private func lookForProcesses() async -> (
-    processes: [QueryTarget], gap: String?, dnsProblem: String?, keyless: [KeylessDirectory]
+    processes: [QueryTarget], gap: String?, dnsProblem: String?, keyless: [KeylessDirectory], nodeOnlyKeys: [String]
   ) {
     let (start, found): (TreePath, TreeSearch.Findings)
     do {
       start = try self.client.parsedPath(self.start.text)
       found = try await self.search(from: start)
     } catch {
-      return ([], ErrorText.sentence(for: error, about: self.start.text), nil, [])
+      return ([], ErrorText.sentence(for: error, about: self.start.text), nil, [], [])
     }
     var gap: String?
     var directories: Set<TreePath> = Set([start] + found.credentials.keys.compactMap(\.parent))
@@ -287,7 +288,8 @@ package struct DomainExamination: Sendable {
       }
     }
     let (processes, firstGap): ([QueryTarget], String?) = results.withLock { $0 }
-    return (processes, firstGap, found.failures.values.first { $0.metadata["dns"] != nil }?.message, keyless)
+    let dnsProblem: String? = found.failures.values.first { $0.metadata["dns"] != nil }?.message
+    return (processes, firstGap, dnsProblem, keyless, found.nodeOnlyKeys.sorted().map { "\($0)" })
   }
 
   /// Looking for lost keys reads all directories of a cluster. One that is large, and not down, gets more time.

@@ -95,6 +95,10 @@ package struct DomainFacts: Sendable {
   package var isRestricted: Bool = false
   /// The directories of the key-isolated sites whose members are all storage-only nodes.
   package var isolatedKeylessSites: [String] = []
+  /// The key-isolated directories whose key only nodes hold.
+  package var nodeOnlyKeys: [String] = []
+  /// The owner of `/`; nil unless that is the caller.
+  package var owner: String?
   var splits: [ClusterSplit] = []
   var keylessDirectories: [KeylessDirectory] = []
 

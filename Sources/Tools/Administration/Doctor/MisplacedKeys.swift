@@ -16,9 +16,21 @@ enum MisplacedKeys {
         key.path.isEmpty ? "the file with the id \(key.fileID.generation):\(key.fileID.inode)" : key.path
       return Finding(
         .warning, [key.principal],
-        "since a restore, \(file) can be decrypted with a key of \(key.principal) that has no valid credential",
+        "since a restore or a change of keys, \(file) can be decrypted with a key of \(key.principal) that has no "
+          + "valid credential",
         "revoke the key, and grant it again if \(key.principal) still needs it",
         "btrpc revoke \(key.path.isEmpty ? "PATH" : ShellWord.quoted(key.path)) \(ShellWord.quoted(key.principal))")
+    }
+  }
+
+  /// Only remarks, because the owner may keep a copy of a node's directory instead.
+  static func nodeOnlyKeys(in facts: DomainFacts) -> [Finding] {
+    facts.nodeOnlyKeys.map { path in
+      Finding(
+        .info, [path],
+        "only nodes have the key of the key-isolated directory \(path), so no profile can restore it from a backup",
+        "grant the key to the domain's owner, and keep a copy of that profile",
+        "btrpc grant \(ShellWord.quoted(path)) \(facts.owner.map(ShellWord.quoted) ?? "OWNER") --key")
     }
   }
 

@@ -85,9 +85,11 @@ struct DelegatedSite {
           sectors: site, identity: nas.credential, keys: nas.keys, pool: domain.pool,
           home: FilesystemHome(path: Self.path, fileID: admission.credentialDirectory, key: key, ancestors: ancestors),
           volumes: volumes.site,
-          neighbours: RemoteLookups(parent: {
-            Redirection(directory: .root, processes: [.init(path: TestDomains.path("/node1"), addresses: [])])
-          }), format1NameCountMax: format1NameCountMax, now: { clock.now }
+          neighbours: RemoteLookups(
+            parent: {
+              Redirection(directory: .root, processes: [.init(path: TestDomains.path("/node1"), addresses: [])])
+            }, history: { try await KeyInheritance(core: rootFilesystem).history(of: $0) }),
+          format1NameCountMax: format1NameCountMax, now: { clock.now }
         ).core
       }
       try await body(

@@ -48,6 +48,12 @@ package final class CallerRoles: Sendable {
       && (self.credentials.damaged.isEmpty || self.credentials.entry(path) != nil)
   }
 
+  /// The keys that a credential's key has replaced, by its ``KeyLineage``. Empty if the store has failed.
+  package func formerKeyIDs(of entry: CredentialEntry) -> [Digest32] {
+    guard entry.isPerson, let bytes = try? self.log.fact(KeyLineage.factKey(entry.path)) else { return [] }
+    return KeyLineage(bytes: bytes).predecessors(of: entry.credential.claims.agreementKeyID)
+  }
+
   /// Whether this cluster serves a path, and has no credential there, not even an expired or damaged one. At a site,
   /// the parent cluster must agree, because it stores the directories from before the delegation.
   package func confirmsAbsence(of path: TreePath) -> Bool {
