@@ -310,8 +310,8 @@ package.targets += folder(
       "CommandTests",
       [
         "Administration", "Backups", "BlocktreeClient", "BlocktreeSchema", "ClientFixtures", "CommandParsing",
-        "DaemonClusters", "EmbeddedClusters", "TestSupport", "Transport", "Trees", "Trust", "btnode", "btrpc",
-        .argumentParser, .grpcCore, .nioCore, .protobuf,
+        "DaemonClusters", "EmbeddedClusters", "TestDomains", "TestSupport", "Transport", "Trees", "Trust", "btnode",
+        "btrpc", .argumentParser, .grpcCore, .nioCore, .protobuf,
       ]),
     tests(
       "DiscoveryTests",

@@ -40,6 +40,18 @@ extension CertificateAuthority {
       marksSignature: try self.sign(file.claims), marksSigner: nil, addresses: file.addresses)
   }
 
+  /// Renews a user's credential as the next version of its file, which can replace the file in the tree. The keys stay,
+  /// so the user's devices and readcaps stay valid.
+  package func nextVersion(of file: VerifiedCredentialFile, at now: Date) throws(TrustError) -> CredentialFile {
+    let old: CredentialClaims = file.claims
+    let claims: CredentialClaims = try CredentialClaims(
+      place: old.domainPath, keyID: old.keyID, agreementKey: old.agreementKey, services: old.services,
+      serial: old.serial &+ 1, issuedAtMilliseconds: old.issuedAtMilliseconds)
+    return CredentialFile(
+      chain: try self.renew(file.credential.chain, at: now), marks: claims, marksSignature: try self.sign(claims),
+      marksSigner: nil, addresses: nil)
+  }
+
   /// Issues new certificates for an authority with the same key and directory, valid from now on.
   ///
   /// - Parameter chain: the current certificates; may have expired.

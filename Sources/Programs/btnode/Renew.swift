@@ -2,9 +2,7 @@
 
 internal import ArgumentParser
 internal import BlocktreeClient
-internal import FoundationEssentials
 internal import Node
-internal import Trust
 
 struct Renew: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
@@ -20,6 +18,8 @@ struct Renew: AsyncParsableCommand {
       certificates within a minute.
 
       DETAILS:
+      No certificate outlasts its intermediate CA. If that ends soon, renew it first: 'btrpc profile renew --root-key'.
+
       If this machine has neither such a profile nor the root key, run 'btnode request' here. Then run 'btrpc node \
       add' with --replace on a machine that has the intermediate CA, and 'btnode join' here.
       """)
@@ -49,9 +49,8 @@ struct Renew: AsyncParsableCommand {
   func run() async throws {
     let source: AuthoritySource =
       self.rootKey.map { AuthoritySource.rootKey($0) } ?? .profile(self.authorityProfile ?? "")
-    let credential = try Enrollment(NodeDirectory(self.directoryOption.directory)).issueRenewedCredential(
-      with: source, lifetime: self.days.map { .seconds($0 * 86_400) })
-    let end = Timestamp(clampingSeconds: credential.notAfter.timeIntervalSince1970)
-    Output.line("renewed \(credential.path) until \("\(end)".prefix(10))")
+    let renewal: CredentialRenewal = try Enrollment(NodeDirectory(self.directoryOption.directory))
+      .issueRenewedCredential(with: source, lifetime: self.days.map { .seconds($0 * 86_400) })
+    Output.line(renewal.summary)
   }
 }

@@ -156,8 +156,12 @@ extension Node {
         MarkedInodeCleanup(cluster: cluster, filesystem: filesystem, jobs: jobs, logger: self.logger),
         SiteEntryRepair(scan: SiteEntryScan(filesystem.core), jobs: jobs, logger: self.logger),
         BackgroundJob(name: "BackgroundTaskService") { await filesystem.taskRunner.runTasks(jobs) },
-        BackgroundJob(name: "RenewedCertificates") {
-          await PeriodicJob.run(every: .seconds(1)) { _ in await filesystem.credentials.own.storeNotedRenewals() }
+        BackgroundJob(name: "RenewedCertificates") { [own = server.context.identity.credential] in
+          await PeriodicJob.run(every: .seconds(1)) { round in
+            // No handshake shows a node its own certificate. Note it again each minute, in case storing it has failed.
+            if round % 60 == 0 { cluster.credentials.noteCertificate(own) }
+            await filesystem.credentials.own.storeNotedRenewals()
+          }
         },
         TrashCleanup(filesystem: filesystem, jobs: jobs, logger: self.logger),
       ]

@@ -177,6 +177,30 @@ struct BackupDamageTests {
     #expect(!memory.hasDamage)
   }
 
+  @Test("a trial that cannot run keeps the last verdict, and hides no damage")
+  func trialWithoutVerdict() async throws {
+    let (id, piece) = try await self.add(second: 1)
+    let backup = try #require(try await self.store.backup(id))
+    func verify() async throws -> BackupTrialOutcome {
+      try await self.store.verifyAndTestRestore(
+        id, backup, in: "\(self.scratch.path)/missing", checksDataWithoutTrial: true
+      ).outcome
+    }
+    var last = BackupTrialResult(domain: backup.summary.domain, generation: 1, id: id, time: 5, problem: nil)
+    try await last.write(to: self.store)
+    if case .verdict(let verdict) = try await verify() { Issue.record("\(verdict)") }
+    #expect(try await BackupTrialResult.all(self.store).map(\.time) == [5])
+
+    // As an earlier release has recorded it.
+    last.problem = "\(id) was not restored: no space"
+    try await last.write(to: self.store)
+    #expect(try await BackupTrialResult.all(self.store).isEmpty)
+
+    try await self.damage(piece)
+    _ = try await verify()
+    #expect(try await BackupTrialResult.all(self.store).map(\.problem) == ["\(id) cannot be restored"])
+  }
+
   @Test("a later backup outdates only a trial's report of damaged pieces")
   func outdatedTrial() {
     var trial = BackupTrialResult(domain: "", generation: 1, id: "a", time: 5, problem: "a cannot be restored")

@@ -422,7 +422,7 @@ struct DiagnosisTests {
     }
     self.expect(
       Self.diagnosis([process(.permissionDenied)]),
-      [(.critical, "/node1 refuses your credential: it was replaced or removed")])
+      [(.critical, "/node1 refuses your credential: it was replaced or removed, or the node's clock is wrong")])
     self.expect(Self.diagnosis([process(.permissionDenied)]) { $0.isAnonymous = true }, [])
     self.expect(
       Self.diagnosis([process(.deadlineExceeded)]),
@@ -808,6 +808,9 @@ struct DiagnosisTests {
     self.expect(
       Self.diagnosis(backup: 1, trial: nil),
       [(.warning, "no backup at /mnt/my disk was restored as a trial yet")])
+    self.expect(
+      Self.diagnosis(backup: 1, trial: nil) { $0.memory.trialObstacle = "no space" },
+      [(.warning, "the test restore of the backups at /mnt/my disk could not run: no space")])
     let damaged = Self.diagnosis(backup: 1, trial: 1) { $0.memory.trialProblem = "it is damaged" }
     self.expect(damaged, [(.critical, "the last trial of the backups at /mnt/my disk failed: it is damaged")])
     #expect(

@@ -44,13 +44,58 @@ struct ProcessRenewalTests {
       with: .profile("\(node.directory)/profile"))
     try await eventually {
       let shown = try? await node.withConnection { $0.peer.chain }
-      return shown == renewed.chain
+      return shown == renewed.credential.chain
     }
     try await withClient(node.profile) { client in _ = try await client.write([1], to: "/after") }
     #expect(process.isRunning)
     // It serves for the second time, but prints only one line.
     try await eventually { node.logText.components(separatedBy: " info serving ").count == 3 }
     #expect(try await process.stop().lines.count == 1)
+  }
+
+  @Test("The only node stores its own renewed certificate in the tree")
+  func stored() async throws {
+    let node = try await NodeUnderTest.initialized()
+    let renewal = try Enrollment(NodeDirectory(node.directory)).issueRenewedCredential(
+      with: .rootKey("\(node.directory)/root-key.pem"), lifetime: .seconds(5_000 * 86_400))
+    #expect(renewal.hasNewDate)
+    let process = try await node.start()
+    try await withClient(node.profile) { client in
+      try await eventually {
+        let bytes = try? await client.readAll("\(renewal.credential.path)").bytes
+        return try bytes.map { try CredentialFile(bytes: $0).chain } == renewal.credential.chain
+      }
+    }
+    try await process.stop()
+  }
+
+  @Test("An expired user gets no new login, and the existing login works again after a renewal")
+  func login() async throws {
+    let node = try await NodeUnderTest.initialized()
+    let process = try await node.start()
+    let directory = "\(node.scratch.path)/login"
+    try await withClient(node.profile) { client in
+      let (devices, request) = (Devices(client), try Profile.credentialRequest(for: PrincipalKeys()))
+      _ = try await client.cluster.raiseFormatLevel(to: 3)
+      _ = try await client.issueCredential(.user, at: "/carol", request: request)
+      try await devices.addLogin(named: "web", of: "/carol", profileAt: directory)
+      _ = try Profile.renew(
+        directory, with: .rootKey("\(node.directory)/root-key.pem"), lifetime: .seconds(86_400),
+        at: .now - 365 * 86_400)
+      // On a busy machine, the certificate can expire before it is stored.
+      try await eventually {
+        (try? await client.issueCredential(.user, at: "/carol", request: request, lifetime: .seconds(2), replaces: true))
+          != nil
+      }
+      try await eventually { (try? await devices.claim(named: "phone", of: "/carol", isLogin: true)) == nil }
+
+      #expect(try await devices.renewPerson("/carol").hasNewDate)
+      #expect(try await devices.renewLogin(named: "web", of: "/carol", profileAt: directory) != nil)
+      // This profile has other keys than the login.
+      #expect(try await devices.renewLogin(named: "web", of: "/carol", profileAt: "\(node.directory)/profile") == nil)
+    }
+    try await withClient(try Profile(contentsOf: directory)) { client in _ = try await client.stat("/") }
+    try await process.stop()
   }
 
   @Test("A process that waits to become a member uses a renewed certificate without a restart")

@@ -81,14 +81,18 @@ struct PublicServerPartTests {
     }
   }
 
-  @Test("the self-signed certificate changes only for a new name, or before it expires")
+  @Test("the self-signed certificate changes only for a new name, before it expires, or if it is from the future")
   func selfSigned() throws {
     let scratch = try Scratch()
-    let texts = try [("nas", 0.0), ("nas", 700), ("nas", 815), ("::1", 815), ("::1", 815)].map { host, days in
+    // The last clock has not been set yet.
+    let starts: [(String, Double)] = [
+      ("nas", 0), ("nas", 700), ("nas", 815), ("::1", 815), ("::1", 815), ("::1", 0), ("::1", -15_000),
+    ]
+    let texts = try starts.map { host, days in
       let certificate = SelfSignedCertificate(directory: scratch.path, host: host)
       try certificate.renewIfDue(now: .now + days * 86_400)
       return try String(contentsOfFile: certificate.chainPath, encoding: .utf8)
     }
-    #expect(texts.map { texts.firstIndex(of: $0) } == [0, 0, 2, 3, 3])
+    #expect(texts.map { texts.firstIndex(of: $0) } == [0, 0, 2, 3, 3, 5, 5])
   }
 }

@@ -153,10 +153,11 @@ struct EveryLeaderCommandTests {
       ! btrpc user list $d | grep member
       """#),
     Case(
-      ["login add", "login list", "login remove"],
+      ["login add", "login list", "login renew", "login remove"],
       #"""
       export BLOCKTREE_LOGINS=logins; btrpc user add /surfer$n --create-profile surfer$n &&
-      btrpc login add /surfer$n && btrpc login list | grep -q active && btrpc login remove /surfer$n
+      btrpc login add /surfer$n && btrpc login list | grep -q active && btrpc login renew /surfer$n &&
+      btrpc login remove /surfer$n
       """#),
     Case(["cluster scrub"], #"btrpc cluster scrub --wait --quiet"#),
     Case(

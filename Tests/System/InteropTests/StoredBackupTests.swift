@@ -277,6 +277,27 @@ struct StoredBackupTests {
     try await process.stop()
   }
 
+  @Test("a scheduled trial that cannot run is no verdict, and the next run repeats it")
+  func trialWithoutVerdict() async throws {
+    let process = try await self.node.start()
+    try await self.shell.succeed(
+      """
+      btrpc backup schedule kept --temporary room
+      fails_saying() { if "${@:2}" > said; then return 1; fi; grep "$1" said; }
+      fails_saying 'could not run' btrpc backup run --metrics backups.prom
+      grep '^blocktree_backup_damaged.* 0$' backups.prom
+      fails_saying 'could not run' btrpc doctor
+      fails_saying '"hasVerdict" *: false' btrpc --json backup verify kept --temporary room
+      test ! -e kept/last-trials.json
+      mkdir room
+      btrpc backup run > said
+      grep 'as a trial' said
+      btrpc --json backup schedule > plans
+      test "$(grep -c 'trialObstacle\\|trialProblem' plans)" = 0
+      """)
+    try await process.stop()
+  }
+
   @Test("each cluster has its own schedule, whose paths do not depend on the working directory")
   func schedules() async throws {
     let process = try await self.node.start()

@@ -11,7 +11,8 @@ struct WebLoginTests {
   func logins() async throws {
     let scratch = try Scratch()
     let parts = [
-      Self.start, Self.sessions, Self.newPeople, Self.view, Self.restart, Self.webDAV, Self.limits, Self.certificates,
+      Self.start, Self.sessions, Self.newPeople, Self.renewal, Self.view, Self.restart, Self.webDAV, Self.limits,
+      Self.certificates,
       Self.proxy, Self.removal,
     ]
     try await Shell(directory: scratch.path, profile: "\(scratch.path)/node/profile")
@@ -82,6 +83,16 @@ struct WebLoginTests {
     is 403 -u ann:$ann $url/dav/carol-private/a
     btrpc login remove /dan; btrpc user remove /dan
     (! btrpc login add /dan --create); (! btrpc stat /dan)
+    """#
+
+  private static let renewal: String = #"""
+    btrpc user add /dora --days 2 --create-profile dora
+    dora=$(btrpc --json login add /dora | field password)
+    btrpc login renew /dora > said
+    grep '^renewed /dora until' said; grep '^/dora@web still ends on' said
+    fails_with 'lacks these logins: web' btrpc login renew /dora --logins elsewhere
+    is 207 -u dora:$dora -X PROPFIND -H 'Depth: 0' $url/dav/
+    btrpc login remove /dora; btrpc user remove /dora
     """#
 
   private static let view: String = #"""

@@ -29,8 +29,15 @@ package struct TreeSearch: Sendable {
     package var nodeOnlyKeys: Set<TreePath> = []
     /// The directories that were not searched, or only in part.
     package var failures: [TreePath: BlocktreeError] = [:]
+    /// The directories whose nodes run an earlier release, so that `delegated` may lack directories below them.
+    package var walked: Set<TreePath> = []
     /// The directories to search next.
     fileprivate var pending: [Start] = []
+
+    /// The directories that a search in one cluster has named, but not entered: sites, and unreadable directories.
+    package var skipped: [TreePath] { self.pending.filter { !$0.isWalked }.map(\.path) }
+
+    package init() {}
 
     fileprivate mutating func add(_ other: Findings) {
       self.credentials.merge(other.credentials) { $1 }
@@ -38,6 +45,7 @@ package struct TreeSearch: Sendable {
       self.delegated.formUnion(other.delegated)
       self.nodeOnlyKeys.formUnion(other.nodeOnlyKeys)
       self.failures.merge(other.failures) { $1 }
+      self.walked.formUnion(other.walked)
       self.pending += other.pending
     }
   }
@@ -63,7 +71,8 @@ package struct TreeSearch: Sendable {
 
   /// Searches at and below some directories, in all clusters.
   package func run(from tops: [TreePath]) async throws -> Findings {
-    let all: Mutex<Findings> = Mutex(Findings(pending: tops.map { Start(path: $0) }))
+    let all: Mutex<Findings> = Mutex(Findings())
+    all.withLock { $0.pending = tops.map { Start(path: $0) } }
     while case let level = all.withLock({ exchange(&$0.pending, with: []) }), !level.isEmpty {
       try await Parallel.forEach(level, limit: Self.parallelCount) { start in
         let found: Findings = try await self.search(start)
@@ -84,7 +93,9 @@ package struct TreeSearch: Sendable {
           try await self.ask(at: start.path, &found)
           return found
         }
-      } catch let error as BlocktreeError where error.isUnknownCall {}
+      } catch let error as BlocktreeError where error.isUnknownCall {
+        found.walked.insert(start.path)
+      }
       try await self.list(start.path, &found)
     } catch let error as BlocktreeError {
       found.failures[start.path] = error

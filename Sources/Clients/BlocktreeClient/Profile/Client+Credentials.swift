@@ -70,6 +70,27 @@ extension Client {
     }
   }
 
+  /// Renews the stored credential of a user or device with the profile's authority. Never shortens its validity.
+  ///
+  /// - Returns: the package is nil if the stored credential outlasts the authority, and has not changed.
+  func renewStoredCredential(_ stored: VerifiedCredentialFile) async throws -> (CredentialRenewal, JoinPackage?) {
+    let (issuer, now): (CertificateAuthority, Date) = (try self.issuer(), .now)
+    let (path, previousEnd): (String, Date) = (stored.credential.path.description, stored.credential.notAfter)
+    guard issuer.validity(from: now).notAfter >= previousEnd else {
+      return (CredentialRenewal(stored.credential, previousEnd: previousEnd, issuer: issuer), nil)
+    }
+    let file: CredentialFile
+    let renewed: VerifiedCredential
+    do throws(TrustError) {
+      file = try issuer.nextVersion(of: stored, at: now)
+      renewed = try ChainVerifier(root: self.core.profile.root).verify(file.chain, at: now)
+    } catch {
+      throw BlocktreeError(error, "The authority for \(issuer.path) cannot renew \(path)")
+    }
+    let package: JoinPackage = try await self.addCredential(file, at: path, refusesFormerPath: true, mustBeNew: false)
+    return (CredentialRenewal(renewed, previousEnd: previousEnd, issuer: issuer), package)
+  }
+
   private func addCredential(
     _ file: CredentialFile, at path: String, refusesFormerPath: Bool, mustBeNew: Bool
   ) async throws -> JoinPackage {
@@ -126,25 +147,27 @@ extension Client {
       kind, at: path, request: Profile.credentialRequest(for: PrincipalKeys()), lifetime: lifetime)
   }
 
-  private func signCredential(
-    _ kind: CredentialKind, at path: String, request: String, lifetime: Duration?, serial: UInt64? = nil,
-    device: DeviceClaim? = nil
-  ) throws(BlocktreeError) -> CredentialFile {
-    let profile = self.core.profile
+  private func issuer() throws(BlocktreeError) -> CertificateAuthority {
+    let profile: Profile = self.core.profile
     guard let authority = profile.authority else {
       throw BlocktreeError(
         code: .failedPrecondition, reason: .profile,
         message: "The profile has no authority; issue credentials with the profile of a user who has one.")
     }
-    let now = Timestamp.now
-    let milliseconds = UInt64(clamping: now.nanoseconds / 1_000_000)
-    let issuer: CertificateAuthority
     do {
-      issuer = try CertificateAuthority(
-        key: authority.keys.signing, chain: authority.chain, root: profile.root, at: .now)
+      return try CertificateAuthority(key: authority.keys.signing, chain: authority.chain, root: profile.root, at: .now)
     } catch {
       throw BlocktreeError(error, "The profile's authority cannot be used")
     }
+  }
+
+  private func signCredential(
+    _ kind: CredentialKind, at path: String, request: String, lifetime: Duration?, serial: UInt64? = nil,
+    device: DeviceClaim? = nil
+  ) throws(BlocktreeError) -> CredentialFile {
+    let now = Timestamp.now
+    let milliseconds = UInt64(clamping: now.nanoseconds / 1_000_000)
+    let issuer: CertificateAuthority = try self.issuer()
     let parsed: CredentialRequest
     do {
       parsed = try CredentialRequest(pemRepresentation: request)

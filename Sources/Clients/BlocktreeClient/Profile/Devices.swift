@@ -17,16 +17,28 @@ package struct Devices: Sendable {
   /// The claim for a new device, after checking that this profile and the domain can add it. Changes nothing.
   package func claim(named name: String, of person: String, isLogin: Bool = false) async throws -> DeviceClaim {
     try self.requireNameAndAuthority(name, of: person, isLogin: isLogin)
-    guard let file = try await self.credential(at: person), file.credential.kind == .user,
-      file.credential.device == nil, let claim = DeviceClaim(named: name, of: file.claims, isLogin: isLogin)
-    else {
+    let file: VerifiedCredentialFile = try await self.credential(ofPerson: person)
+    guard let claim = DeviceClaim(named: name, of: file.claims, isLogin: isLogin) else { throw Self.noUser(person) }
+    guard file.credential.notAfter >= .now else {
       throw BlocktreeError(
-        code: .notFound,
-        message:
-          "\(person) is not a user of the domain; see 'btrpc user list', and add users with 'btrpc user invite'")
+        code: .failedPrecondition,
+        message: "the certificate of \(person) expired on \(Timestamp(file.credential.notAfter).day), so a new "
+          + "\(isLogin ? "login" : "device") would not work; first run 'btrpc "
+          + "\(isLogin ? "login renew \(person)'" : "profile renew' with the user's profile")")
     }
     try await self.requireFormatLevel(in: file.credential.directory.description)
     return claim
+  }
+
+  private func credential(ofPerson person: String) async throws -> VerifiedCredentialFile {
+    guard let file = try await self.credential(at: person), file.credential.isPerson else { throw Self.noUser(person) }
+    return file
+  }
+
+  private static func noUser(_ person: String) -> BlocktreeError {
+    BlocktreeError(
+      code: .notFound,
+      message: "\(person) is not a user of the domain; see 'btrpc user list', and add users with 'btrpc user invite'")
   }
 
   /// Checks that this profile and the domain could add a login, once its person exists. Changes nothing.
@@ -84,6 +96,27 @@ package struct Devices: Sendable {
       try? await LocalFile.onThread { try Profile.discardRefusedKeys(at: directory) }
       throw error
     }
+  }
+
+  /// Renews the certificate that the tree stores for a person, with which the person's devices and logins end. A
+  /// profile of the person keeps its own certificate.
+  package func renewPerson(_ person: String) async throws -> CredentialRenewal {
+    try await self.client.renewStoredCredential(try await self.credential(ofPerson: person)).0
+  }
+
+  /// Renews a login in the tree and in its profile, even if it has expired. Its keys stay the same.
+  ///
+  /// - Returns: nil if the tree has no login with this profile's keys, because it was removed or replaced.
+  package func renewLogin(named name: String, of person: String, profileAt directory: String) async throws
+    -> CredentialRenewal?
+  {
+    let request: String = try await LocalFile.onThread { try Profile.makeCredentialRequest(at: directory) }
+    guard let stored = try await self.credential(at: try self.path(named: name, of: person)), stored.credential.isLogin,
+      try CredentialRequest(pemRepresentation: request).verifyingKey == stored.credential.verifyingKey
+    else { return nil }
+    let (renewal, package): (CredentialRenewal, JoinPackage?) = try await self.client.renewStoredCredential(stored)
+    if let package { try await LocalFile.onThread { try Profile.join(package, in: directory) } }
+    return renewal
   }
 
   /// Locks a device or login out, and replaces the keys that it held.

@@ -6,9 +6,7 @@ package import Trust
 extension Profile {
   /// The result of a renewal.
   package struct Renewal: Sendable {
-    package let path: TreePath
-    /// When the credential expires.
-    package let expires: Timestamp
+    package let caller: CredentialRenewal
     /// When the authority in the profile expires; nil if there is none.
     package let authorityExpires: Timestamp?
   }
@@ -32,8 +30,8 @@ extension Profile {
         throw ProfileError(credentialPath, .untrusted("the profile is anonymous: there is nothing to renew"))
       }
       let issuer = try (source ?? .profile(directory)).load(for: root, at: now)
-      let renewed = try self.renewedChain(try self.readChain(credentialPath), credentialPath) {
-        chain throws(TrustError) in
+      let previous: CertificateChain = try self.readChain(credentialPath)
+      let renewed = try self.renewedChain(previous, credentialPath) { chain throws(TrustError) in
         try issuer.renew(chain, at: now, lifetime: lifetime)
       }
       var authorityEnd: Date?
@@ -50,11 +48,15 @@ extension Profile {
       }
       try self.replaceCredential(in: directory, with: renewed)
       let credential: VerifiedCredential
-      do throws(TrustError) { credential = try ChainVerifier(root: root).verify(renewed, at: now) } catch {
+      let previousEnd: Date
+      do throws(TrustError) {
+        credential = try ChainVerifier(root: root).verify(renewed, at: now)
+        previousEnd = try ChainVerifier(root: root).verifyAsOfIssue(previous).notAfter
+      } catch {
         throw ProfileError(credentialPath, .untrusted(error.sentence))
       }
       return Renewal(
-        path: credential.path, expires: Timestamp(credential.notAfter),
+        caller: CredentialRenewal(credential, previousEnd: previousEnd, issuer: issuer),
         authorityExpires: authorityEnd.map { Timestamp($0) })
     }
   }
@@ -149,5 +151,5 @@ extension Timestamp {
   init(_ date: Date) { self.init(clampingSeconds: date.timeIntervalSince1970) }
 
   /// `2026-12-24`.
-  var day: String { String(self.description.prefix(10)) }
+  package var day: String { String(self.description.prefix(10)) }
 }

@@ -128,6 +128,10 @@ package struct CredentialFiles: Sendable {
       {
         throw .formerPrincipal(removed: former.removedAtNanoseconds)
       }
+      // A restore can leave the file of a removed principal behind. Renewing that file must not readmit it.
+      if refusesFormerPath, member.credentials.isLockedOut(path), let former = member.credentials.former(path) {
+        throw .formerPrincipal(removed: former.removedAtNanoseconds)
+      }
       if let present {
         about = present.fileID
         try await Self.replaceCredential(present, by: file, &edit)

@@ -4,31 +4,32 @@ internal import Inodes
 internal import Sectors
 package import Trust
 
-/// The changes that people can make to their own credentials, without permission for the directory.
+/// The changes that principals can make to their own credentials, without permission for the directory.
 package struct OwnCredentials: Sendable {
   let keys: KeyRotation
 
   private var core: Filesystem { self.keys.core }
 
-  /// Stores the certificates that a person has shown. The person's devices end with the stored ones.
-  package func storeRenewal(_ person: VerifiedCredential) async throws(FilesystemError) {
-    guard person.isPerson else { throw .permissionDenied }
+  /// Stores the certificates that a principal has shown, so that lists and the doctor know when it ends. A person's
+  /// devices end with the stored ones.
+  package func storeRenewal(_ shown: VerifiedCredential) async throws(FilesystemError) {
     let verifier: ChainVerifier = try await self.core.requireMember().verifier
     try await self.core.retryingOutdatedKeys { () async throws(FilesystemError) in
-      let place: ResolvedPath = try await self.resolve(person.path)
+      let place: ResolvedPath = try await self.resolve(shown.path)
       guard let directory = place.parentWithinHome, let file = place.found?.entry?.fileID,
         let old = try await self.keys.credentialFile(at: place),
-        old.isForPerson
+        // An authority alone must not be able to give a key another role.
+        old.isForPerson == shown.isPerson, old.device == shown.device
       else { throw .permissionDenied }
-      if old.chain == person.chain { return }
+      if old.chain == shown.chain { return }
       let new: CredentialFile
-      do throws(TrustError) { new = try old.replacing(chain: person.chain, verifier: verifier) } catch {
+      do throws(TrustError) { new = try old.replacing(chain: shown.chain, verifier: verifier) } catch {
         throw .badCredential(error.rawValue)
       }
       let change = DirectoryChangeRequest(operation: nil, estimatedByteCount: self.core.sectors.sectorSize) {
         edit throws(FilesystemError) in
-        edit.caller = person.identity
-        try await SoleAuthority.require(for: [person.authorityKeyIDs], in: directory.fileID, &edit)
+        edit.caller = shown.identity
+        try await SoleAuthority.require(for: [shown.authorityKeyIDs], in: directory.fileID, &edit)
         var draft: Edit.RecordDraft = try await edit.draft(file)
         guard draft.credential ?? draft.old?.credential == old.bytes, !draft.isRemoved,
           let attributes = draft.currentAttributes
@@ -44,9 +45,9 @@ package struct OwnCredentials: Sendable {
 
   /// Stores the renewals that this member has seen in handshakes. After a failure, the next handshake tries again.
   package func storeNotedRenewals() async {
-    for person in self.core.member?.credentials.takeRenewals() ?? [] {
+    for shown in self.core.member?.credentials.takeRenewals() ?? [] {
       try? await WriteForwardingVolume.withLeaderForwarding(waitsForLeader: true) { () async throws(FilesystemError) in
-        try await self.storeRenewal(person)
+        try await self.storeRenewal(shown)
       }
     }
   }

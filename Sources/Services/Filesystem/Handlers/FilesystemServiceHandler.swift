@@ -84,7 +84,7 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
     if !request.rootSignature.isEmpty { return try await self.recoverOwner(request, context) }
     if request.renewsCaller {
       try await self.performMultiCommitCall(context) { _ async throws(FilesystemError) in
-        guard let person = context.caller.credential else { throw .permissionDenied }
+        guard let person = context.caller.credential, person.isPerson else { throw .permissionDenied }
         try await self.parts.credentials.own.storeRenewal(person)
       }
       return Blocktree_V1_AddCredentialResponse()

@@ -29,7 +29,7 @@ struct CertificateWatch: ServiceLifecycle.Service {
         let now = WallClock.date()
         if let renewed = Self.renewedCredential(self.credential, in: self.directory, at: now) {
           self.logger.notice(
-            "the credential was renewed; restarting with it",
+            "the node has new certificates; restarting with them",
             metadata: ["process": "\(renewed.path)", "until": "\(renewed.notAfter.formatted(.iso8601))"])
           return self.end.request(.credentialRenewed)
         }

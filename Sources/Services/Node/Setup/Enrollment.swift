@@ -83,18 +83,19 @@ package struct Enrollment: Sendable {
   /// - Parameters:
   ///   - source: the authority.
   ///   - lifetime: nil for as long as the authority is valid.
-  /// - Returns: the new credential.
   package func issueRenewedCredential(
     with source: AuthoritySource, lifetime: Duration? = nil, at now: Date? = nil
-  ) throws -> VerifiedCredential {
+  ) throws -> CredentialRenewal {
     let now = now ?? WallClock.date()
     try OwnerOnlyFiles.requirePrivate(directory: self.directory.path)
     let (root, keys) = (try self.directory.root(), try self.directory.keys())
     let issuer: CertificateAuthority
     do { issuer = try source.load(for: root, at: now) } catch { throw NodeError.renewalFailed("\(error)") }
     let renewed: CredentialFile
+    let previousEnd: Date
     do {
       let present = try CredentialFile(bytes: try OwnerOnlyFiles.read(self.directory.credential))
+      previousEnd = present.notAfter
       renewed = try issuer.renew(present, at: now, lifetime: lifetime)
     } catch let error as TrustError {
       throw NodeError.renewalFailed("\(self.directory.credential) cannot be renewed: \(error.sentence)")
@@ -102,7 +103,7 @@ package struct Enrollment: Sendable {
     let identity = try NodeDirectory.verifyCredential(
       renewed, from: self.directory.credential, root: root, keys: keys, at: now)
     try OwnerOnlyFiles.write(renewed.bytes, to: self.directory.credential)
-    return identity.credential
+    return CredentialRenewal(identity.credential, previousEnd: previousEnd, issuer: issuer)
   }
 
   /// Stores the credential that an authority issued for this node's keys, if everything verifies.

@@ -32,6 +32,8 @@ package struct BackupPlan: Codable, Hashable, Sendable {
     package var lastTrial: Int64?
     /// The problem that the last trial found in the backups; nil if there was none.
     package var trialProblem: String?
+    /// Why a trial that was due could not run; nil if it has run, or none was due.
+    package var trialObstacle: String?
     /// Some of the files of which the last backup lacks data; nil if there are none.
     package var lostFiles: [String]?
     /// Why the last run failed.

@@ -11,10 +11,13 @@ extension Diagnosis {
     guard let plans = facts.backups else { return [] }
     if plans.isEmpty { return self.noScheduledBackups(facts) }
     let problems: [Finding] = plans.flatMap { plan in
-      [self.damage(plan), self.loss(plan), self.lateOrFailedBackup(plan, facts.now), self.lateTrial(plan, facts.now)]
-        .compactMap {
-          $0
-        }
+      [
+        self.damage(plan), self.loss(plan), self.lateOrFailedBackup(plan, facts.now),
+        self.missingTrial(plan, facts.now),
+      ]
+      .compactMap {
+        $0
+      }
     }
     return problems + self.unscheduledClusters(plans, facts) + self.backupsBesideStores(plans, facts)
   }
@@ -114,7 +117,12 @@ extension Diagnosis {
       "btrpc backup run")
   }
 
-  private static func lateTrial(_ plan: BackupPlan, _ now: Timestamp) -> Finding? {
+  private static func missingTrial(_ plan: BackupPlan, _ now: Timestamp) -> Finding? {
+    if let obstacle = plan.memory.trialObstacle {
+      return Finding(
+        .warning, [plan.target], "the test restore of the backups at \(plan.target) could not run: \(obstacle)",
+        "fix that, and try again", "btrpc backup run")
+    }
     guard plan.memory.lastBackup != nil,
       BackupPlan.isLate(plan.trialEvery, last: plan.memory.lastTrial ?? plan.since, now: now)
     else { return nil }

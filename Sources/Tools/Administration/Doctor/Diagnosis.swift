@@ -102,7 +102,7 @@ package struct Diagnosis: Sendable {
       ("recovery.md#damaged-data", self.storageDamage(facts)),
       ("recovery.md#restore", facts.keylessDirectories.compactMap { $0.finding(facts) }),
       ("backups-reference.md#users-who-were-removed-after-the-backup", MisplacedKeys.strayKeys(in: clusters)),
-      ("operating.md#renew-certificates", self.certificates(facts)),
+      ("operating.md#renew-certificates", self.certificates(facts) + EndingCredential.findings(facts)),
       ("disks.md#too-little-room-to-catch-up", self.membersWithoutRoom(facts, clusters)),
       ("disks.md#a-full-disk", self.disks(facts)),
       ("quotas.md#at-the-limit", self.exceededSpaceLimits(facts)),

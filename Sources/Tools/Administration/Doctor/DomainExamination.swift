@@ -52,6 +52,7 @@ package struct DomainExamination: Sendable {
     var facts = DomainFacts(now: .now, release: Release.name, processes: [])
     facts.profileDirectory = profileDirectory
     facts.isAnonymous = self.client.profile.path == nil
+    facts.caller = self.client.profile.path
     facts.expiryReminder = self.client.profile.expiryReminder()
     var omissions: [String] = []
     do { facts.backups = try BackupPlans.read(profileDirectory) } catch {
@@ -62,8 +63,10 @@ package struct DomainExamination: Sendable {
     async let looked = self.lookForProcesses()
     // Query the profile's processes even if no other process can be found.
     let known = await self.examine(Self.startingPoints(self.client.profile))
-    let (found, gap, dnsProblem, keyless, nodeOnlyKeys) = await looked
-    (facts.keylessDirectories, facts.nodeOnlyKeys) = (keyless, nodeOnlyKeys)
+    let (found, gap, dnsProblem, keyless, search) = await looked
+    async let stored: (credentials: [VerifiedCredential], gap: String?) = self.storedCredentials(search)
+    facts.keylessDirectories = keyless
+    facts.nodeOnlyKeys = search.nodeOnlyKeys.sorted().map { "\($0)" }
     var processes = Self.updatedFromCredentials(known, found)
     processes += await self.examine(found.filter { !Self.contains(processes, $0) })
     // Members know each other, even if they have no leader and the directory cannot be read.
@@ -106,6 +109,8 @@ package struct DomainExamination: Sendable {
     facts.spaceLimits = await spaceLimits.items ?? []
     facts.earlyDeletions = await deletions.items ?? []
     omissions += await spaceLimits.omissions + deletions.omissions + tasks.omissions
+    facts.credentials = await stored.credentials
+    if gap == nil, let unread = await stored.gap { omissions.append("not all certificates were checked: \(unread)") }
     facts.gaps = omissions
     facts.isRestricted = await isRestricted
     if !facts.isRestricted { facts.owner = self.client.profile.person }
@@ -116,6 +121,21 @@ package struct DomainExamination: Sendable {
     }
     if facts.isRestricted { omissions.append("directories that you may not list were not searched for nodes") }
     return Result(facts: facts, omissions: omissions)
+  }
+
+  private func storedCredentials(_ search: TreeSearch.Findings) async -> (
+    credentials: [VerifiedCredential], gap: String?
+  ) {
+    if self.client.profile.path == nil { return ([], nil) }
+    do {
+      let list: CredentialListing.Result = try await CredentialListing(self.client, nil).read(search, below: self.start)
+      let gap: String? = list.gaps.first { LookupFailure($0.error) == .unknown }.map {
+        ErrorText.sentence(for: $0.error, about: $0.path.text)
+      }
+      return (list.rows.compactMap(\.file?.credential), gap)
+    } catch {
+      return ([], ErrorText.sentence(for: error))
+    }
   }
 
   private func keyIsolated(among directories: [String]) async -> [String] {
@@ -255,14 +275,15 @@ package struct DomainExamination: Sendable {
 
   /// Finds the processes of each directory that may have some.
   private func lookForProcesses() async -> (
-    processes: [QueryTarget], gap: String?, dnsProblem: String?, keyless: [KeylessDirectory], nodeOnlyKeys: [String]
+    processes: [QueryTarget], gap: String?, dnsProblem: String?, keyless: [KeylessDirectory],
+    search: TreeSearch.Findings
   ) {
     let (start, found): (TreePath, TreeSearch.Findings)
     do {
       start = try self.client.parsedPath(self.start.text)
       found = try await self.search(from: start)
     } catch {
-      return ([], ErrorText.sentence(for: error, about: self.start.text), nil, [], [])
+      return ([], ErrorText.sentence(for: error, about: self.start.text), nil, [], TreeSearch.Findings())
     }
     var gap: String?
     var directories: Set<TreePath> = Set([start] + found.credentials.keys.compactMap(\.parent))
@@ -288,8 +309,7 @@ package struct DomainExamination: Sendable {
       }
     }
     let (processes, firstGap): ([QueryTarget], String?) = results.withLock { $0 }
-    let dnsProblem: String? = found.failures.values.first { $0.metadata["dns"] != nil }?.message
-    return (processes, firstGap, dnsProblem, keyless, found.nodeOnlyKeys.sorted().map { "\($0)" })
+    return (processes, firstGap, found.failures.values.first { $0.metadata["dns"] != nil }?.message, keyless, found)
   }
 
   /// Looking for lost keys reads all directories of a cluster. One that is large, and not down, gets more time.

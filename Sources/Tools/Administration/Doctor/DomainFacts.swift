@@ -2,6 +2,7 @@
 
 package import BlocktreeClient
 internal import BlocktreeSchema
+package import Trust
 
 /// The facts about a domain at one moment. ``Diagnosis`` evaluates them without further queries.
 package struct DomainFacts: Sendable {
@@ -72,6 +73,10 @@ package struct DomainFacts: Sendable {
   package var isAnonymous = false
   /// The profile's warning about a certificate that expires soon; nil for none.
   package var expiryReminder: Profile.Reminder?
+  /// The path of the profile's credential.
+  package var caller: String?
+  /// The credentials that the tree stores, sorted by path.
+  package var credentials: [VerifiedCredential] = []
   /// Sorted by path.
   package var processes: [Process]
   /// Nil if the caller may not see the tasks, or no process could be asked.

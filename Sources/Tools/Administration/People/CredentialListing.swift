@@ -9,10 +9,11 @@ package import Trust
 /// Finds credential files, and verifies their contents.
 package struct CredentialListing {
   private let client: Client
-  package let kind: VerifiedCredential.PrincipalKind
+  /// Nil for all kinds.
+  package let kind: VerifiedCredential.PrincipalKind?
   private let verifier: ChainVerifier
 
-  package init(_ client: Client, _ kind: VerifiedCredential.PrincipalKind) {
+  package init(_ client: Client, _ kind: VerifiedCredential.PrincipalKind?) {
     self.client = client
     self.kind = kind
     self.verifier = ChainVerifier(root: client.profile.root)
@@ -60,11 +61,17 @@ package struct CredentialListing {
       LookupFailure($0.value) == .unknown || $0.value.reason == .noKey
     }
     .sorted { $0.key < $1.key }.map { (top.inSameForm($0.key), $0.value) }
+    let read: Result = try await self.read(search, below: top)
+    return Result(rows: read.rows, gaps: gaps + read.gaps)
+  }
+
+  /// The credentials that a search has found. The gaps do not include the failures of the search itself.
+  func read(_ search: TreeSearch.Findings, below top: RemotePath) async throws -> Result {
     let found: [(path: RemotePath, id: BlocktreeClient.FileID)] = search.credentials
       .sorted { ($0.key.depth, $0.key) < ($1.key.depth, $1.key) }.map { (top.inSameForm($0.key), $0.value) }
     let read: Result = try await self.read(
       found, avoiding: search.delegated.filter { search.failures[$0] != nil }.sorted().map(top.inSameForm))
-    return Result(rows: read.rows.sorted { $0.path < $1.path }, gaps: gaps + read.gaps)
+    return Result(rows: read.rows.sorted { $0.path < $1.path }, gaps: read.gaps)
   }
 
   /// The contents of the credential files that were found.
@@ -137,7 +144,7 @@ package struct CredentialListing {
   private static func problem(_ credential: VerifiedCredential, at path: RemotePath) -> String? {
     // The path may be a URI. Compare bytes: names that look equal may differ.
     if !credential.path.bytes.elementsEqual(path.pathInDomain.utf8) { return "it is for another path" }
-    // A renewed certificate for the same key may exist, which only its holder has.
+    // The tree learns of a renewal only when the holder connects.
     return credential.notAfter < .now ? "it has expired, unless it was renewed since" : nil
   }
 
@@ -152,7 +159,7 @@ package struct CredentialListing {
       }
       do {
         let verified = try file.verifyAsOfIssue(with: self.verifier)
-        guard verified.credential.kind == self.kind else { continue }
+        guard self.kind == nil || verified.credential.kind == self.kind else { continue }
         let device: DeviceClaim? = verified.credential.device
         let expiry = Timestamp(clampingSeconds: verified.credential.notAfter.timeIntervalSince1970)
         rows.append(

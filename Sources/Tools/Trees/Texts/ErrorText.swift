@@ -189,7 +189,8 @@ package enum ErrorText {
       "the node refuses your credential: it was replaced or removed, or the node has the data from before the restore "
         + "of \(error.metadata["restored"] ?? ""); 'btrpc doctor' tells which"
     case .credentialRefused:
-      "the node refuses your credential: it was replaced or removed, or has expired; ask for a new one"
+      "the node refuses your credential: it was replaced or removed, or has expired; ask for a new one, unless the "
+        + "node's clock is wrong"
     case .noBackups: error.message.hasSuffix(".") ? String(error.message.dropLast()) : error.message
     case .localFile, .profile: error.message
     case .noKey where error.metadata["path"] != nil: error.message

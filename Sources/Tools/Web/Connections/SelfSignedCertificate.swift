@@ -13,6 +13,8 @@ package struct SelfSignedCertificate: Sendable {
   /// Apple's systems refuse certificates that last more than 825 days.
   private static let lifetime: TimeInterval = 820 * Self.day
   private static let renewalMargin: TimeInterval = 7 * Self.day
+  /// 2025-01-01. A clock that shows an earlier time has not been set yet, so it says nothing about a certificate.
+  private static let plausibleTimeMin: Date = Date(timeIntervalSince1970: 1_735_689_600)
 
   package let chainPath: String
   let keyPath: String
@@ -24,11 +26,13 @@ package struct SelfSignedCertificate: Sendable {
     self.host = host
   }
 
-  /// Creates the certificate if it is missing, is about to expire, or does not name the host. Blocks the thread.
+  /// Creates the certificate if it is missing, is not valid yet, is about to expire, or does not name the host. Blocks
+  /// the thread.
   package func renewIfDue(now: Date = .now) throws {
     let key = try self.loadOrCreateKey()
     if let present = try? Certificate(pemEncoded: ServerFiles.readText(self.chainPath)),
       present.publicKey == key.publicKey, present.notValidAfter > now + Self.renewalMargin,
+      present.notValidBefore <= now || now < Self.plausibleTimeMin,
       try present.extensions.subjectAlternativeNames?.contains(Self.name(self.host)) == true
     {
       return

@@ -85,6 +85,18 @@ struct ProfileRenewalTests {
     }
   }
 
+  @Test("A renewal that cannot move the date names the authority as the reason")
+  func unchangedDate() async throws {
+    try await withDirectory { directory in
+      let place = "\(directory)/owner"
+      try self.makeProfile(at: place, days: 365, authorityDays: 365)
+      let stuck = try Profile.renew(place, at: self.after(350)).caller
+      #expect(!stuck.hasNewDate && !stuck.summary.contains("renewed") && stuck.summary.contains("--root-key"))
+      let moved = try Profile.renew(place, with: .rootKey(self.rootKey(in: directory)), at: self.after(350)).caller
+      #expect(moved.hasNewDate && moved.summary.hasPrefix("renewed /ann until "))
+    }
+  }
+
   @Test("The user is reminded a month before expiry, unless the profile renews itself")
   func reminder() async throws {
     try await withDirectory { directory in

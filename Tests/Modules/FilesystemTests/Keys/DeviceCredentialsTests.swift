@@ -82,6 +82,42 @@ struct DeviceCredentialsTests {
     }
   }
 
+  @Test("The tree records the renewals of devices and programs, but no other role for their keys")
+  func renewals() async throws {
+    try await self.withAnn { domain, filesystem, ann in
+      let (pc, shop) = (try domain.device("pc", of: ann), try domain.principal(.process, "/shop"))
+      for principal in [pc, shop] { try await filesystem.add(principal) }
+      let year = Validity(from: .now, lifetime: .seconds(365 * 86_400))
+      func isStored(
+        _ holder: TestPrincipal, as kind: VerifiedCredential.PrincipalKind, device: DeviceClaim? = nil
+      ) async throws -> Bool {
+        let shown = try domain.principal(kind, "\(holder.path)", keys: holder.keys, validity: year, device: device)
+        filesystem.group.credentials.noteCertificate(shown.credential)
+        await filesystem.parts.credentials.own.storeNotedRenewals()
+        return filesystem.group.credentials.entry(holder.path)?.credential.chain == shown.credential.chain
+      }
+      let login = DeviceClaim(named: "pc", of: ann.file.claims, isLogin: true)
+      #expect(try await !isStored(pc, as: .user, device: login))
+      #expect(try await !isStored(pc, as: .process))
+      #expect(try await !isStored(shop, as: .user))
+      #expect(try await isStored(pc, as: .user, device: pc.credential.device))
+      #expect(try await isStored(shop, as: .process))
+    }
+  }
+
+  @Test("A renewal does not readmit a removed user whose file a restore has left behind")
+  func renewalOfRemovedUser() async throws {
+    try await self.withAnn { domain, filesystem, ann in
+      try await filesystem.group.credentialRemovals.remember(
+        FormerCredential(ann.file, removed: 1, isReplaced: false, verifier: domain.verifier))
+      let next = try domain.authority.nextVersion(of: ann.file.verifyAsOfIssue(with: domain.verifier), at: .now)
+      await #expect(throws: FilesystemError.formerPrincipal(removed: 1)) {
+        try await filesystem.parts.credentials.addCredential(
+          next.bytes, filesystem.asOwner, refusesFormerPath: true, mustBeNew: false)
+      }
+    }
+  }
+
   @Test("People remove their own devices, also in a closed directory, and nothing else")
   func ownDevices() async throws {
     try await self.withAnn { domain, filesystem, ann in

@@ -246,7 +246,8 @@ struct BackupVerify: AsyncParsableCommand {
       temporary directory, and checks that each file has all of its data. No node needs to run. With --root-key, it \
       also checks that this key opens the backup, and lists the key-isolated directories that also need a profile.
 
-      The exit status is 1 if something is damaged. 'btrpc doctor' also reports a failed test restore.
+      The exit status is 1 if something is damaged. 'btrpc doctor' also reports a failed test restore. The status is \
+      also 1 if the test restore could not run, which says nothing about the backup. In JSON, hasVerdict is then false.
 
       DETAILS:
       The test restore checks the data without keeping it, so it needs free space only for the index.
@@ -284,6 +285,8 @@ struct BackupVerify: AsyncParsableCommand {
   private struct Report: Encodable {
     var restored: String
     var isWell: Bool
+    /// False if the trial could not run. `problem` then gives the reason.
+    var hasVerdict: Bool
     /// Whether the restored backup has all data of the files that the cluster had.
     var isComplete: Bool
     var problem: String?
@@ -307,6 +310,7 @@ struct BackupVerify: AsyncParsableCommand {
       for index in plans.indices where target.isTarget(of: plans[index]) {
         guard plans[index].hasBackups(of: trialResult.generation) else { continue }
         (plans[index].memory.lastTrial, plans[index].memory.trialProblem) = (trialResult.time, trialResult.problem)
+        plans[index].memory.trialObstacle = nil
       }
     }
   }
@@ -316,32 +320,42 @@ struct BackupVerify: AsyncParsableCommand {
     defer { progress?.finish() }
     let (wanted, temporary) = (self.id, self.temporary)
     let keys: BackupReaderKeys? = try self.rootKey.map { try BackupReaderKeys(rootKey: $0) }
-    let (summary, stale, closed, (trialResult, damage)) = try await self.target.withStore(self.options) { store in
+    let (id, summary, stale, closed, (outcome, damage)) = try await self.target.withStore(self.options) { store in
       try await store.withLockEvenIfReadOnly { isReadOnly in
         let (id, backup, _) = try await Self.chooseBackup(wanted, in: store)
         var closed: ClosedDirectories?
         if let keys { closed = try await Self.directories(closedTo: keys, in: id, store) }
         let stale = try await store.readableBackups().filter(\.backup.summary.mayBeStale).map(\.id)
         let result = try await store.verifyAndTestRestore(
-          id, backup, in: temporary, isReadOnly: isReadOnly, progress: progress)
+          id, backup, in: temporary, isReadOnly: isReadOnly, checksDataWithoutTrial: true, progress: progress)
         let identity: String? = try? await BackupStoreIdentity.read(at: store.location)
-        self.target.remembered(self.options).setHasDamage(!result.damage.backups.isEmpty, of: identity)
-        return (backup.summary, stale, closed, result)
+        if let damage = result.damage {
+          self.target.remembered(self.options).setHasDamage(!damage.backups.isEmpty, of: identity)
+        }
+        return (id, backup.summary, stale, closed, result)
       }
     }
     progress?.finish()
-    self.recordTrialInPlans(trialResult)
+    let (hasVerdict, problem): (Bool, String?)
+    switch outcome {
+    case .verdict(let verdict):
+      self.recordTrialInPlans(verdict)
+      (hasVerdict, problem) = (true, verdict.problem)
+    case .couldNotRun(let obstacle):
+      hasVerdict = false
+      problem = BackupText.trialCouldNotRun(id, obstacle) + (damage?.lossText.map { "; \($0)" } ?? "")
+    }
     let report = Report(
-      restored: trialResult.id, isWell: trialResult.problem == nil,
-      isComplete: trialResult.problem == nil && summary.damagedFiles.isEmpty, problem: trialResult.problem,
-      damagedBackups: damage.backups,
-      damagedPieces: damage.pieces, mayBeStale: summary.mayBeStale, staleBackups: stale,
+      restored: id, isWell: problem == nil, hasVerdict: hasVerdict,
+      isComplete: problem == nil && summary.damagedFiles.isEmpty, problem: problem,
+      damagedBackups: damage?.backups ?? [],
+      damagedPieces: damage?.pieces ?? [], mayBeStale: summary.mayBeStale, staleBackups: stale,
       isolatedDirectories: closed?.isolated.sorted(), sitesWithoutParentBackup: closed?.withoutParentBackup.sorted())
     if self.options.json {
       try JSONOutput.print(report)
     } else if let problem = report.problem {
       try CommandOutput.printLine(Terminal.escaped(problem))
-      if !damage.backups.isEmpty {
+      if !report.damagedBackups.isEmpty {
         CommandOutput.printNote(
           "stored data is damaged or missing; 'btrpc backup create' repairs it if the cluster still has it")
       }

@@ -20,7 +20,7 @@ struct BackupTrialResult: Codable, Sendable {
   var problem: String?
 
   private static let fileName = "last-trials.json"
-  fileprivate static let damageSuffix: String = " cannot be restored"
+  static let damageSuffix: String = " cannot be restored"
 
   /// The problem, for a backup without known damage: a backup after the trial may have replaced the damaged pieces.
   func problem(afterBackupAt time: Int64?) -> String? {
@@ -37,11 +37,17 @@ struct BackupTrialResult: Codable, Sendable {
       && (self.domain, self.generation) == (backup.domain, backup.generation)
   }
 
+  /// Earlier releases also recorded trials that could not run.
+  private var isVerdict: Bool {
+    guard let problem, problem.hasPrefix("\(self.id) was not restored: ") else { return true }
+    return problem.hasSuffix(Self.damageSuffix)
+  }
+
   /// Reads all results. An unreadable file counts as empty, and the next trial replaces it.
   static func all(_ store: BackupStore) async throws -> [BackupTrialResult] {
     do {
       guard let bytes = try await store.location.readWhole(Self.fileName, limit: 1 << 20) else { return [] }
-      return (try? JSONDecoder().decode([Self].self, from: Data(bytes))) ?? []
+      return ((try? JSONDecoder().decode([Self].self, from: Data(bytes))) ?? []).filter(\.isVerdict)
     } catch let error as BlocktreeError where error.reason == .backupDamaged {
       return []
     }
@@ -110,44 +116,6 @@ extension BackupStore {
     removal.obstacles = entries.filter { (try? $0.backup.get()) == nil }.map(\.id)
     return (removed, removal)
   }
-
-  /// Restores one backup as a trial, and checks all other stored data. Call it within ``withLock(_:)``.
-  ///
-  /// - Parameter isReadOnly: whether to leave damaged pieces in place, and the result unrecorded.
-  func verifyAndTestRestore(
-    _ id: String, _ backup: StoredBackup, in directory: String?, isReadOnly: Bool = false,
-    progress: (any WorkProgress)? = nil
-  ) async throws -> (proof: BackupTrialResult, damage: Damage) {
-    var problem: String?
-    do {
-      try await BackupTrial(store: self, directory: directory ?? BackupTrial.defaultDirectory, progress: progress)
-        .run(backup)
-    } catch let error as BackupTrial.Mismatch {
-      problem = "\(id): \(error.reason)"
-    } catch let error as BlocktreeError where error.reason == .backupDamaged {
-      problem = "\(id): \(BackupFault.sentence(of: error))"
-    } catch  where !(error is CancellationError) {
-      // Check the stored data even if the trial fails.
-      problem = "\(id) was not restored: \(ErrorText.sentence(for: error))"
-    }
-    let damage = try await self.checkAndQuarantine(
-      isReadOnly: isReadOnly, except: problem == nil ? backup : nil, progress: progress)
-    // Damaged pieces explain a failed trial, and the next backup may repair them.
-    if damage.backups.contains(id) { problem = nil }
-    if !damage.backups.isEmpty {
-      let lost = "\(Diagnosis.list(damage.backups))\(BackupTrialResult.damageSuffix)"
-      problem = problem.map { "\($0); \(lost)" } ?? lost
-    }
-    let trialResult = BackupTrialResult(
-      domain: backup.summary.domain, generation: backup.summary.generation, id: id, time: Timestamp.now.seconds,
-      problem: problem)
-    do {
-      if !isReadOnly { try await trialResult.write(to: self) }
-    } catch let error as BlocktreeError where error.isLocalOrRemoteDiskFull {
-      CommandOutput.printError("btrpc: warning: the target is too full to record the trial; make room on it")
-    }
-    return (trialResult, damage)
-  }
 }
 
 /// One run of a plan. The backups at the target decide which tasks are due, so a task that another machine has
@@ -177,7 +145,11 @@ struct BackupPlanRun: Sendable {
         trialResult?.problem == nil ? hasDamage : BackupPlan.isDue(.day, last: trialResult?.time, now: self.now)
       // A possibly stale backup counts only as long as no better one can be made.
       let last = status.hasLeader ? Self.lastCurrent(of: backups) : backups.last?.backup
-      if isDamaged || BackupPlan.isDue(self.plan.every, last: Self.secondsSince1970(last), now: self.now) {
+      // A trial that could not run has recorded no time, so the last backup limits the repairs instead.
+      let mayRepair: Bool =
+        self.plan.memory.trialObstacle == nil
+        || BackupPlan.isDue(.day, last: Self.secondsSince1970(backups.last?.backup), now: self.now)
+      if isDamaged && mayRepair || BackupPlan.isDue(self.plan.every, last: Self.secondsSince1970(last), now: self.now) {
         let made = try await self.add(to: store, cluster, owner)
         self.report("made \(made.id): \(Format.size(made.newByteCount))B new")
         if let warning = StaleBackupReport.warning(made.id, made.summary) { self.report("warning: \(warning)") }
@@ -191,20 +163,28 @@ struct BackupPlanRun: Sendable {
         self.target.setHasDamage(!damaged.isEmpty, of: identity)
         if !damaged.isEmpty, removal.obstacles.isEmpty { self.report(BackupText.unrepairedWarning(damaged)) }
       }
+      var memory = BackupPlan.LastResults()
       if let (id, backup) = BackupStore.mostRecent(of: backups),
         isDamaged || BackupPlan.isDue(self.plan.trialEvery, last: trialResult?.time, now: self.now)
       {
-        let (proof, damage) = try await store.verifyAndTestRestore(id, backup, in: self.plan.temporary)
-        trialResult = proof
-        self.target.setHasDamage(!damage.backups.isEmpty, of: identity)
-        self.report(
-          trialResult?.problem.map { "damaged: \($0)" }
-            ?? "restored \(id) as a trial: \(DamagedFilesReport.trialResult(backup.summary))")
+        // The next run repeats a trial that cannot run, so do not read all other data each time.
+        let (outcome, damage): (BackupTrialOutcome, BackupStore.Damage?) = try await store.verifyAndTestRestore(
+          id, backup, in: self.plan.temporary, checksDataWithoutTrial: false)
+        if let damage { self.target.setHasDamage(!damage.backups.isEmpty, of: identity) }
+        switch outcome {
+        case .verdict(let verdict):
+          trialResult = verdict
+          self.report(
+            verdict.problem.map { "damaged: \($0)" }
+              ?? "restored \(id) as a trial: \(DamagedFilesReport.trialResult(backup.summary))")
+        case .couldNotRun(let obstacle):
+          memory.trialObstacle = obstacle
+          self.report("\(BackupText.trialCouldNotRun(id, obstacle)); the next run tries again")
+        }
       } else if let problem = trialResult?.problem {
         self.report(
           "the last trial failed: \(problem); to repair it now, run 'btrpc backup create' and 'btrpc backup verify'")
       }
-      var memory = BackupPlan.LastResults()
       memory.generation = generation
       memory.lastBackup = Self.secondsSince1970(Self.lastCurrent(of: backups))
       memory.problem = backups.last.flatMap { StaleBackupReport.warning($0.id, $0.backup.summary) }
@@ -248,6 +228,10 @@ extension BlocktreeError {
 
 /// Sentences that several commands print.
 enum BackupText {
+  static func trialCouldNotRun(_ id: String, _ obstacle: String) -> String {
+    "the test restore of \(id) could not run: \(obstacle)"
+  }
+
   static func unrepairedWarning(_ ids: [String]) -> String {
     "warning: the new backup could not repair the damage in \(Diagnosis.list(ids)); see 'btrpc backup verify'"
   }

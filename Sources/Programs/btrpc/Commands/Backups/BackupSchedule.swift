@@ -165,6 +165,7 @@ struct BackupSchedule: AsyncParsableCommand {
     var lastBackup: String?
     var lastTrial: String?
     var trialProblem: String?
+    var trialObstacle: String?
     var problem: String?
 
     init(_ plan: BackupPlan) {
@@ -176,6 +177,7 @@ struct BackupSchedule: AsyncParsableCommand {
       self.lastBackup = time(plan.memory.lastBackup)
       self.lastTrial = time(plan.memory.lastTrial)
       (self.trialProblem, self.problem) = (plan.memory.trialProblem, plan.memory.problem)
+      self.trialObstacle = plan.memory.trialObstacle
     }
   }
 
@@ -233,7 +235,7 @@ struct ScheduledBackupRun: ClientCommand {
       var memory = plan.memory
       do {
         memory = try await self.run(plan, client)
-        if memory.trialProblem != nil { hasFailed = true }
+        if memory.trialProblem != nil || memory.trialObstacle != nil { hasFailed = true }
       } catch let error as BlocktreeError where error.reason == .locked {
         try CommandOutput.printLine(Terminal.escaped("\(plan.target): another machine is making this backup"))
         continue

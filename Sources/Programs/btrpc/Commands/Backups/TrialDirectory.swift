@@ -2,6 +2,7 @@
 
 private import Foundation
 private import Glibc
+internal import Trees
 
 /// A temporary directory for the restored store of a trial. It is locked while the trial runs, so that the next trial
 /// can remove what an interrupted one has left.
@@ -17,8 +18,10 @@ package struct TrialDirectory: Sendable {
   /// Creates a directory below `parent`.
   package init(in parent: String) throws {
     self.path = "\(parent)/\(Self.prefix)\(UUID().uuidString)"
-    try FileManager.default.createDirectory(
-      atPath: self.path, withIntermediateDirectories: false, attributes: [.posixPermissions: 0o700])
+    guard mkdir(self.path, 0o700) == 0 else {
+      let reason: String = String(cString: strerror(errno))
+      throw CommandFailure("cannot write to \(parent): \(reason); name another directory with --temporary")
+    }
     self.descriptor = Self.open(self.path)
     // Another trial can have the lock for a moment, but does not remove a directory without a store. Some network
     // filesystems cannot lock directories; there, nothing is ever removed.

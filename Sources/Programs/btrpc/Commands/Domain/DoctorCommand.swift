@@ -25,9 +25,9 @@ struct DoctorCommand: AsyncParsableCommand {
       The exit status is 1 if something is wrong. It is 0 if there are only remarks, or none.
 
       DETAILS:
-      The command reports certificates that expire within a month, clocks that differ by more than two seconds, and \
-      nodes that are reachable only through a relay. Remarks cover anonymous access, exceeded quotas, and files that \
-      left the trash early in the last seven days.
+      The command reports nodes, users, devices, logins and programs whose certificates expire within a month. It also \
+      reports clocks that differ by more than two seconds, and nodes that are reachable only through a relay. Remarks \
+      cover anonymous access, exceeded quotas, and files that left the trash early in the last seven days.
 
       It also names background jobs that have been failing for ten seconds, unless they are only waiting for a leader \
       or another node. Gateways and earlier releases report no jobs. Only owners see quotas, tasks and the errors of \

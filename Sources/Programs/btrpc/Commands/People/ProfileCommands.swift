@@ -201,6 +201,7 @@ struct ProfileRenew: AsyncParsableCommand {
   private struct Renewed: Encodable {
     var path: String
     var expires: String
+    var hasNewDate: Bool
     var authorityExpires: String?
   }
 
@@ -213,12 +214,12 @@ struct ProfileRenew: AsyncParsableCommand {
     if self.options.json {
       return try JSONOutput.print(
         Renewed(
-          path: renewal.path.description, expires: renewal.expires.description,
+          path: renewal.caller.credential.path.description, expires: renewal.caller.end.description,
+          hasNewDate: renewal.caller.hasNewDate,
           authorityExpires: renewal.authorityExpires?.description))
     }
-    let authority = renewal.authorityExpires.map { "; its authority ends on \("\($0)".prefix(10))" } ?? ""
-    try CommandOutput.printLine(
-      Terminal.escaped("renewed \(renewal.path) until \("\(renewal.expires)".prefix(10))\(authority)"))
+    let authority = renewal.authorityExpires.map { "; its authority ends on \($0.day)" } ?? ""
+    try CommandOutput.printLine(Terminal.escaped(renewal.caller.summary + authority))
   }
 
   private func announce() async {

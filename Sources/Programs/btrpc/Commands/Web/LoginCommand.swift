@@ -20,10 +20,10 @@ struct LoginCommand: AsyncParsableCommand {
       A login lets a user reach their files with a name and a password, in a browser or by WebDAV. Run these commands \
       on the machine of the web server.
       """,
-    subcommands: [LoginAdd.self, LoginList.self, LoginRemove.self])
+    subcommands: [LoginAdd.self, LoginList.self, LoginRenew.self, LoginRemove.self])
 }
 
-/// The JSON output of all three commands.
+/// The JSON output of the commands that add, list and remove logins.
 struct LoginReport: Encodable {
   struct Row: Encodable {
     var person: String

@@ -71,7 +71,7 @@ package final class CredentialIndex: Sendable {
     var formerRevision: UInt64 = 0
     /// Increases with each change that may affect ``entry(_:)``.
     var revision: UInt64 = 0
-    /// Certificates that people have shown, and that end later than their stored ones.
+    /// Certificates that callers have shown, and that end later than their stored ones.
     var renewals: [TreePath: VerifiedCredential] = [:]
     /// The root directory's `soleAuthority`. Lazy, because that record changes often and is rarely needed.
     var soleAuthority: (@Sendable () -> Digest32?)?
@@ -212,7 +212,6 @@ package final class CredentialIndex: Sendable {
 
   /// Keeps a caller's certificate for ``takeRenewals()`` if it ends later than the stored one.
   package func noteCertificate(_ credential: VerifiedCredential) {
-    guard credential.isPerson else { return }
     self.state.withLock { state in
       guard let entry = state.entry(credential.path), entry.credential.claims.keyID == credential.keyID,
         entry.notAfter < credential.notAfter
