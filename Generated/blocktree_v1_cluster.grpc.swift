@@ -48,6 +48,19 @@ public enum Blocktree_V1_ClusterService: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "RemoveMember" metadata.
+        public enum RemoveMember: Sendable {
+            /// Request type for "RemoveMember".
+            public typealias Input = Blocktree_V1_RemoveMemberRequest
+            /// Response type for "RemoveMember".
+            public typealias Output = Blocktree_V1_RemoveMemberResponse
+            /// Descriptor for "RemoveMember".
+            public static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.ClusterService"),
+                method: "RemoveMember",
+                type: .unary
+            )
+        }
         /// Namespace for "Scrub" metadata.
         public enum Scrub: Sendable {
             /// Request type for "Scrub".
@@ -117,6 +130,7 @@ public enum Blocktree_V1_ClusterService: Sendable {
         public static let descriptors: [GRPCCore.MethodDescriptor] = [
             GetStatus.descriptor,
             TransferLeadership.descriptor,
+            RemoveMember.descriptor,
             Scrub.descriptor,
             Recover.descriptor,
             RaiseFormatLevel.descriptor,
@@ -214,6 +228,35 @@ extension Blocktree_V1_ClusterService {
             request: GRPCCore.StreamingServerRequest<Blocktree_V1_TransferLeadershipRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_TransferLeadershipResponse>
+
+        /// Handle the "RemoveMember" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Makes a node leave the cluster of a site (a directory with its own cluster), and answers when it has left. Call
+        /// > this before you remove the node's credential: the parent cluster stores that, and does not know whether the site
+        /// > needs the node. If the credential stays, the node returns after a minute, or when another member leads. So repeat
+        /// > the call after the removal, until `may_return` is false. Only the leader accepts this call. Only the owner of the
+        /// > site's directory and the owner of the root directory may make it. Retries are safe, and the node need not be a
+        /// > member.
+        /// > 
+        /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; INVALID_REQUEST for a malformed path, and in the root cluster,
+        /// > whose members leave when their credentials are removed; DELEGATED for the site's only node; PROCESS_NEEDED if the
+        /// > other members have had no quorum for ten seconds.
+        /// > 
+        /// > For operators; changes state.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Blocktree_V1_RemoveMemberRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Blocktree_V1_RemoveMemberResponse` messages.
+        func removeMember(
+            request: GRPCCore.StreamingServerRequest<Blocktree_V1_RemoveMemberRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_RemoveMemberResponse>
 
         /// Handle the "Scrub" method.
         ///
@@ -425,6 +468,35 @@ extension Blocktree_V1_ClusterService {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_TransferLeadershipResponse>
 
+        /// Handle the "RemoveMember" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Makes a node leave the cluster of a site (a directory with its own cluster), and answers when it has left. Call
+        /// > this before you remove the node's credential: the parent cluster stores that, and does not know whether the site
+        /// > needs the node. If the credential stays, the node returns after a minute, or when another member leads. So repeat
+        /// > the call after the removal, until `may_return` is false. Only the leader accepts this call. Only the owner of the
+        /// > site's directory and the owner of the root directory may make it. Retries are safe, and the node need not be a
+        /// > member.
+        /// > 
+        /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; INVALID_REQUEST for a malformed path, and in the root cluster,
+        /// > whose members leave when their credentials are removed; DELEGATED for the site's only node; PROCESS_NEEDED if the
+        /// > other members have had no quorum for ten seconds.
+        /// > 
+        /// > For operators; changes state.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_RemoveMemberRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Blocktree_V1_RemoveMemberResponse` message.
+        func removeMember(
+            request: GRPCCore.ServerRequest<Blocktree_V1_RemoveMemberRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_RemoveMemberResponse>
+
         /// Handle the "Scrub" method.
         ///
         /// > Source IDL Documentation:
@@ -633,6 +705,35 @@ extension Blocktree_V1_ClusterService {
             context: GRPCCore.ServerContext
         ) async throws -> Blocktree_V1_TransferLeadershipResponse
 
+        /// Handle the "RemoveMember" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Makes a node leave the cluster of a site (a directory with its own cluster), and answers when it has left. Call
+        /// > this before you remove the node's credential: the parent cluster stores that, and does not know whether the site
+        /// > needs the node. If the credential stays, the node returns after a minute, or when another member leads. So repeat
+        /// > the call after the removal, until `may_return` is false. Only the leader accepts this call. Only the owner of the
+        /// > site's directory and the owner of the root directory may make it. Retries are safe, and the node need not be a
+        /// > member.
+        /// > 
+        /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; INVALID_REQUEST for a malformed path, and in the root cluster,
+        /// > whose members leave when their credentials are removed; DELEGATED for the site's only node; PROCESS_NEEDED if the
+        /// > other members have had no quorum for ten seconds.
+        /// > 
+        /// > For operators; changes state.
+        ///
+        /// - Parameters:
+        ///   - request: A `Blocktree_V1_RemoveMemberRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Blocktree_V1_RemoveMemberResponse` to respond with.
+        func removeMember(
+            request: Blocktree_V1_RemoveMemberRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Blocktree_V1_RemoveMemberResponse
+
         /// Handle the "Scrub" method.
         ///
         /// > Source IDL Documentation:
@@ -796,6 +897,17 @@ extension Blocktree_V1_ClusterService.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
+            forMethod: Blocktree_V1_ClusterService.Method.RemoveMember.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_RemoveMemberRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_RemoveMemberResponse>(),
+            handler: { request, context in
+                try await self.removeMember(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
             forMethod: Blocktree_V1_ClusterService.Method.Scrub.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_ScrubRequest>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_ScrubResponse>(),
@@ -872,6 +984,17 @@ extension Blocktree_V1_ClusterService.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_TransferLeadershipResponse> {
         let response = try await self.transferLeadership(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    public func removeMember(
+        request: GRPCCore.StreamingServerRequest<Blocktree_V1_RemoveMemberRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_RemoveMemberResponse> {
+        let response = try await self.removeMember(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -956,6 +1079,19 @@ extension Blocktree_V1_ClusterService.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_TransferLeadershipResponse> {
         return GRPCCore.ServerResponse<Blocktree_V1_TransferLeadershipResponse>(
             message: try await self.transferLeadership(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    public func removeMember(
+        request: GRPCCore.ServerRequest<Blocktree_V1_RemoveMemberRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_RemoveMemberResponse> {
+        return GRPCCore.ServerResponse<Blocktree_V1_RemoveMemberResponse>(
+            message: try await self.removeMember(
                 request: request.message,
                 context: context
             ),
@@ -1113,6 +1249,40 @@ extension Blocktree_V1_ClusterService {
             deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_TransferLeadershipResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_TransferLeadershipResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "RemoveMember" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Makes a node leave the cluster of a site (a directory with its own cluster), and answers when it has left. Call
+        /// > this before you remove the node's credential: the parent cluster stores that, and does not know whether the site
+        /// > needs the node. If the credential stays, the node returns after a minute, or when another member leads. So repeat
+        /// > the call after the removal, until `may_return` is false. Only the leader accepts this call. Only the owner of the
+        /// > site's directory and the owner of the root directory may make it. Retries are safe, and the node need not be a
+        /// > member.
+        /// > 
+        /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; INVALID_REQUEST for a malformed path, and in the root cluster,
+        /// > whose members leave when their credentials are removed; DELEGATED for the site's only node; PROCESS_NEEDED if the
+        /// > other members have had no quorum for ten seconds.
+        /// > 
+        /// > For operators; changes state.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_RemoveMemberRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_RemoveMemberRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_RemoveMemberResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func removeMember<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_RemoveMemberRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_RemoveMemberRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_RemoveMemberResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_RemoveMemberResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
         /// Call the "Scrub" method.
@@ -1383,6 +1553,51 @@ extension Blocktree_V1_ClusterService {
             try await self.client.unary(
                 request: request,
                 descriptor: Blocktree_V1_ClusterService.Method.TransferLeadership.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "RemoveMember" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Makes a node leave the cluster of a site (a directory with its own cluster), and answers when it has left. Call
+        /// > this before you remove the node's credential: the parent cluster stores that, and does not know whether the site
+        /// > needs the node. If the credential stays, the node returns after a minute, or when another member leads. So repeat
+        /// > the call after the removal, until `may_return` is false. Only the leader accepts this call. Only the owner of the
+        /// > site's directory and the owner of the root directory may make it. Retries are safe, and the node need not be a
+        /// > member.
+        /// > 
+        /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; INVALID_REQUEST for a malformed path, and in the root cluster,
+        /// > whose members leave when their credentials are removed; DELEGATED for the site's only node; PROCESS_NEEDED if the
+        /// > other members have had no quorum for ten seconds.
+        /// > 
+        /// > For operators; changes state.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_RemoveMemberRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_RemoveMemberRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_RemoveMemberResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        public func removeMember<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_RemoveMemberRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_RemoveMemberRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_RemoveMemberResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_RemoveMemberResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Blocktree_V1_ClusterService.Method.RemoveMember.descriptor,
                 serializer: serializer,
                 deserializer: deserializer,
                 options: options,
@@ -1684,6 +1899,46 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
         )
     }
 
+    /// Call the "RemoveMember" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Makes a node leave the cluster of a site (a directory with its own cluster), and answers when it has left. Call
+    /// > this before you remove the node's credential: the parent cluster stores that, and does not know whether the site
+    /// > needs the node. If the credential stays, the node returns after a minute, or when another member leads. So repeat
+    /// > the call after the removal, until `may_return` is false. Only the leader accepts this call. Only the owner of the
+    /// > site's directory and the owner of the root directory may make it. Retries are safe, and the node need not be a
+    /// > member.
+    /// > 
+    /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; INVALID_REQUEST for a malformed path, and in the root cluster,
+    /// > whose members leave when their credentials are removed; DELEGATED for the site's only node; PROCESS_NEEDED if the
+    /// > other members have had no quorum for ten seconds.
+    /// > 
+    /// > For operators; changes state.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Blocktree_V1_RemoveMemberRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func removeMember<Result>(
+        request: GRPCCore.ClientRequest<Blocktree_V1_RemoveMemberRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_RemoveMemberResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.removeMember(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_RemoveMemberRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_RemoveMemberResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
     /// Call the "Scrub" method.
     ///
     /// > Source IDL Documentation:
@@ -1954,6 +2209,50 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
             metadata: metadata
         )
         return try await self.transferLeadership(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "RemoveMember" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Makes a node leave the cluster of a site (a directory with its own cluster), and answers when it has left. Call
+    /// > this before you remove the node's credential: the parent cluster stores that, and does not know whether the site
+    /// > needs the node. If the credential stays, the node returns after a minute, or when another member leads. So repeat
+    /// > the call after the removal, until `may_return` is false. Only the leader accepts this call. Only the owner of the
+    /// > site's directory and the owner of the root directory may make it. Retries are safe, and the node need not be a
+    /// > member.
+    /// > 
+    /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; INVALID_REQUEST for a malformed path, and in the root cluster,
+    /// > whose members leave when their credentials are removed; DELEGATED for the site's only node; PROCESS_NEEDED if the
+    /// > other members have had no quorum for ten seconds.
+    /// > 
+    /// > For operators; changes state.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func removeMember<Result>(
+        _ message: Blocktree_V1_RemoveMemberRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_RemoveMemberResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Blocktree_V1_RemoveMemberRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.removeMember(
             request: request,
             options: options,
             onResponse: handleResponse

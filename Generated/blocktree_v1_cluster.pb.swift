@@ -401,6 +401,7 @@ public nonisolated struct Blocktree_V1_ClusterServiceGetStatusResponse: @uncheck
   public mutating func clearScrub() {_uniqueStorage()._scrub = nil}
 
   /// The names of damaged or abandoned stores in the directory of the node, at most 16. Only an operator deletes them.
+  /// A store with ".diverged-" in its name has acknowledged changes that the cluster has lost.
   public var storesSetAside: [String] {
     get {_storage._storesSetAside}
     set {_uniqueStorage()._storesSetAside = newValue}
@@ -458,8 +459,8 @@ public nonisolated struct Blocktree_V1_ClusterServiceGetStatusResponse: @uncheck
     set {_uniqueStorage()._failingJobs = newValue}
   }
 
-  /// From the leader: the key holders without a valid credential that it has found after a restore or recovery, and has
-  /// not locked out. At most 64. Only for owners; empty from earlier releases.
+  /// From the leader: the key holders without a valid credential that it has found after a restore, a recovery or a
+  /// change of the owner's keys, and has not locked out. At most 64. Only for owners; empty from earlier releases.
   public var strayKeys: [Blocktree_V1_ClusterStrayKey] {
     get {_storage._strayKeys}
     set {_uniqueStorage()._strayKeys = newValue}
@@ -749,6 +750,34 @@ public nonisolated struct Blocktree_V1_TransferLeadershipResponse: Sendable {
   public init() {}
 
   fileprivate var _leader: Blocktree_V1_ClusterLeader? = nil
+}
+
+/// Asks a node to leave a site's cluster.
+public nonisolated struct Blocktree_V1_RemoveMemberRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The path of the node.
+  public var process: String = String()
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
+/// Answers RemoveMember: the node is not a member.
+public nonisolated struct Blocktree_V1_RemoveMemberResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Whether the site still has a copy of the node's credential, with which the node can join again.
+  public var mayReturn: Bool = false
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
 }
 
 /// Asks a member to begin a new incarnation of its cluster.
@@ -1808,6 +1837,66 @@ nonisolated extension Blocktree_V1_TransferLeadershipResponse: SwiftProtobuf.Mes
     if lhs._leader != rhs._leader {return false}
     if lhs.term != rhs.term {return false}
     if lhs.willHandBack != rhs.willHandBack {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_RemoveMemberRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".RemoveMemberRequest"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}process\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.process) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.process.isEmpty {
+      try visitor.visitSingularStringField(value: self.process, fieldNumber: 1)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_RemoveMemberRequest, rhs: Blocktree_V1_RemoveMemberRequest) -> Bool {
+    if lhs.process != rhs.process {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_RemoveMemberResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".RemoveMemberResponse"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}may_return\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBoolField(value: &self.mayReturn) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.mayReturn != false {
+      try visitor.visitSingularBoolField(value: self.mayReturn, fieldNumber: 1)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_RemoveMemberResponse, rhs: Blocktree_V1_RemoveMemberResponse) -> Bool {
+    if lhs.mayReturn != rhs.mayReturn {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

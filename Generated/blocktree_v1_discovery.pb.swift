@@ -309,6 +309,11 @@ public nonisolated struct Blocktree_V1_CredentialAnswer: Sendable {
   /// callers that are processes; false from earlier releases and from gateways.
   public var hasFormerUser_p: Bool = false
 
+  /// For an owner's credential: SHA-256 of each key-agreement key that the owner or the root key has replaced by this
+  /// credential's key, directly or through others. Oldest first, and at most 64. Only for callers that are processes;
+  /// empty from earlier releases and from gateways.
+  public var formerKeyIds: [Data] = []
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -724,7 +729,7 @@ nonisolated extension Blocktree_V1_ReadCredentialResponse: SwiftProtobuf.Message
 
 nonisolated extension Blocktree_V1_CredentialAnswer: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".CredentialAnswer"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}credential\0\u{1}directory\0\u{3}lifetime_ms\0\u{3}file_id\0\u{3}is_absence_confirmed\0\u{3}has_former_user\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}credential\0\u{1}directory\0\u{3}lifetime_ms\0\u{3}file_id\0\u{3}is_absence_confirmed\0\u{3}has_former_user\0\u{3}former_key_ids\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -738,6 +743,7 @@ nonisolated extension Blocktree_V1_CredentialAnswer: SwiftProtobuf.Message, Swif
       case 4: try { try decoder.decodeSingularMessageField(value: &self._fileID) }()
       case 5: try { try decoder.decodeSingularBoolField(value: &self.isAbsenceConfirmed) }()
       case 6: try { try decoder.decodeSingularBoolField(value: &self.hasFormerUser_p) }()
+      case 7: try { try decoder.decodeRepeatedBytesField(value: &self.formerKeyIds) }()
       default: break
       }
     }
@@ -766,6 +772,9 @@ nonisolated extension Blocktree_V1_CredentialAnswer: SwiftProtobuf.Message, Swif
     if self.hasFormerUser_p != false {
       try visitor.visitSingularBoolField(value: self.hasFormerUser_p, fieldNumber: 6)
     }
+    if !self.formerKeyIds.isEmpty {
+      try visitor.visitRepeatedBytesField(value: self.formerKeyIds, fieldNumber: 7)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -776,6 +785,7 @@ nonisolated extension Blocktree_V1_CredentialAnswer: SwiftProtobuf.Message, Swif
     if lhs._fileID != rhs._fileID {return false}
     if lhs.isAbsenceConfirmed != rhs.isAbsenceConfirmed {return false}
     if lhs.hasFormerUser_p != rhs.hasFormerUser_p {return false}
+    if lhs.formerKeyIds != rhs.formerKeyIds {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -4185,7 +4185,7 @@ public nonisolated struct Blocktree_V1_AddCredentialRequest: Sendable {
   public mutating func clearOperation() {self._operation = nil}
 
   /// Whether to refuse a new user the path of a removed one, with FORMER_PRINCIPAL. The new user would inherit the files
-  /// and permissions of the removed one.
+  /// and permissions of the removed one. Also refuses to replace a removed credential that a restore has left behind.
   public var refusesFormerPath: Bool = false
 
   /// Whether to fail with ALREADY_EXISTS if anything is at the path, instead of replacing an older credential file.
@@ -4900,6 +4900,10 @@ public nonisolated struct Blocktree_V1_FindEntriesResponse: Sendable {
 
   /// Whether names may be missing; see FileInfo.
   public var isStale: Bool = false
+
+  /// With `checks_keys`: the key-isolated directories of this page whose key only nodes hold, in the form of
+  /// `relative_path`. They count towards the page's size. Empty from earlier releases.
+  public var nodeOnlyKeyPaths: [String] = []
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -11017,7 +11021,7 @@ nonisolated extension Blocktree_V1_FoundEntry: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Blocktree_V1_FindEntriesResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".FindEntriesResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}entries\0\u{3}next_cursor\0\u{3}is_stale\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}entries\0\u{3}next_cursor\0\u{3}is_stale\0\u{3}node_only_key_paths\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -11028,6 +11032,7 @@ nonisolated extension Blocktree_V1_FindEntriesResponse: SwiftProtobuf.Message, S
       case 1: try { try decoder.decodeRepeatedMessageField(value: &self.entries) }()
       case 2: try { try decoder.decodeSingularBytesField(value: &self.nextCursor) }()
       case 3: try { try decoder.decodeSingularBoolField(value: &self.isStale) }()
+      case 4: try { try decoder.decodeRepeatedStringField(value: &self.nodeOnlyKeyPaths) }()
       default: break
       }
     }
@@ -11043,6 +11048,9 @@ nonisolated extension Blocktree_V1_FindEntriesResponse: SwiftProtobuf.Message, S
     if self.isStale != false {
       try visitor.visitSingularBoolField(value: self.isStale, fieldNumber: 3)
     }
+    if !self.nodeOnlyKeyPaths.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.nodeOnlyKeyPaths, fieldNumber: 4)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -11050,6 +11058,7 @@ nonisolated extension Blocktree_V1_FindEntriesResponse: SwiftProtobuf.Message, S
     if lhs.entries != rhs.entries {return false}
     if lhs.nextCursor != rhs.nextCursor {return false}
     if lhs.isStale != rhs.isStale {return false}
+    if lhs.nodeOnlyKeyPaths != rhs.nodeOnlyKeyPaths {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

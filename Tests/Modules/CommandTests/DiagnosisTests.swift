@@ -582,8 +582,8 @@ struct DiagnosisTests {
       if number == 1 { status.storesSetAside = ["generation-1.diverged-1", "generation-1.replaced-1"] }
     }
     let diagnosis = Self.diagnosis(processes)
-    self.expect(
-      diagnosis, [(.critical, "the cluster has lost acknowledged changes"), (.info, "/node1 has set stores aside")])
+    #expect(diagnosis.findings.map(\.severity) == [.critical, .info])
+    #expect(diagnosis.findings.first?.command?.contains("--from COPY/generation-1.diverged-1") == true)
     #expect(diagnosis.findings.last?.command == "rm -r DIR/generation-1.replaced-1")
   }
 

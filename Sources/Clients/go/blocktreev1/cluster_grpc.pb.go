@@ -38,6 +38,19 @@ type ClusterServiceClient interface {
 	//
 	// For operators; changes state.
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error)
+	// Makes a node leave the cluster of a site (a directory with its own cluster), and answers when it has left. Call
+	// this before you remove the node's credential: the parent cluster stores that, and does not know whether the site
+	// needs the node. If the credential stays, the node returns after a minute, or when another member leads. So repeat
+	// the call after the removal, until `may_return` is false. Only the leader accepts this call. Only the owner of the
+	// site's directory and the owner of the root directory may make it. Retries are safe, and the node need not be a
+	// member.
+	//
+	// Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; INVALID_REQUEST for a malformed path, and in the root cluster,
+	// whose members leave when their credentials are removed; DELEGATED for the site's only node; PROCESS_NEEDED if the
+	// other members have had no quorum for ten seconds.
+	//
+	// For operators; changes state.
+	RemoveMember(ctx context.Context, in *RemoveMemberRequest, opts ...grpc.CallOption) (*RemoveMemberResponse, error)
 	// Makes the answering member verify all data that it stores, and repair damage from the other members. Answers when
 	// the pass has begun; GetStatus returns its progress. A pass that is already running is cancelled. Only for the owner
 	// of the directory that the cluster serves, the owner of the root directory, and the cluster's own nodes.
@@ -120,6 +133,15 @@ func (c *clusterServiceClient) TransferLeadership(ctx context.Context, in *Trans
 	return out, nil
 }
 
+func (c *clusterServiceClient) RemoveMember(ctx context.Context, in *RemoveMemberRequest, opts ...grpc.CallOption) (*RemoveMemberResponse, error) {
+	out := new(RemoveMemberResponse)
+	err := c.cc.Invoke(ctx, "/blocktree.v1.ClusterService/RemoveMember", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *clusterServiceClient) Scrub(ctx context.Context, in *ScrubRequest, opts ...grpc.CallOption) (*ScrubResponse, error) {
 	out := new(ScrubResponse)
 	err := c.cc.Invoke(ctx, "/blocktree.v1.ClusterService/Scrub", in, out, opts...)
@@ -190,6 +212,19 @@ type ClusterServiceServer interface {
 	//
 	// For operators; changes state.
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error)
+	// Makes a node leave the cluster of a site (a directory with its own cluster), and answers when it has left. Call
+	// this before you remove the node's credential: the parent cluster stores that, and does not know whether the site
+	// needs the node. If the credential stays, the node returns after a minute, or when another member leads. So repeat
+	// the call after the removal, until `may_return` is false. Only the leader accepts this call. Only the owner of the
+	// site's directory and the owner of the root directory may make it. Retries are safe, and the node need not be a
+	// member.
+	//
+	// Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; INVALID_REQUEST for a malformed path, and in the root cluster,
+	// whose members leave when their credentials are removed; DELEGATED for the site's only node; PROCESS_NEEDED if the
+	// other members have had no quorum for ten seconds.
+	//
+	// For operators; changes state.
+	RemoveMember(context.Context, *RemoveMemberRequest) (*RemoveMemberResponse, error)
 	// Makes the answering member verify all data that it stores, and repair damage from the other members. Answers when
 	// the pass has begun; GetStatus returns its progress. A pass that is already running is cancelled. Only for the owner
 	// of the directory that the cluster serves, the owner of the root directory, and the cluster's own nodes.
@@ -257,6 +292,9 @@ func (UnimplementedClusterServiceServer) GetStatus(context.Context, *ClusterServ
 func (UnimplementedClusterServiceServer) TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method TransferLeadership not implemented")
 }
+func (UnimplementedClusterServiceServer) RemoveMember(context.Context, *RemoveMemberRequest) (*RemoveMemberResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method RemoveMember not implemented")
+}
 func (UnimplementedClusterServiceServer) Scrub(context.Context, *ScrubRequest) (*ScrubResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Scrub not implemented")
 }
@@ -317,6 +355,24 @@ func _ClusterService_TransferLeadership_Handler(srv interface{}, ctx context.Con
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ClusterServiceServer).TransferLeadership(ctx, req.(*TransferLeadershipRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ClusterService_RemoveMember_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RemoveMemberRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).RemoveMember(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/blocktree.v1.ClusterService/RemoveMember",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).RemoveMember(ctx, req.(*RemoveMemberRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -422,6 +478,10 @@ var _ClusterService_serviceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "TransferLeadership",
 			Handler:    _ClusterService_TransferLeadership_Handler,
+		},
+		{
+			MethodName: "RemoveMember",
+			Handler:    _ClusterService_RemoveMember_Handler,
 		},
 		{
 			MethodName: "Scrub",
