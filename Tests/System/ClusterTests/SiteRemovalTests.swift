@@ -41,7 +41,7 @@ struct SiteRemovalTests {
 
       // The new node has no data, because it has never run.
       let new = try await cluster.enroll(in: "/site")
-      await expectError("only copy") { try await cluster.btrpc("node", "remove", cluster.path(of: last)) }
+      await expectError("needs this node now") { try await cluster.btrpc("rm", "-f", cluster.path(of: last)) }
 
       let gateway = try await cluster.enroll(in: "/site", services: "filesystem")
       await cluster.kill(last)

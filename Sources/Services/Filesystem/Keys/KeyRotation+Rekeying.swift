@@ -125,6 +125,7 @@ struct RekeyRun {
     self.progress = progress
   }
 
+  private static let keyRepairNanosecondsMax: Int64 = 60_000_000_000
   /// The deepest possible directory, because paths have a maximum length.
   private static let depthMax = TreePath.byteCountMax / 2
   /// Maximum number of entries that get new keys in one commit.
@@ -166,12 +167,25 @@ struct RekeyRun {
         self.outages.insert(nil)
       }
       return
+    case .dataLoss(_, .key) where self.mayStillBeRepaired(file):
+      self.unreachableError = self.unreachableError ?? .contended
+      self.outages.insert(nil)
+      return
     case .sector(.dataLoss): break
     case .sector: throw error
     default: break
     }
     if self.problemCount == 0 { self.firstProblem = "\(file) keeps its old key: \(error.status.message)" }
     self.problemCount += 1
+  }
+
+  /// After a restore, a site repairs the keys in its top directory within seconds. The task waits for that once.
+  private func mayStillBeRepaired(_ file: FileID) -> Bool {
+    guard file.generation != self.filesystem.sectors.generation else { return false }
+    let now: Int64 = self.filesystem.now()
+    let end: Int64 = self.progress.rekeyMemory.endOfKeyRepairs ?? now + Self.keyRepairNanosecondsMax
+    self.progress.updateRekeyMemory { $0.endOfKeyRepairs = end }
+    return now < end
   }
 
   /// Whether the error came from a concurrent change, so that a retry can succeed.

@@ -13,6 +13,8 @@ struct RekeyMemory: Sendable {
   var maySkipWalk: Bool = false
   /// The last known heir of the withdrawn key. It counts while the cluster of its credential does not answer.
   var heir: AgreementPublicKey?
+  /// Until when the task waits for sites to repair keys, in nanoseconds since 1970; nil until it has met such a key.
+  var endOfKeyRepairs: Int64?
   /// The clusters that need not be asked again.
   var settled: Set<Generation> = []
   /// The first directory whose cluster has not answered the last survey.

@@ -86,7 +86,11 @@ extension Diagnosis {
     let time = Format.time(facts.now, seconds: true)
     switch fault {
     case .refused:
-      return finding("nothing listens at \(address)", "start \(it) on its machine", "btnode run --dir DIR")
+      // A gateway listens only once it has reached its cluster.
+      let isGateway: Bool = processes.contains { $0.services.contains("filesystem") && !$0.services.contains("sector") }
+      let waits: String =
+        isGateway ? "a running gateway may be waiting for a current address in cluster.seeds; otherwise " : ""
+      return finding("nothing listens at \(address)", "\(waits)start \(it) on its machine", "btnode run --dir DIR")
     case .timedOut:
       return finding(
         "no response from \(address)",

@@ -125,10 +125,12 @@ package struct SiteMemberRemoval {
           "see 'btrpc doctor'"
         )
       }
+    let force: String =
+      error.reason == .delegated
+      ? "even 'btrpc node remove --force' keeps the last node, which has the only copy of the site's files"
+      : "'btrpc node remove --force' does not ask the site, which can cost it its quorum or the only copy of its files"
     var refusal: BlocktreeError = error
-    refusal.explanation = Explanation(
-      "\(fact); the node is not locked out",
-      remedy: "\(remedy); --force does not ask the site, which can cost it its quorum or the only copy of its files")
+    refusal.explanation = Explanation("\(fact); the node is not locked out", remedy: "\(remedy); \(force)")
     return refusal
   }
 }

@@ -106,6 +106,24 @@ struct EntryCopyTests {
     }
   }
 
+  @Test("A rekey waits for a site to repair a key, and reports the file only after that")
+  func rekeyBeforeRepair() async throws {
+    try await DelegatedSite.with { site in
+      let (root, core) = (site.rootFilesystem, site.siteFilesystem)
+      let record = try #require(try await core.newestRecord(core.put("/site/file", [1]).fileID))
+      // A restored node has new keys, and cannot open the copy.
+      var links = record.links.part
+      links.entryCopy = nil
+      var edit = Edit(core, of: [Edit.RecordDraft(record).changing(links, actingFor: nil)])
+      _ = try await core.commit(&edit)
+      try await Self.change("file", in: site) { $0.key = .random(epoch: 2) }
+      let task = try await root.rekey(DelegatedSite.path, root.asOwner).task
+      await #expect(throws: FilesystemError.contended) { try await root.rekey(task.record, task) }
+      task.updateRekeyMemory { $0.endOfKeyRepairs = 0 }
+      #expect(try await root.rekey(task.record, task).contains("keeps its old key"))
+    }
+  }
+
   @Test(
     "A scan removes the name of a missing file only from the trash",
     arguments: ["lost", ".trash-1798622484906-2592000-4845251-v"])

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Administration
 internal import Trees
 internal import BlocktreeClient
 private import Synchronization
@@ -43,6 +44,7 @@ struct FileRemoval: Sendable {
 
   private func removeOne(_ step: TreeRemoval.Step) async throws -> TrashItem? {
     var principal: VerifiedCredential.PrincipalKind?
+    var atSite: SiteMemberRemoval?
     if let id = step.credential {
       let holder: CredentialHolder = await self.client.credentialHolder(id, at: step.path.text)
       if self.asksForCredentials,
@@ -52,14 +54,29 @@ struct FileRemoval: Sendable {
       }
       // Assume a process if the caller may not know, or the query fails.
       principal = holder.kind ?? .process
+      if principal == .process, let file = try await self.credential(id, at: step.path) {
+        atSite = try await SiteMemberRemoval(file, self.client)
+      }
     }
-    let item = try await self.trashOrDelete(step.path, step.kind, withContents: step.withContents)
+    var item: TrashItem?
+    func remove() async throws {
+      item = try await self.trashOrDelete(step.path, step.kind, withContents: step.withContents)
+    }
+    if let atSite { try await atSite.run(removeCredential: remove) } else { try await remove() }
     await self.warnOrUpdateProfile(principal, at: step.path)
     if self.isVerbose, !self.options.json {
       let until = item.map { ", kept until \(Format.time($0.keptUntil))" } ?? ""
       try CommandOutput.printLine("removed \(step.path)\(until)")
     }
     return item
+  }
+
+  /// Throws after an outage, because the credential may belong to a node that its site needs.
+  private func credential(_ id: FileID, at path: RemotePath) async throws -> VerifiedCredentialFile? {
+    do { return try await self.client.storedCredential(id, at: path.text) } catch let error as BlocktreeError {
+      guard error.isRefusal else { throw error }
+      return try? await self.client.credentialFromAbove(at: path.text)
+    }
   }
 
   /// - Returns: the item in the trash; nil if the file was deleted.

@@ -19,7 +19,8 @@ struct Rm: ClientCommand {
       --permanent deletes files at once, together with their previous versions.
 
       Users and nodes are credential files, and removing such a file locks its holder out permanently. At a terminal, \
-      the command therefore asks first, unless you use -f or --json.
+      the command therefore asks first, unless you use -f or --json. Like 'btrpc node remove', it keeps a node that \
+      its cluster needs.
 
       DETAILS:
       A removed user's files and permissions stay with the user's path. The next user with this path inherits them.
