@@ -116,7 +116,7 @@ final class MembershipKeeper: ServiceLifecycle.Service {
     self.state.withLock { $0.lastIdleRevision = self.cluster.isLeading ? nil : moment }
     guard status.leadership.role == .leader else { return }
     self.logNewTerm(status)
-    // The end of a departure changes no revision, but its member may have to return.
+    // A departure can end without changing the revision, and the leader must then add its member again.
     let hasDepartures: Bool = self.cluster.members.hasDepartures
     guard self.cluster.replica.readyLeadingTerm != nil, let paths = self.cluster.members.wantedMembers else {
       // The leader's first entry may need a member that can continue only from a snapshot.
