@@ -112,14 +112,15 @@ package.targets += folder(
   "Sources/Base",
   [
     module("Actors", ["Support"]),
-    module("Inodes", ["BlocktreeSchema", "CSymmetric", "SnapshotItems", "Trust", .crypto, .hashTree, .protobuf]),
+    module(
+      "Inodes", ["BlocktreeSchema", "CSymmetric", "SnapshotItems", "Support", "Trust", .crypto, .hashTree, .protobuf]),
     module("JSONSyntax", []),
     module("Pacing", []),
     module("Signals", ["CLinux", "Support"]),
     module("SnapshotItems", []),
     module("Support", []),
-    module("Telemetry", []),
-    module("Traces", [.tracing]),
+    module("Telemetry", ["Support"]),
+    module("Traces", ["Support", .tracing]),
     module("Trust", ["CSymmetric", "Support", .crypto, .x509, .asn1]),
   ])
 

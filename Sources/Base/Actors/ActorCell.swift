@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Synchronization
+internal import Support
 
 /// One actor, without its types: mailbox and turn. Subclasses add messages and state.
 ///

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 
 /// Is notified of the end of one actor, once.
 class EndObserver: @unchecked Sendable {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Synchronization
+internal import Support
 
 /// The members of a group, without their message type. Choosing a member needs no generic code, which is slow when it
 /// is not specialised; see `ReplyToken`.

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-public import Synchronization
+public import Support
 
 /// Passes the answer to a closure, so that no task must wait. Inlinable, like all code that questions pass through.
 @usableFromInline final class ReplyCallback<Reply: Sendable>: ReplySink<Reply>, @unchecked Sendable {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 
 /// The reply side of a question, without its type. Only messages retain it, so that its
 /// end means that no answer can come.

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 
 /// Runs a timer wheel: one task for all timers of a runtime, and no task without timers.
 final class TimerDriver: Sendable {

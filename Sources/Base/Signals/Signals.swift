@@ -3,7 +3,6 @@
 private import CLinux
 private import Glibc
 internal import Support
-internal import Synchronization
 
 /// Signals that a program handles instead of being ended by them.
 ///

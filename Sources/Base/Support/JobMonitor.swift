@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
-
 /// Records the attempts of a process's background jobs, and lists the jobs that keep failing.
 ///
 /// A job is identified by a constant name for people, such as "removing stale locks".

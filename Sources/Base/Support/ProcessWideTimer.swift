@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
-
 /// Common wake-up times for all services that check something periodically.
 ///
 /// A process has a dozen services that do so every second or more often. With a timer for each, an idle process would

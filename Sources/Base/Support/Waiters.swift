@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package import Synchronization
-
 /// State under a mutex for which tasks wait. Its owner removes and resumes them when their condition becomes true.
 package protocol StateWithWaiters: Sendable {
   var waiters: [UInt64: CheckedContinuation<Void, Never>] { get set }

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Synchronization
+internal import Support
+
+internal import struct Synchronization.Atomic
 
 /// A metric with one combination of labels.
 package protocol MetricSeries: AnyObject, Sendable {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 package import Tracing
 
 /// The record of one step of a sampled request, and its duration. It is stored when it ends.

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 
 /// The traces that callers have named for operations of one session stream, until the operations begin.
 package final class SessionTraces: Sendable {

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 package import Tracing
+
+private import struct Synchronization.Atomic
 
 /// Decides which requests are sampled, and stores ended spans until the exporter takes them. It never blocks: when its
 /// buffer is full, it drops new spans and counts them.

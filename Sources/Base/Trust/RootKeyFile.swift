@@ -2,7 +2,6 @@
 
 private import Glibc
 internal import Support
-private import Synchronization
 
 /// A file with the root key that the user has named. It is often on a USB stick, which has no modes, owners or links.
 package enum RootKeyFile {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 
 /// Tracks how much of a limited resource each principal uses, shared among them by ``FairShare``.
 package final class SharedLimit: Sendable {

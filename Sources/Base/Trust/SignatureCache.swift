@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Support
-private import Synchronization
 
 /// Remembers valid signatures over tree roots, so that a batch is verified once and not once per message. Bounded, and
 /// safe to share between threads.

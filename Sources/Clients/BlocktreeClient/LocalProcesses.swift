@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import NIOCore
-private import Synchronization
+private import Support
 internal import Trust
 
 /// Finds the processes that run on the same machine as the client. Calls to them cross no network.

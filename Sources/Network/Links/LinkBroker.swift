@@ -4,7 +4,6 @@ internal import BlocktreeSchema
 internal import GRPCCore
 internal import NIOCore
 internal import Support
-private import Synchronization
 package import Transport
 package import Trust
 

@@ -6,7 +6,6 @@ package import GRPCCore
 internal import NIOCore
 internal import Support
 internal import SwiftProtobuf
-private import Synchronization
 package import Transport
 package import Trust
 

@@ -2,7 +2,6 @@
 
 internal import NIOCore
 internal import Support
-private import Synchronization
 package import Transport
 package import Trust
 

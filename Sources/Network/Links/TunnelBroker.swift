@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import NIOCore
-private import Synchronization
+private import Support
 package import Transport
 package import Trust
 

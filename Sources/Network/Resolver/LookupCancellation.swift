@@ -2,7 +2,8 @@
 
 private import CAres
 private import Glibc
-internal import Synchronization
+
+internal import struct Synchronization.Atomic
 
 /// Wakes the thread of a lookup from `poll`, so that it ends.
 final class LookupCancellation: Sendable {

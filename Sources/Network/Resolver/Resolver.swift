@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Support
-internal import Synchronization
 
 /// The servers and timeouts of lookups.
 package struct ResolverConfiguration: Hashable, Sendable {

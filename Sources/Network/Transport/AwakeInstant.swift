@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 
 /// An instant of a clock that stops while this program does not run, because the machine sleeps or the program was
 /// stopped.

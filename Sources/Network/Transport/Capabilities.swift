@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import struct Synchronization.Atomic
 
 /// The features that each side announces when a connection opens, in a parameter of its first SETTINGS frame.
 ///

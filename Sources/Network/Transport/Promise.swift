@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Synchronization
+internal import Support
 
 /// A result that is set once, and that any number of tasks can wait for.
 final class Promise<Value: Sendable>: Sendable {

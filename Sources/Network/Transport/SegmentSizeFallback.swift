@@ -2,7 +2,9 @@
 
 private import Glibc
 internal import NIOCore
-private import Synchronization
+private import Support
+
+private import struct Synchronization.Atomic
 
 /// Gives new connections small TCP segments for a while after a transfer has stalled.
 ///

@@ -3,7 +3,7 @@
 package import FoundationEssentials
 internal import NIOCore
 internal import NIOSSL
-internal import Synchronization
+internal import Support
 package import Trust
 
 /// The trusted root and the identity of this process, for TLS.

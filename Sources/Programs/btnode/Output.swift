@@ -2,7 +2,6 @@
 
 private import Glibc
 internal import Support
-private import Synchronization
 
 /// Writes lines to standard output and standard error, without buffering.
 enum Output {

@@ -2,8 +2,9 @@
 
 private import BlocktreeClient
 private import Glibc
-private import Synchronization
 private import Trees
+
+private import struct Synchronization.Atomic
 
 /// Asks the user at the terminal, one question at a time.
 enum TerminalPrompt {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import Filesystem
-private import Synchronization
+private import Support
 package import Trust
 
 /// The operators of a process: the owner of the directory that it serves, the owner of the root directory, and the

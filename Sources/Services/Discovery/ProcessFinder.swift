@@ -3,7 +3,7 @@
 package import Filesystem
 internal import GRPCCore
 package import Routes
-private import Synchronization
+private import Support
 internal import Transport
 package import Trust
 

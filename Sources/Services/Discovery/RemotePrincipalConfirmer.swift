@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Support
-private import Synchronization
 package import Trust
 
 /// Reads a credential file from the cluster that stores it.

@@ -3,8 +3,9 @@
 internal import Inodes
 package import NIOPosix
 package import Sectors
-internal import Synchronization
 package import Trust
+
+internal import struct Synchronization.Atomic
 
 /// The filesystem service: the core, and the features that use it. Each feature gets only the parts that it needs.
 package struct FilesystemParts: Sendable {

@@ -2,7 +2,6 @@
 
 package import Actors
 internal import Support
-private import Synchronization
 package import Trust
 
 /// The services that programs host at one process, and the messages to them.

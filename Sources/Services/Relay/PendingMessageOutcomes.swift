@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import DequeModule
-private import Synchronization
+private import Support
 
 /// Gets the outcome of messages that were sent together and need no answer.
 ///

@@ -2,7 +2,6 @@
 
 internal import Actors
 internal import Support
-private import Synchronization
 
 /// An attached program: its current calls and its unconfirmed messages. Its actor passes messages to it one at a time.
 /// Replies and confirmations come from its stream.

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import struct Synchronization.Atomic
 
 /// Counts the calls that programs have yet to answer, so that an orderly stop can wait for them.
 ///

@@ -5,8 +5,10 @@ package import Pacing
 package import Raft
 package import Replication
 package import SectorStore
-internal import Synchronization
+internal import Support
 package import Trust
+
+internal import struct Synchronization.Atomic
 
 /// The sector cluster of one generation, as seen by one of its members. Accepts commits and serves reads.
 ///

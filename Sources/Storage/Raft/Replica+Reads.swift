@@ -46,10 +46,15 @@ extension Replica {
   /// The index at which a leader may serve reads at once, because it has a lease or is the only voter; nil for other
   /// members. `now` is this member's clock, as for ``step(_:at:into:)``.
   public func readableIndex(at now: Instant) -> LogIndex? {
-    guard self.role == .leader, self.commit >= self.termStartIndex,
-      self.formsMajority() || self.holdsLease(at: max(now, self.now))
-    else { return nil }
+    guard let end: Instant = self.readableUntil, max(now, self.now) < end else { return nil }
     return self.commit
+  }
+
+  /// The time at which ``readableIndex(at:)`` stops returning an index, unless an event comes first. It is `never` for
+  /// a leader that needs no other member, and nil for a member that must always ask.
+  public var readableUntil: Instant? {
+    guard self.role == .leader, self.commit >= self.termStartIndex else { return nil }
+    return self.formsMajority() ? Instant.never : self.leaseEnd
   }
 
   // MARK: - The leader
@@ -70,14 +75,11 @@ extension Replica {
 
   /// Whether no other member can have become leader. The members that answered the last confirmed round promised to
   /// wait for an election timeout, which is not shorter than the lease even with the worst permitted clocks.
-  var holdsLease: Bool { self.holdsLease(at: self.now) }
+  var holdsLease: Bool { self.leaseEnd.map { self.now < $0 } ?? false }
 
-  private func holdsLease(at now: Instant) -> Bool {
-    guard self.timing.leaseDuration > 0, !self.leaseIsForfeited, let since = self.heartbeatRounds.confirmedRoundStart
-    else {
-      return false
-    }
-    return now < since.advanced(by: self.timing.leaseDuration)
+  private var leaseEnd: Instant? {
+    guard self.timing.leaseDuration > 0, !self.leaseIsForfeited else { return nil }
+    return self.heartbeatRounds.confirmedRoundStart?.advanced(by: self.timing.leaseDuration)
   }
 
   /// Whether this leader is a majority, alone or together with the follower that asks. Then no other member must

@@ -3,7 +3,9 @@
 package import Pacing
 package import Raft
 package import SectorStore
-internal import Synchronization
+internal import Support
+
+internal import struct Synchronization.Atomic
 
 extension ReplicaDriver {
   // MARK: Changing
@@ -166,12 +168,7 @@ extension ReplicaDriver {
   }
 
   /// Whether ``catchUpForRead()`` would return at once.
-  package var isReadConfirmed: Bool {
-    self.state.withLock { state in
-      guard let index = state.replica.readableIndex(at: MonotonicClock.now) else { return false }
-      return index.rawValue <= state.applied && !state.isStopped
-    }
-  }
+  package var isReadConfirmed: Bool { self.leadership.isReadConfirmed }
 
   // MARK: Watching
 
@@ -198,15 +195,7 @@ extension ReplicaDriver {
 
   /// The term in which this member leads. Nil unless it leads and has applied everything committed before that term, so
   /// that it knows the present state.
-  package var readyLeadingTerm: UInt64? {
-    self.state.withLock { state in
-      let replica = state.replica
-      guard replica.role == .leader, !state.isStopped, let start = replica.leadershipStart,
-        state.applied >= start.rawValue
-      else { return nil }
-      return replica.hardState.term.rawValue
-    }
-  }
+  package var readyLeadingTerm: UInt64? { self.leadership.readyLeadingTerm }
 
   /// The present leader, as far as this member knows.
   package var leader: MemberID? { self.state.withLock { $0.replica.leader } }

@@ -4,7 +4,8 @@ internal import Pacing
 package import Raft
 package import SectorStore
 internal import Support
-internal import Synchronization
+
+internal import struct Synchronization.Atomic
 
 /// One member of a cluster. Carries out the decisions of the consensus, with a local store and the other members.
 ///
@@ -20,6 +21,7 @@ package final class ReplicaDriver: Sendable {
   /// Nanoseconds for which reads wait on a follower that applies nothing.
   let stuckFollowerTimeout: UInt64
   let state: Mutex<State>
+  let leadership: PublishedLeadership = PublishedLeadership()
   let lastReadID = Atomic<UInt64>(0)
   private let timer = ConditionLock(Timer())
   private let payloadFetchTask = Mutex<Task<Void, Never>?>(nil)
@@ -208,6 +210,7 @@ package final class ReplicaDriver: Sendable {
     var waiters: [CheckedContinuation<Void, Never>] = []
     let (pending, reads, transfer) = self.state.withLock { state in
       state.isStopped = true
+      self.leadership.update(from: state)
       let pending = state.proposalsByIndex.values.map(\.pending)
       let reads = Array(state.reads.values) + state.readsAwaitingApply.map(\.waiter)
       let transfer = state.transfer
@@ -368,6 +371,7 @@ package final class ReplicaDriver: Sendable {
   }
 
   func perform(_ effects: [Effect], _ state: inout State) -> DeferredWork {
+    self.leadership.update(from: state)
     var deferredWork = DeferredWork()
     // Set the timer under the lock. Otherwise an earlier call could overwrite the deadline of a later one.
     deferredWork.wakesTimer = self.setTimerAndCheckWake(to: state.replica.wakeAt)
@@ -377,6 +381,7 @@ package final class ReplicaDriver: Sendable {
       case .persist(let write):
         guard self.persistIfPayloadsKnown(write, &state) else {
           state.isStopped = true
+          self.leadership.update(from: state)
           deferredWork.fault = .failed("the payload of an entry is missing")
           return deferredWork
         }
@@ -663,6 +668,7 @@ extension ReplicaDriver: LogOwner {
           waiting.term == entry.term ? entry.result.map { entry.index } : .failure(.leadershipLost)
         deferredWork.results.append((waiting.pending, result))
       }
+      self.leadership.update(from: state)
       state.payloads.applied(through: state.applied)
       if !state.readsAwaitingApply.isEmpty {
         deferredWork.reads += state.readsAwaitingApply.filter { $0.index <= state.applied }.map {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Synchronization
+internal import Support
 
 /// The requests to the checkpointing thread, and its results.
 struct CheckpointRequests: Sendable {

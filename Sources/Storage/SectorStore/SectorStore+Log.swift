@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Synchronization
+internal import Support
 
 /// The header of an entry that is in the log.
 package struct LogEntryHeader: Hashable, Sendable {

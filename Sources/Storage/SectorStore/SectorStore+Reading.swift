@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Synchronization
+internal import Support
 
 /// Blocks that were read at one version of their inode.
 package struct BlockContents: Sendable {

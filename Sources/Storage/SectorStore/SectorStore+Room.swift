@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Synchronization
+internal import Support
+
+internal import struct Synchronization.Atomic
 
 /// The free space of the disk, and the state of the reserve. The reserve is for the log and the index, without which
 /// the store cannot work.

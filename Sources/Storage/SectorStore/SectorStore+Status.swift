@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Synchronization
+internal import Support
 
 /// The status of a store.
 package struct StoreStatus: Hashable, Sendable {

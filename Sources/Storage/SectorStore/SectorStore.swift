@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Support
-internal import Synchronization
+
+internal import struct Synchronization.Atomic
 
 /// The durable storage of one process: inode records, versions of blocks, sessions, certificates and facts.
 ///

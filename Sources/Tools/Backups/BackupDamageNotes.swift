@@ -2,7 +2,7 @@
 
 internal import BlocktreeClient
 internal import Inodes
-private import Synchronization
+private import Support
 internal import Trust
 
 /// Remembers the damaged pieces of a store until they are replaced or no longer needed.

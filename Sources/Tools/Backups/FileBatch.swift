@@ -4,7 +4,6 @@ internal import BlocktreeClient
 private import CLinux
 private import Glibc
 internal import Support
-private import Synchronization
 
 /// Local files that are written under temporary names, and get their own after one sync for all. All calls block.
 final class FileBatch: Sendable {

@@ -4,7 +4,6 @@ package import BlocktreeClient
 internal import FoundationEssentials
 private import Glibc
 internal import Support
-private import Synchronization
 
 /// A local folder, on any kind of disk, that contains backups.
 package final class LocalBackupLocation: BackupLocation {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 
 /// Background work that is finished even if its requester is gone. For example, writes of a killed program are stored.
 package final class BackgroundWork: Sendable {

@@ -2,7 +2,7 @@
 
 internal import BlocktreeClient
 private import Glibc
-private import Synchronization
+private import Support
 internal import Trust
 
 /// A log file with a timestamp on each line. When it gets too long, it is renamed to end in `.1`, replacing the

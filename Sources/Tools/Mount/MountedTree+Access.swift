@@ -2,7 +2,7 @@
 
 internal import BlocktreeClient
 internal import FUSE
-private import Synchronization
+private import Support
 internal import Trust
 
 // Programs set modes on the assumption that a file's group is that of their user. In the domain, a new file has the

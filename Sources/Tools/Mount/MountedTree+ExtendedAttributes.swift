@@ -3,7 +3,7 @@
 internal import BlocktreeClient
 internal import FUSE
 private import Glibc
-private import Synchronization
+private import Support
 internal import Trust
 
 extension MountedTree {

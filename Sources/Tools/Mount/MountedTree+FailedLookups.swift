@@ -3,7 +3,7 @@
 internal import BlocktreeClient
 package import FUSE
 private import Glibc
-private import Synchronization
+private import Support
 
 // Other disks can be mounted inside the folder. If the kernel drops the name of a mount point, it unmounts the disk. So
 // it must keep the name if a process does not answer, or refuses access for a moment.

@@ -3,7 +3,7 @@
 internal import BlocktreeClient
 internal import FUSE
 private import Glibc
-private import Synchronization
+private import Support
 internal import Trust
 
 // Programs such as `tar` and `cp -p` write a file, and set its mode and times before they close it. All of this is

@@ -3,7 +3,7 @@
 internal import BlocktreeClient
 internal import FUSE
 private import Glibc
-private import Synchronization
+private import Support
 
 // Programs that copy files look for holes if `st_blocks` shows less space than the file's size.
 extension MountedTree {

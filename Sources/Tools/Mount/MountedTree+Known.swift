@@ -3,7 +3,7 @@
 internal import BlocktreeClient
 internal import FUSE
 private import Glibc
-private import Synchronization
+private import Support
 internal import Trust
 
 // With a cache time, the mount itself tells the cache of answers and changes: see `TimedLeases`.

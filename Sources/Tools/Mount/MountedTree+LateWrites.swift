@@ -3,7 +3,7 @@
 internal import BlocktreeClient
 internal import FUSE
 private import Glibc
-private import Synchronization
+private import Support
 
 extension MountedTree {
   /// Returns when all earlier writes and deferred changes are stored or have failed.

@@ -3,7 +3,7 @@
 internal import BlocktreeClient
 internal import FUSE
 private import Glibc
-internal import Synchronization
+internal import Support
 internal import Trust
 
 extension MountedTree {

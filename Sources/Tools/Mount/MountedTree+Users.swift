@@ -3,7 +3,7 @@
 internal import BlocktreeClient
 internal import FUSE
 private import Glibc
-private import Synchronization
+private import Support
 
 // If the mount stores local owners, each file has a second owner, group and mode for the users of this machine, and the
 // kernel checks permissions by these. All requests reach the domain as the profile's principal. So the domain must

@@ -4,8 +4,8 @@ internal import BlocktreeClient
 package import FUSE
 private import Glibc
 package import Pacing
+internal import Support
 package import Trust
-internal import Synchronization
 
 /// Options of a mounted tree.
 package struct MountedTreeOptions: Sendable {

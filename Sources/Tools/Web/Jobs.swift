@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
-private import Synchronization
+private import Support
 internal import Trees
+
+private import struct Synchronization.Atomic
 
 /// Long operations. They continue in the background, and the page shows their progress.
 final class Jobs: Sendable {

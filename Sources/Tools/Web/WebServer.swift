@@ -4,7 +4,6 @@ package import BlocktreeClient
 internal import HummingbirdCore
 internal import NIOCore
 internal import Support
-private import Synchronization
 
 /// Serves the page, and WebDAV, on the loopback interface.
 package struct WebServer: Sendable {

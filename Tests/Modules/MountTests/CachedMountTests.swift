@@ -2,7 +2,7 @@
 
 import BlocktreeClient
 import Foundation
-import Synchronization
+import Support
 import TestSupport
 import Testing
 import Trust

@@ -2,7 +2,7 @@
 
 import Foundation
 import StoreSimulation
-import Synchronization
+import Support
 import TestSupport
 import Testing
 

@@ -11,7 +11,6 @@ import SectorStore
 import Sectors
 import Support
 import SwiftProtobuf
-import Synchronization
 import TestClusters
 import TestDomains
 import TestSupport

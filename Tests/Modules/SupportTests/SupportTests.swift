@@ -2,7 +2,7 @@
 
 import Foundation
 import Support
-import Synchronization
+import struct Synchronization.Atomic
 import TestSupport
 import Testing
 

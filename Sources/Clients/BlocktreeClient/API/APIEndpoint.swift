@@ -5,8 +5,9 @@ internal import GRPCCore
 internal import GRPCProtobuf
 internal import Support
 internal import SwiftProtobuf
-private import Synchronization
 internal import Transport
+
+private import struct Synchronization.Atomic
 
 /// A Unix socket at which stock gRPC clients call Blocktree's own API, as the client's principal.
 package struct APIEndpoint: Sendable {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import GRPCCore
-private import Synchronization
+private import Support
 
 /// A server whose calls can be made with messages as bytes.
 package protocol ByteCallee: Sendable {

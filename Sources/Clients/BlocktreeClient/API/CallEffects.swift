@@ -3,8 +3,8 @@
 internal import BlocktreeSchema
 internal import FoundationEssentials
 package import GRPCCore
+private import Support
 internal import SwiftProtobuf
-private import Synchronization
 
 /// Decides whether a failed call may have changed something, from its error and from the requests that it has sent.
 package final class CallEffects: Sendable {

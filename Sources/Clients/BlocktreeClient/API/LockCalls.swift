@@ -3,7 +3,6 @@
 internal import BlocktreeSchema
 internal import Support
 internal import SwiftProtobuf
-private import Synchronization
 
 /// Serves `HoldLock` with the client's own locks.
 final class LockCalls: Sendable {

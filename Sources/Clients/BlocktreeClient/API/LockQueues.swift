@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 
 /// Lets only a few calls for each path wait at a node, in the order of their arrival.
 ///

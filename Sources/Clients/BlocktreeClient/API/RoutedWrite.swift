@@ -3,10 +3,12 @@
 internal import BlocktreeSchema
 internal import FoundationEssentials
 internal import GRPCCore
+private import Support
 internal import SwiftProtobuf
-private import Synchronization
 internal import Transport
 internal import Trust
+
+private import struct Synchronization.Atomic
 
 /// Limits the memory that the writes of a ``RoutedAPI`` hold in order to send their data again.
 final class WriteMemory: Sendable {

@@ -2,8 +2,8 @@
 
 package import BlocktreeSchema
 internal import GRPCCore
+private import Support
 internal import SwiftProtobuf
-private import Synchronization
 internal import Transport
 
 extension ClusterClient {

@@ -3,7 +3,6 @@
 internal import GRPCCore
 internal import GRPCProtobuf
 internal import Support
-private import Synchronization
 internal import Transport
 
 /// Gives each call for an exposed server a stream to the chosen process. Calls wait in order while there is none.

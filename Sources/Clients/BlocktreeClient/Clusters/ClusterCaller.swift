@@ -4,8 +4,8 @@ internal import BlocktreeSchema
 internal import FoundationEssentials
 internal import GRPCCore
 internal import NIOCore
+private import Support
 internal import SwiftProtobuf
-private import Synchronization
 internal import Transport
 internal import Trust
 

@@ -3,8 +3,8 @@
 internal import BlocktreeSchema
 internal import FoundationEssentials
 internal import GRPCCore
+private import Support
 internal import SwiftProtobuf
-private import Synchronization
 internal import Transport
 internal import Trust
 

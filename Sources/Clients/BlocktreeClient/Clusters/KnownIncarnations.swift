@@ -3,7 +3,7 @@
 internal import FoundationEssentials
 package import GRPCCore
 internal import GRPCProtobuf
-private import Synchronization
+private import Support
 internal import Transport
 package import Trust
 

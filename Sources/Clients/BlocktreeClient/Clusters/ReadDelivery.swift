@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 
 /// Decides whether an attempt to read passes its data on to the program, or is abandoned. Never both.
 ///

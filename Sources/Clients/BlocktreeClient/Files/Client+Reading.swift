@@ -3,9 +3,11 @@
 internal import BlocktreeSchema
 internal import FoundationEssentials
 internal import GRPCCore
+private import Support
 internal import SwiftProtobuf
-private import Synchronization
 internal import Transport
+
+private import struct Synchronization.Atomic
 
 /// A file, or a range of it, that is being downloaded: its bytes in order, all of one version, in parts of at most 128
 /// KiB. It can be iterated once. However slow the reader is, about 16 MiB are buffered at most.

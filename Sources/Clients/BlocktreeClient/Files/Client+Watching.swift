@@ -5,7 +5,6 @@ internal import FoundationEssentials
 internal import GRPCCore
 internal import Support
 internal import SwiftProtobuf
-private import Synchronization
 internal import Transport
 
 extension Client {

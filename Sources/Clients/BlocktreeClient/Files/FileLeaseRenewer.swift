@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 
 /// Keeps the client's open files open: renews their leases regularly, with one call for many files of a process. Tells
 /// a file that it is lost if its lease was not renewed in time.

@@ -3,7 +3,6 @@
 internal import BlocktreeSchema
 internal import GRPCCore
 internal import Support
-private import Synchronization
 internal import Transport
 
 // Calls to the process that holds the file open, and their retries.

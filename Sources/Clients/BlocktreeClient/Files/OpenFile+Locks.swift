@@ -4,7 +4,6 @@ internal import BlocktreeSchema
 internal import FoundationEssentials
 internal import Support
 internal import SwiftProtobuf
-private import Synchronization
 
 /// The kind of a lock on a range of a file. Locks exclude each other across all processes and clients, but do not stop
 /// programs that do not lock.

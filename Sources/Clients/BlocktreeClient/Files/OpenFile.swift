@@ -5,7 +5,6 @@ internal import FoundationEssentials
 internal import GRPCCore
 internal import Support
 internal import SwiftProtobuf
-internal import Synchronization
 internal import Transport
 
 /// A file that a process holds open for this program. It stays usable after renames, and can be locked. See

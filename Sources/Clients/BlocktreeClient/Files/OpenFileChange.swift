@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeSchema
-private import Synchronization
+private import Support
 
 /// A change to an open file. It can be sent any number of times and is made once, even through another open file after
 /// the first one was lost with its process.

@@ -4,7 +4,6 @@ internal import BlocktreeSchema
 internal import FoundationEssentials
 internal import Support
 internal import SwiftProtobuf
-private import Synchronization
 internal import Transport
 package import Trust
 

@@ -2,8 +2,8 @@
 
 internal import BlocktreeSchema
 internal import FoundationEssentials
+private import Support
 internal import SwiftProtobuf
-private import Synchronization
 
 /// The holder's side of one stream of leases. It turns the leader's messages into calls of the cache, and queues the
 /// holder's messages.

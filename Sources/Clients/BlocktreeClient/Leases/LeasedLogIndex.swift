@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 
 /// The entry of a cluster's log that a member must have applied to serve content under this client's leases.
 final class LeasedLogIndex: Sendable {

@@ -4,7 +4,8 @@ internal import FoundationEssentials
 private import Glibc
 internal import NIOCore
 internal import NIOPosix
-private import Synchronization
+
+private import struct Synchronization.Atomic
 
 /// A part of a local file.
 struct DataWithTrailingHole: Sendable {

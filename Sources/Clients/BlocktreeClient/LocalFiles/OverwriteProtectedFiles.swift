@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 private import Glibc
-internal import Synchronization
+internal import Support
 
 /// The local files that a command has written so far. The command must not overwrite its own output.
 ///

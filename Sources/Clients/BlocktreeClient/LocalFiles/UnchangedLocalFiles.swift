@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 private import Glibc
-private import Synchronization
+private import Support
 
 /// Recognizes the local files that a download can skip. A file that cannot be examined counts as changed. All calls
 /// block.

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 private import Glibc
-internal import Synchronization
+internal import Support
 
 /// Temporary local files that have a name. A program that is asked to terminate removes them first.
 package enum UnfinishedFiles {

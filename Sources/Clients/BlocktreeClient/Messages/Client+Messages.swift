@@ -6,7 +6,6 @@ internal import GRPCCore
 internal import Support
 internal import SwiftProtobuf
 internal import Traces
-private import Synchronization
 internal import Transport
 internal import Trust
 

@@ -2,8 +2,8 @@
 
 internal import BlocktreeSchema
 internal import GRPCCore
+private import Support
 internal import SwiftProtobuf
-private import Synchronization
 internal import Transport
 
 /// The outcome of a message to all hosts of a service, for one of them.

@@ -1,8 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeSchema
-private import Synchronization
+private import Support
 internal import Transport
+
+private import struct Synchronization.Atomic
+private import protocol Synchronization.AtomicRepresentable
 
 /// The tasks in which a program handles messages, each one message at a time.
 ///

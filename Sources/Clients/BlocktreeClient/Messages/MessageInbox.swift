@@ -2,7 +2,7 @@
 
 internal import BlocktreeSchema
 internal import NIOCore
-private import Synchronization
+private import Support
 internal import Transport
 
 /// Messages received for a program that wait for a handler.

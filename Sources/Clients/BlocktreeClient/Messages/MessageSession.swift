@@ -2,7 +2,6 @@
 
 internal import BlocktreeSchema
 internal import Support
-private import Synchronization
 internal import Transport
 internal import Trust
 

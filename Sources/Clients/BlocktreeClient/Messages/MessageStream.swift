@@ -2,9 +2,11 @@
 
 internal import BlocktreeSchema
 internal import NIOCore
+private import Support
 internal import SwiftProtobuf
-private import Synchronization
 internal import Transport
+
+private import struct Synchronization.Atomic
 
 /// The messages of a session to one process, sent over one stream.
 final class MessageStream: Sendable {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 
 /// A message whose sender does not wait for the outcome.
 final class PostedMessage: Sendable {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 internal import Transport
 
 /// Bytes moved for the operation being awaited, so that a timeout can pause while data flows.

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 
 /// Limits the number of concurrent calls. Waiting calls enter in the order of their arrival.
 final class CallGate: Sendable {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import GRPCCore
-private import Synchronization
+private import Support
 internal import Transport
 private import Trust
 

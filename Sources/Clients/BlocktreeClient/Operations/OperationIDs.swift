@@ -2,8 +2,8 @@
 
 package import BlocktreeSchema
 package import FoundationEssentials
+private import Support
 internal import SwiftProtobuf
-private import Synchronization
 
 /// Assigns ids to a client's changes. Opens a session for the first one.
 ///

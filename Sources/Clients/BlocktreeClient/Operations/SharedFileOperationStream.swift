@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeSchema
-private import Synchronization
 internal import Transport
+
+private import struct Synchronization.Atomic
 
 /// Sends operations on open files to one process, over one stream of a connection. Separate calls would cost both sides
 /// several times as much.

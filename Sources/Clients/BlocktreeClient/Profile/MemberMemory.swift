@@ -2,7 +2,6 @@
 
 internal import Resolver
 internal import Support
-private import Synchronization
 internal import Trust
 
 /// Keeps the members and addresses of a profile's own clusters for later programs, in ``MemberFile``.

@@ -4,8 +4,9 @@ internal import BlocktreeSchema
 internal import GRPCCore
 internal import Links
 internal import Support
-private import Synchronization
 internal import Transport
+
+private import struct Synchronization.Atomic
 
 extension ClientRouter {
   /// How often to check whether calls were answered, and whether data moves.

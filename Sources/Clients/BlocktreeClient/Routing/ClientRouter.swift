@@ -3,9 +3,11 @@
 internal import GRPCCore
 internal import Links
 internal import Routes
-private import Synchronization
+private import Support
 internal import Transport
 internal import Trust
+
+private import struct Synchronization.Atomic
 
 /// State that all copies of a client share: the known clusters, and the routes to them.
 final class ClientRouter: Sendable {

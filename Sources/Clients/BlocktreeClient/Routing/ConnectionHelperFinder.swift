@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Links
-private import Synchronization
+private import Support
 internal import Trust
 
 /// Selects the processes that can help the client connect to a process that it cannot reach directly: known processes

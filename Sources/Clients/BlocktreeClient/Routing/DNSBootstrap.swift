@@ -2,7 +2,6 @@
 
 internal import Resolver
 internal import Support
-private import Synchronization
 internal import Trust
 
 /// Looks up the addresses of a domain's processes in DNS. Concurrent callers share a lookup. Results are cached.

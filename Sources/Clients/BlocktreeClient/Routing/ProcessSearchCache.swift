@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Routes
-private import Synchronization
+private import Support
 internal import Trust
 
 /// Caches the results of searches for processes, and lets equal searches share one call.

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Support
-private import Synchronization
 internal import Transport
 
 /// Finds out whether a connection is dead although its node is running, as after a router has forgotten it.

@@ -2,7 +2,7 @@
 
 internal import BlocktreeSchema
 internal import Inodes
-private import Synchronization
+private import Support
 package import Trust
 
 /// Reads a directory and everything below it repeatedly with the caller's own key. Names, attributes and contents come

@@ -2,7 +2,7 @@
 
 internal import BlocktreeSchema
 internal import Inodes
-private import Synchronization
+private import Support
 internal import Trust
 
 /// Thrown when records and contents do not fit together, because they have changed between the reads. The operation

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-private import Synchronization
+private import Support
 internal import Trust
 
 /// A file that is read repeatedly with the caller's own key, even after it was renamed.

@@ -3,7 +3,7 @@
 internal import BlocktreeSchema
 internal import FoundationEssentials
 package import Inodes
-private import Synchronization
+private import Support
 package import Trust
 
 /// The result of verifying one stored file.

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 package import Trust
 
 /// Finds items in the trash. They remain in their directories, so the search lists these directories, including removed

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 internal import Trust
 
 /// Restores chosen items of a ``RemovedTree`` from the top down, because no file can be renamed within the trash.

@@ -2,8 +2,8 @@
 
 internal import BlocktreeSchema
 internal import FoundationEssentials
+private import Support
 internal import SwiftProtobuf
-private import Synchronization
 
 /// Lets a later write continue a failed one, even in another process with the same credential.
 ///

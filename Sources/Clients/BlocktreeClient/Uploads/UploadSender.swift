@@ -3,9 +3,11 @@
 internal import BlocktreeSchema
 internal import FoundationEssentials
 internal import GRPCCore
+private import Support
 internal import SwiftProtobuf
-private import Synchronization
 internal import Transport
+
+private import struct Synchronization.Atomic
 
 /// Makes the single calls of one streamed write, one after the other, and remembers how far they have come.
 final class UploadSender: Sendable {

@@ -2,7 +2,6 @@
 
 internal import FoundationEssentials
 private import Support
-private import Synchronization
 
 /// The part of an upload that the cluster has not confirmed yet. Its limit bounds the bytes that are sent twice, and
 /// the memory for a source that can be read only once.

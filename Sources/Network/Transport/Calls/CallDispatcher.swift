@@ -2,8 +2,10 @@
 
 internal import GRPCCore
 internal import NIOCore
-internal import Synchronization
+internal import Support
 internal import Trust
+
+internal import struct Synchronization.Atomic
 
 /// Serves the calls that arrive over all connections of a server, and keeps track of their tasks.
 final class CallDispatcher: Sendable {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import NIOCore
-private import Synchronization
+private import Support
 
 /// The tasks that serve one connection's calls.
 ///

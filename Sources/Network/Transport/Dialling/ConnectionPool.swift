@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Synchronization
+internal import Support
 package import Trust
 
 /// The open connections of this process, one for each address and expected process.

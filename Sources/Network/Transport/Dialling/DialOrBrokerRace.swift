@@ -2,7 +2,6 @@
 
 internal import NIOCore
 internal import Support
-internal import Synchronization
 internal import Trust
 
 /// One attempt to reach a process: by dialling it and, after a head start or a failed dial, also through the broker.

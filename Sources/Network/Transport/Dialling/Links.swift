@@ -2,8 +2,10 @@
 
 internal import NIOCore
 internal import NIOPosix
-internal import Synchronization
+internal import Support
 package import Trust
+
+internal import struct Synchronization.Atomic
 
 /// How a connection was made.
 package enum LinkKind: Hashable, Sendable {

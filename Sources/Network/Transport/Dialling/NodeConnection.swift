@@ -2,8 +2,10 @@
 
 package import GRPCCore
 internal import NIOCore
-internal import Synchronization
+internal import Support
 package import Trust
+
+internal import struct Synchronization.Atomic
 
 /// One open connection to a process, for making calls.
 ///

@@ -4,7 +4,7 @@ internal import FoundationEssentials
 internal import Logging
 package import NIOCore
 internal import NIOSSL
-internal import Synchronization
+internal import Support
 internal import Trust
 
 /// All connections of a server, including those in their handshake.

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import struct Synchronization.Atomic
 
 /// The peer's `SETTINGS_MAX_CONCURRENT_STREAMS`, for any thread.
 final class PeerStreamLimit: Sendable {

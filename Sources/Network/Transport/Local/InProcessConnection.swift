@@ -4,7 +4,7 @@ internal import GRPCCore
 private import Glibc
 package import NIOCore
 internal import NIOPosix
-private import Synchronization
+private import Support
 
 /// Connects this program's own stubs to a ``ProxyEntrance``, over a pair of sockets without an address.
 package final class InProcessConnection: Sendable {

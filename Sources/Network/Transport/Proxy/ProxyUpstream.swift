@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import NIOCore
-private import Synchronization
+
+private import struct Synchronization.Atomic
 
 /// A connection on which calls are passed on to the next ``ProxyHop``, or to the server.
 package final class ProxyUpstream: Sendable {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import NIOCore
-private import Synchronization
+private import Support
 
 /// The connections from an exposing program to its server.
 ///

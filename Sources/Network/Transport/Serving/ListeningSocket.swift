@@ -2,7 +2,7 @@
 
 package import NIOCore
 internal import NIOPosix
-private import Synchronization
+private import Support
 
 /// A socket that listens, but accepts no connections until a ``NodeServerTransport`` serves it. Until then, connections
 /// wait in the kernel's backlog instead of being refused.

@@ -3,7 +3,7 @@
 package import GRPCCore
 package import Logging
 package import NIOCore
-internal import Synchronization
+internal import Support
 package import Trust
 
 /// A gRPC server over mutual TLS, which knows the caller of each call.

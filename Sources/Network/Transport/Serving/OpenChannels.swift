@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import NIOCore
-private import Synchronization
+private import Support
 
 /// The open accepted connections, which are limited in number and closed together.
 package final class OpenChannels: Sendable {

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Synchronization
 internal import Trust
+
+internal import struct Synchronization.Atomic
 
 /// Limits the bytes that streams have received but their handlers have not taken yet. The budget of a connection is
 /// part of its principal's, which is part of the server's.

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import NIOCore
-internal import Synchronization
 internal import Trust
+
+internal import struct Synchronization.Atomic
 
 final class ServerConnection: Sendable {
   let identity: ConnectionIdentity

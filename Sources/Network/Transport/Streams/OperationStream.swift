@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Support
-public import Synchronization
+public import Support
 
 /// Sends many operations over one long-lived stream, with many in flight and many in one message. Each message carries
 /// all operations that are waiting when the stream takes the next batch. The other end is a ``SessionStream``.

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 public import NIOCore
-public import Synchronization
+public import Support
 
 /// A queue of elements to write to a ``StreamPort``. Elements that arrive during one turn of the event loop leave
 /// together, in a few messages. Any thread may add elements.

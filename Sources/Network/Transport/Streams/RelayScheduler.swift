@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import NIOCore
-internal import Synchronization
+internal import Support
 
 /// Shares the capacity of a relay fairly among principals.
 ///

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 
 /// The tasks of one session stream, which begin on its event loop. They are unstructured, because each start would wake
 /// a task group. ``finish()`` waits for all of them.

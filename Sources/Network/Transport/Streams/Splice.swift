@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import NIOCore
-internal import Synchronization
+
+internal import struct Synchronization.Atomic
 
 /// Forwards bytes between two sockets in both directions, as fast as the slower one takes them. It does not look at
 /// them. The buffers of the sockets' channels limit its memory.

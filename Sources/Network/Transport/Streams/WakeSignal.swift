@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import NIOCore
-internal import Synchronization
+
+internal import struct Synchronization.Atomic
 
 /// Tells a ``StreamReceiver`` that there is something to write. Any thread may signal, any number of times: the
 /// receiver looks once for all signals since its last look.

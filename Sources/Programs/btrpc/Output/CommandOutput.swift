@@ -4,7 +4,6 @@ internal import Support
 internal import Trees
 internal import BlocktreeClient
 private import Glibc
-private import Synchronization
 
 /// The reader of standard output has closed it. No error can be printed there.
 struct PipeClosed: Error {}

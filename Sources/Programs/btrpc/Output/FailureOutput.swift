@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
-private import Synchronization
 internal import Trees
+
+private import struct Synchronization.Atomic
 
 /// A failed call whose text is already written.
 struct StatusFailure: Error, CustomStringConvertible {

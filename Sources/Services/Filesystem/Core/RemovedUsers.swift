@@ -2,7 +2,6 @@
 
 internal import Sectors
 internal import Support
-private import Synchronization
 internal import Trust
 
 /// Finds out whether a user's credential is certainly gone. An expired, damaged or unreachable one is not.

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-internal import Synchronization
+internal import Support
 
 /// Lets this process run one drain, or one cancellation, of a directory at a time. Programs can use the directory
 /// meanwhile.

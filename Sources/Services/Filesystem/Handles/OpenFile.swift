@@ -3,7 +3,7 @@
 internal import Actors
 internal import Inodes
 internal import Sectors
-private import Synchronization
+private import Support
 internal import Trust
 
 /// Limits for open files. The schema documents them.

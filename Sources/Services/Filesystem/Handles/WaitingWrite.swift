@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-private import Synchronization
+private import Support
 
 /// A complete write to an open file that waits for its predecessor, and may be stored in the predecessor's commit.
 final class WaitingWrite: Sendable {

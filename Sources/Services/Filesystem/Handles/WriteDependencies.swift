@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-private import Synchronization
+private import Support
 
 /// Keeps pipelined writes to an open file in order. Each write names its predecessor, and is performed directly after
 /// it or not at all.

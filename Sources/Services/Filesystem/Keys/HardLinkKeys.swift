@@ -3,7 +3,6 @@
 internal import Inodes
 internal import Sectors
 internal import Support
-private import Synchronization
 internal import Trust
 
 /// Replaces the compromised keys on the ways to all names of a file, before a write through one of them.

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 
 /// A result of a ``DirectoryChangeRequest`` that its `work` closure passes to the caller. The closure can run several
 /// times, and must set the value each time.

@@ -4,7 +4,6 @@ internal import Actors
 internal import Inodes
 internal import Sectors
 internal import Support
-private import Synchronization
 internal import Trust
 
 extension OpenFiles {

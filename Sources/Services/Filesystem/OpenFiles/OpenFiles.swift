@@ -4,7 +4,6 @@ package import Actors
 package import Inodes
 package import Sectors
 internal import Support
-internal import Synchronization
 internal import Transport
 package import Trust
 

@@ -2,7 +2,7 @@
 
 internal import Inodes
 internal import Sectors
-private import Synchronization
+private import Support
 internal import Trust
 
 /// Checks everything in a directory that enters or leaves a share, including its trash, but not nested shares.

@@ -2,7 +2,7 @@
 
 internal import Inodes
 internal import Sectors
-private import Synchronization
+private import Support
 internal import Trust
 
 /// Begins a task for each folder that is marked for a handover, on the leader.

@@ -2,7 +2,7 @@
 
 internal import Inodes
 internal import Sectors
-private import Synchronization
+private import Support
 internal import Trust
 
 /// The folders at storage-only sites that are marked for a handover. Those sites cannot read directories, so the leader

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 
 /// The progress of a task in this process.
 package final class TaskProgress: Sendable {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 private import DequeModule
-private import Synchronization
+private import Support
 private import Trust
 
 /// The tasks that this process knows: the cluster's unfinished tasks, and recently finished ones. Decides whether there

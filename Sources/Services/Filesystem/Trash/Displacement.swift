@@ -3,7 +3,7 @@
 internal import Inodes
 internal import SectorStore
 internal import Sectors
-internal import Synchronization
+internal import Support
 internal import Trust
 
 /// Carries out the decision of ``Retention`` in the commit of the operation that takes a file's name or content.

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import struct Synchronization.Atomic
 
 /// Remembers whether the cluster's trash has changed since the last check.
 final class TrashChangeFlag: Sendable {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 private import DequeModule
-private import Synchronization
+private import Support
 
 /// Decides what to report to the client of a resumable upload. A position is confirmed once it is durable.
 final class UploadProgress: Sendable {

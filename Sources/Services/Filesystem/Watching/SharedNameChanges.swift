@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-private import Synchronization
+private import Support
 internal import Trust
 
 /// The recent changes of names in large watched directories. Each version of a directory is read and compared once,

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 internal import Trust
 
 /// The running watches of a process. Limits their number and memory.

@@ -5,7 +5,6 @@ internal import Replication
 internal import Sectors
 internal import ServiceLifecycle
 internal import Support
-private import Synchronization
 
 /// Passes messages of other members to the consensus once it runs. Earlier messages are dropped, as on any network.
 final class MemberInbox: Sendable {

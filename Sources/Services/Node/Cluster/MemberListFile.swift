@@ -4,7 +4,6 @@ internal import FoundationEssentials
 internal import Logging
 internal import Sectors
 internal import Support
-private import Synchronization
 internal import Trust
 
 /// The other members of the cluster, in a file next to the store, in case the store is damaged or lost.

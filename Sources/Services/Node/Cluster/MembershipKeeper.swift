@@ -10,7 +10,6 @@ internal import Sectors
 internal import SectorStore
 internal import ServiceLifecycle
 internal import Support
-private import Synchronization
 internal import Transport
 internal import Trust
 

@@ -8,7 +8,6 @@ internal import SectorStore
 internal import Sectors
 internal import ServiceLifecycle
 internal import Support
-private import Synchronization
 internal import Trust
 
 /// Verifies everything that the store holds, slowly and repeatedly. It repairs damage that a pass or a read has found,

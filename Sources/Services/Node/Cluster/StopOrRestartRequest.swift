@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import ServiceLifecycle
-private import Synchronization
+private import Support
 
 /// Why the services of a node must end: to stop, or to restart with another store, certificate or cluster.
 package final class StopOrRestartRequest: Sendable {

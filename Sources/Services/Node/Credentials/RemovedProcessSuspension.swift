@@ -10,9 +10,10 @@ internal import Replication
 internal import Sectors
 internal import ServiceLifecycle
 internal import Support
-private import Synchronization
 internal import Transport
 internal import Trust
+
+private import struct Synchronization.Atomic
 
 /// Whether a process of a delegated directory was removed, according to the parent cluster.
 final class OwnRemovalState: Sendable {

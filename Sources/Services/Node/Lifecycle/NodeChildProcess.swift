@@ -3,7 +3,6 @@
 internal import Glibc
 internal import Signals
 internal import Support
-internal import Synchronization
 
 /// A `btnode` that runs as a child process: for the tour, and for tests.
 package final class NodeChildProcess: Sendable {

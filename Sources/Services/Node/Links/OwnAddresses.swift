@@ -2,7 +2,7 @@
 
 internal import Links
 internal import Logging
-private import Synchronization
+private import Support
 internal import Transport
 internal import Trust
 

@@ -2,7 +2,6 @@
 
 internal import GRPCCore
 internal import Support
-private import Synchronization
 internal import Telemetry
 internal import Transport
 

@@ -2,7 +2,7 @@
 
 internal import Filesystem
 internal import Sectors
-private import Synchronization
+private import Support
 internal import Transport
 internal import Trust
 

@@ -9,7 +9,6 @@ internal import Replication
 internal import SectorStore
 internal import Sectors
 internal import Support
-private import Synchronization
 internal import Transport
 internal import Trust
 

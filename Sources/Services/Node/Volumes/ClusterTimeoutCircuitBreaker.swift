@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 
 /// Remembers that another cluster does not answer, so that not every call must wait. For some seconds, all calls fail
 /// at once. After that, one call checks whether the cluster answers again.

@@ -9,10 +9,11 @@ internal import Raft
 internal import Replication
 internal import Sectors
 internal import Support
-private import Synchronization
 internal import Traces
 internal import Transport
 internal import Trust
+
+private import struct Synchronization.Atomic
 
 /// The sector cluster of another directory. Its `ProcessCaller` chooses the process to call, and retries as
 /// ``RemoteCallPolicy`` says. This type adds the stream for small operations, and stops calling a cluster that does not

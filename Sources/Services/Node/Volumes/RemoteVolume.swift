@@ -9,7 +9,7 @@ internal import Inodes
 internal import Pacing
 internal import SectorStore
 internal import Sectors
-private import Synchronization
+private import Support
 internal import Transport
 internal import Trust
 

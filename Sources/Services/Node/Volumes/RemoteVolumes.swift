@@ -4,7 +4,6 @@ package import Filesystem
 package import Inodes
 package import Sectors
 internal import Support
-private import Synchronization
 package import Transport
 package import Trust
 

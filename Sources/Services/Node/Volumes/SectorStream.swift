@@ -3,10 +3,11 @@
 internal import BlocktreeClient
 internal import BlocktreeSchema
 internal import GRPCCore
-private import Synchronization
 internal import Traces
 internal import Transport
 internal import Trust
+
+private import struct Synchronization.Atomic
 
 /// Sends many concurrent operations of the sector service over one connection. Each message carries all operations that
 /// are waiting when the stream takes the next batch.

@@ -4,7 +4,6 @@ package import BlocktreeSchema
 internal import GRPCCore
 internal import Support
 internal import SwiftProtobuf
-private import Synchronization
 package import Transport
 package import Trust
 

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Support
-private import Synchronization
 package import Trust
 
 /// The open invitations of this process. It passes messages between the inviter and the person or process that joins.

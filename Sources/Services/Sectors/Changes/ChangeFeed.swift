@@ -2,7 +2,7 @@
 
 internal import Inodes
 internal import SectorStore
-private import Synchronization
+private import Support
 
 /// Tells the filesystem service of this process which inodes have changed, but not their names or contents.
 ///

@@ -5,9 +5,11 @@ internal import Inodes
 internal import Raft
 internal import Replication
 internal import SectorStore
-private import Synchronization
+private import Support
 internal import Traces
 internal import Trust
+
+private import struct Synchronization.Atomic
 
 /// The part of the core that features use: it proposes changes, confirms reads, and reads records and facts.
 final class ClusterLog: Sendable {

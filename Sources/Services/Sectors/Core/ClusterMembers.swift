@@ -4,7 +4,7 @@ internal import Inodes
 package import Raft
 internal import Replication
 internal import SectorStore
-internal import Synchronization
+internal import Support
 package import Trust
 
 /// The paths and addresses of the members, and their departures. Once a member's credential is removed, the member

@@ -2,7 +2,7 @@
 
 internal import Inodes
 internal import SectorStore
-internal import Synchronization
+internal import Support
 internal import Trust
 
 /// The state that a leader decides on, under a single lock. Changes that depend on the state are proposed under this

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Synchronization
+internal import struct Synchronization.Atomic
 
 /// Admits one call at a time. Further calls are refused instead of waiting.
 final class OneAtATime: Sendable {

@@ -2,7 +2,7 @@
 
 package import Inodes
 internal import SectorStore
-internal import Synchronization
+internal import Support
 internal import Trust
 
 /// Caches which directories one caller can pass, during one call.

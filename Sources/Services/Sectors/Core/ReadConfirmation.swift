@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 
 /// A group of reads that produce one answer, such as a path walk, and the commit based on them. No read may return a
 /// state older than the beginning of the group. There are three ways to ensure this:

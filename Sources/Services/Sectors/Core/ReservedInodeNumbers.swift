@@ -2,7 +2,7 @@
 
 internal import Inodes
 internal import SectorStore
-internal import Synchronization
+internal import Support
 package import Trust
 
 /// The inode numbers reserved for each principal to create inodes with, as the leader knows them in its term. The store

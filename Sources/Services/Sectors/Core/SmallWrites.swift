@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 
 /// Remembers whose small commits have recently waited behind this node's bulk commits.
 package final class SmallWrites: Sendable {

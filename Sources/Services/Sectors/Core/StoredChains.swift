@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 internal import Trust
 
 /// The digests of certificate chains that commits have stored since this process started. Bounded: storing a chain

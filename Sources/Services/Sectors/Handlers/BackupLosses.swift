@@ -2,7 +2,7 @@
 
 internal import Inodes
 internal import SectorStore
-private import Synchronization
+private import Support
 
 /// Finds the files of which a backup lacks data, while it is sent.
 final class BackupLosses: Sendable {

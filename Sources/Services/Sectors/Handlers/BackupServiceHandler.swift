@@ -6,8 +6,8 @@ package import GRPCCore
 internal import Inodes
 internal import SectorStore
 internal import SnapshotItems
+private import Support
 internal import SwiftProtobuf
-private import Synchronization
 internal import Transport
 internal import Trust
 

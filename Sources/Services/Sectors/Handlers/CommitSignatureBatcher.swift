@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-private import Synchronization
+private import Support
 internal import Traces
 internal import Transport
 internal import Trust

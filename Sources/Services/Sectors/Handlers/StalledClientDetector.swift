@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import GRPCCore
-private import Synchronization
+private import Support
 
 /// Detects that the other side of a stream has stopped. Counts only the time in which this side waits for it, because
 /// our own steps can take any time in a large store.

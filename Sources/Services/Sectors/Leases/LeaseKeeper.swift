@@ -3,7 +3,7 @@
 package import Inodes
 internal import Replication
 internal import SectorStore
-private import Synchronization
+private import Support
 internal import Trust
 
 /// Carries out the decisions of a ``LeaseTable``: sends recalls, stores summaries, and lets commits wait.

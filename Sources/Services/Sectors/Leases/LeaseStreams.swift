@@ -3,7 +3,7 @@
 internal import Raft
 internal import Replication
 internal import SectorStore
-internal import Synchronization
+internal import Support
 package import Trust
 
 /// Opens the streams of lease holders, and renews leases while the cluster can grant them.

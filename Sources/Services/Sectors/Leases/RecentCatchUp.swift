@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 
 /// Lets a member serve content under a lease without asking the other members each time.
 ///

@@ -2,7 +2,7 @@
 
 internal import Foundation
 internal import Raft
-private import Synchronization
+private import Support
 internal import Transport
 package import Trust
 

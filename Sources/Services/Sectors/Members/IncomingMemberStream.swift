@@ -3,9 +3,10 @@
 internal import BlocktreeSchema
 internal import Raft
 internal import SwiftProtobuf
-internal import Synchronization
 internal import Transport
 internal import Trust
+
+internal import struct Synchronization.Atomic
 
 /// Receives a stream from another member, and passes its messages on. Runs on the event loop of the stream's
 /// connection.

@@ -4,8 +4,8 @@ internal import BlocktreeSchema
 internal import GRPCCore
 package import Raft
 package import SectorStore
+private import Support
 internal import SwiftProtobuf
-private import Synchronization
 package import Transport
 package import Trust
 

@@ -6,7 +6,6 @@ internal import GRPCCore
 internal import Raft
 internal import Support
 internal import SwiftProtobuf
-private import Synchronization
 internal import Transport
 internal import Trust
 

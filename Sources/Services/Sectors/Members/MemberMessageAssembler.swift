@@ -4,7 +4,7 @@ package import BlocktreeSchema
 internal import Foundation
 package import Raft
 package import SectorStore
-private import Synchronization
+private import Support
 
 /// Reassembles the messages of one stream from the requests made by ``MemberRequestBuilder``.
 package struct MemberMessageAssembler: ~Copyable {

@@ -4,10 +4,12 @@ package import BlocktreeSchema
 package import GRPCCore
 package import Raft
 package import SectorStore
+private import Support
 internal import SwiftProtobuf
-private import Synchronization
 internal import Transport
 package import Trust
+
+private import struct Synchronization.Atomic
 
 /// The gRPC service through which members receive messages from other members. It passes each message to `callbacks` on
 /// the event loop of its connection.

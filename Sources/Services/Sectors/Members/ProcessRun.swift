@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import GRPCCore
-private import Synchronization
 internal import Transport
+
+private import struct Synchronization.Atomic
 
 /// Identifies this run of the process, and detects a second process with the same store and keys, started from a copy
 /// of the directory.

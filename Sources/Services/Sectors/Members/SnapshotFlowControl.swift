@@ -2,7 +2,7 @@
 
 internal import BlocktreeSchema
 package import SectorStore
-private import Synchronization
+private import Support
 
 /// The sender's view of its stream: bytes sent, and the receiver's answers.
 final class SnapshotFlowControl: Sendable {

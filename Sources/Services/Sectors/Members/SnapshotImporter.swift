@@ -3,7 +3,6 @@
 internal import Raft
 package import SectorStore
 internal import Support
-private import Synchronization
 
 /// Receives snapshots for a member, in one directory and one at a time.
 ///

@@ -6,9 +6,10 @@ internal import GRPCCore
 package import Raft
 package import SectorStore
 internal import SwiftProtobuf
-private import Synchronization
 package import Transport
 internal import Trust
+
+private import struct Synchronization.Atomic
 
 /// Sends a snapshot to another member.
 package enum SnapshotSender {

@@ -2,7 +2,7 @@
 
 internal import BlocktreeSchema
 package import Raft
-private import Synchronization
+private import Support
 
 /// The progress of the snapshots that a leader sends, for its status and metrics.
 package final class SnapshotTransfers: Sendable {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import SectorStore
-internal import Synchronization
+internal import Support
 
 /// Heals the damaged blocks that reads and snapshots find, once it has a healer.
 package final class ReadHealing: Sendable {

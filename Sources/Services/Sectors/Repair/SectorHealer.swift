@@ -3,7 +3,7 @@
 internal import Raft
 internal import Replication
 package import SectorStore
-private import Synchronization
+private import Support
 
 /// Heals damage in a member's store. The store repairs some damage alone; for blocks, it uses copies from other
 /// members. A received block is used only if its checksum is correct.

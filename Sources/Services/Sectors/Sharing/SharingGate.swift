@@ -3,7 +3,7 @@
 package import BlocktreeSchema
 internal import Inodes
 internal import SectorStore
-private import Synchronization
+private import Support
 package import Trust
 
 /// The other processes of a domain, for a ``SharingGate``. Each function ends within its timeout, and throws

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-private import Synchronization
+private import Support
 internal import Trust
 
 /// Delays commits as the ``TurnTable`` decides. Without it, the leader's own filesystem service would win nearly every

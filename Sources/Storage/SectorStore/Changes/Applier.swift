@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Crypto
-internal import Synchronization
+internal import Support
 
 /// Applies log entries: holds the entries that are in the log but not applied yet, and the state that they change.
 ///

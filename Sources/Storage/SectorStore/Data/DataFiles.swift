@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Synchronization
+internal import Support
 
 /// The files that hold the slots of one size. Shared by the writing thread and all readers.
 final class DataFiles: Sendable {

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Synchronization
+internal import Support
+
+internal import struct Synchronization.Atomic
 
 /// Disk space that a store has allocated in advance. On a full disk, it allows removing files from the domain, and
 /// opening and closing the store. It consists of files of one size that contain no data, `reserve-0` and so on, beside

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Synchronization
+internal import Support
 
 /// A running store whose blocks a ``StoreFromDifferencesBuilder`` keeps. Serves one builder, once.
 ///

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Synchronization
+internal import Support
 
 /// Returns the bytes that identify the content of a record's inode. They must change if the inode's number is reused.
 package typealias ContentIDReader = @Sendable (StoredRecord) -> [UInt8]

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 
 /// The host's files, except that the data files of one store keep only their sizes. A snapshot can then be imported,
 /// with all checks, into the room that its index needs. Reading a block fails.

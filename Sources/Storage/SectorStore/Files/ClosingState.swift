@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Synchronization
+internal import Support
 
 /// The file that an orderly close leaves, so that the next opening need not read the block map.
 ///

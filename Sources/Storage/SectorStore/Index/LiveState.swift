@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Synchronization
+internal import Support
 
 /// The applied state and the index beneath it. It returns the newest applied data, from memory if possible.
 final class LiveState: Sendable {

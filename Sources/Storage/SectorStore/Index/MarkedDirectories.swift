@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Synchronization
+internal import Support
 
 /// The directories that one walk from the top must enter: the marked ones, and those above them.
 ///

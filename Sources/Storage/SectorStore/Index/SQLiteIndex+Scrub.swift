@@ -3,7 +3,7 @@
 internal import Foundation
 internal import GRDB
 internal import SnapshotItems
-internal import Synchronization
+internal import Support
 
 extension SQLiteIndex {
   /// Maximum number of faults to ask SQLite for. More would not help.

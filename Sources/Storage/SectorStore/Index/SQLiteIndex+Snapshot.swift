@@ -3,7 +3,7 @@
 internal import Foundation
 internal import GRDB
 internal import SnapshotItems
-internal import Synchronization
+internal import Support
 
 /// A read transaction that stays open, on its own connection.
 ///

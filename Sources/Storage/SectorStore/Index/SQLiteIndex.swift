@@ -3,7 +3,7 @@
 internal import Foundation
 internal import GRDB
 internal import GRDBSQLite
-internal import Synchronization
+internal import Support
 
 /// The index in SQLite: write-ahead logging, `synchronous=FULL`, one transaction for each checkpoint. See Format.md.
 ///

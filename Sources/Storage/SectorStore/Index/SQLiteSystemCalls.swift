@@ -2,7 +2,7 @@
 
 internal import GRDBSQLite
 internal import Glibc
-internal import Synchronization
+internal import Support
 
 /// Replacements for some of SQLite's system calls.
 ///

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Synchronization
+internal import Support
 
 /// Reads the records that were stored before a change, for ``QuotaAccounting``.
 protocol QuotaRecordSource {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Synchronization
+internal import Support
 
 /// Applies the remains of a log to the remains of an index, by the store's own rules.
 ///

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Synchronization
+internal import Support
 
 /// The known damage of an open store, found by scrubs and reads. The store forgets it when it closes.
 package struct KnownDamage: Codable, Hashable, Sendable {

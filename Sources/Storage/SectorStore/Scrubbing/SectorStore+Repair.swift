@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import SnapshotItems
-internal import Synchronization
+internal import Support
 
 /// Repairs of damage that a scrub or a read has found.
 extension SectorStore {

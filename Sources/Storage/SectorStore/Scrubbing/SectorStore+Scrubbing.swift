@@ -2,7 +2,6 @@
 
 internal import SnapshotItems
 internal import Support
-internal import Synchronization
 
 /// Jobs for the scrubbing thread, which exists only while there are jobs.
 struct ScrubJobQueue: Sendable {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import SnapshotItems
-internal import Synchronization
+internal import Support
 
 /// Creates a store from the items of a snapshot, in their order.
 ///

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Synchronization
+internal import Support
 
 /// The contents of a store as of one entry of the log, to be read in pieces while the store is in use.
 ///

@@ -4,7 +4,7 @@ internal import BlocktreeClient
 internal import BlocktreeSchema
 internal import FoundationEssentials
 internal import SnapshotItems
-private import Synchronization
+private import Support
 internal import Trust
 
 /// The chunks of a complete backup file. Positions are offsets in the file.

@@ -2,7 +2,7 @@
 
 internal import BlocktreeClient
 internal import SnapshotItems
-private import Synchronization
+private import Support
 
 /// Finds items of a backup by their keys. The items are sorted, so a binary search needs only a small part of the
 /// backup. Caches starts and chunks.

@@ -2,7 +2,7 @@
 
 internal import BlocktreeClient
 internal import Inodes
-private import Synchronization
+private import Support
 internal import Trust
 
 // A search for a path begins at a file or directory for which the caller has a readcap.

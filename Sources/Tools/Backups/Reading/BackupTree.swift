@@ -2,7 +2,7 @@
 
 package import BlocktreeClient
 internal import Inodes
-internal import Synchronization
+internal import Support
 package import Trust
 
 /// Reads the files of a domain from backups, with the caller's own key. Needs no process.

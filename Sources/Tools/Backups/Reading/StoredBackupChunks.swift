@@ -3,7 +3,7 @@
 internal import BlocktreeClient
 internal import Inodes
 internal import SnapshotItems
-private import Synchronization
+private import Support
 
 /// The chunks of a backup in a store. Each piece of the backup is a chunk, and its number is its position.
 ///

@@ -2,7 +2,7 @@
 
 internal import BlocktreeClient
 internal import FUSE
-private import Synchronization
+private import Support
 
 /// Stores deferred changes before the requests that rely on them. Removals and syncs have their own barriers.
 struct DeferralBarrier<Tree: DomainTree> {

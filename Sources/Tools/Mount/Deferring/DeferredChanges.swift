@@ -4,7 +4,6 @@ internal import BlocktreeClient
 private import Glibc
 internal import Pacing
 internal import Support
-private import Synchronization
 internal import Trust
 
 /// Holds new files and attributes of directories in memory, and decides when to store them. The files of a directory

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
-private import Synchronization
+private import Support
 internal import Trust
 
 /// A tree that creates small files in memory, and stores each with one request; see ``DeferredChanges``. Unlike in

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
-private import Synchronization
+private import Support
 
 /// The content of a file that a program has emptied, to write it again. It is stored again if there is no space for the
 /// new content. Otherwise, a failed `cp` would destroy both.

@@ -3,7 +3,6 @@
 internal import BlocktreeClient
 internal import FUSE
 private import Support
-private import Synchronization
 
 /// Reads a file's ``FormerContent`` before a program empties it near a quota, and stores it again after a failed save.
 struct FormerContentKeeper<Tree: DomainTree> {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Synchronization
+internal import struct Synchronization.Atomic
 
 /// Counts the memory in bytes that a mount uses for one purpose, over all files: pending writes, or cached data. Also
 /// tells how much may be added.

@@ -2,7 +2,6 @@
 
 internal import BlocktreeClient
 private import Support
-private import Synchronization
 
 /// Knows the files whose whole content this mount has written, by the results of its own changes.
 ///

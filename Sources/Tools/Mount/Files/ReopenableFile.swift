@@ -3,7 +3,9 @@
 internal import BlocktreeClient
 internal import FUSE
 private import Glibc
-private import Synchronization
+private import Support
+
+private import struct Synchronization.Atomic
 
 /// A file as opened by one program.
 ///

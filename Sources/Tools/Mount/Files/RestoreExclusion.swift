@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import FUSE
-private import Synchronization
+private import Support
 
 /// Keeps programs from opening a file for writing while its ``FormerContent`` is stored again.
 final class RestoreExclusion: Sendable {

@@ -2,7 +2,8 @@
 
 internal import BlocktreeClient
 internal import Pacing
-private import Synchronization
+
+private import struct Synchronization.Atomic
 
 /// Buffers the writes of a program through one opening of a file, with attributes that are set meanwhile, and stores
 /// them in order, in few steps.

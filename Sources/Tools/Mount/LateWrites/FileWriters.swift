@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 private import Support
-private import Synchronization
 
 /// The programs that rely on the writes through one opening: the one that has opened the file, and those that write.
 final class FileWriters: Sendable {

@@ -2,7 +2,7 @@
 
 internal import BlocktreeClient
 private import Glibc
-private import Synchronization
+private import Support
 internal import Trust
 
 /// The writes that have failed after a mount had accepted them. Decides which later calls fail because of them.

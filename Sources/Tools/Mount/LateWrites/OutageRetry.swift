@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
-private import Synchronization
+
+private import struct Synchronization.Atomic
 
 /// Repeats writes while no process can be reached. The program may have ended, so the mount has the only copy.
 final class OutageRetry: Sendable {

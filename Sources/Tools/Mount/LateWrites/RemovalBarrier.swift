@@ -3,7 +3,7 @@
 internal import BlocktreeClient
 internal import FUSE
 private import Glibc
-private import Synchronization
+private import Support
 internal import Trust
 
 /// Keeps a file until earlier writes are stored: programs such as `gzip` remove the original after writing a new file.

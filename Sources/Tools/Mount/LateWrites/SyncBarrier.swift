@@ -4,7 +4,6 @@ internal import BlocktreeClient
 internal import FUSE
 private import Glibc
 private import Support
-private import Synchronization
 internal import Trust
 
 /// Lets syncs wait for closed files, and report lost writes.

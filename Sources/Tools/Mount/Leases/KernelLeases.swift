@@ -2,7 +2,7 @@
 
 internal import BlocktreeClient
 internal import FUSE
-private import Synchronization
+private import Support
 internal import Trust
 
 /// Lets the kernel cache the names and attributes that leases cover, and takes them back for recalls.

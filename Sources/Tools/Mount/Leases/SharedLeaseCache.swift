@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
-private import Synchronization
+private import Support
 internal import Trust
 
 /// The ``LeaseCache`` of a mount, with its lock and its share of the memory.

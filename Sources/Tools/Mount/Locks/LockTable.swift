@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import FUSE
-internal import Synchronization
+internal import Support
+
+internal import struct Synchronization.Atomic
 
 /// The owners of locks that were taken through this mount.
 ///

@@ -4,8 +4,9 @@ internal import BlocktreeClient
 internal import FUSE
 private import Glibc
 private import Support
-private import Synchronization
 internal import Trust
+
+private import struct Synchronization.Atomic
 
 /// Lets only one mount at a time lock a file that programs use as shared memory.
 ///

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import FUSE
-private import Synchronization
+private import Support
 package import Trust
 
 /// Other mounts on this machine that show the same files.

@@ -3,7 +3,7 @@
 internal import BlocktreeClient
 internal import FUSE
 private import Glibc
-private import Synchronization
+private import Support
 internal import Trust
 
 /// Keeps programs from removing, moving or overwriting the credential of a user or node. They take it for a small

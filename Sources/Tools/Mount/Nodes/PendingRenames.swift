@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 
 /// Renames that are in progress at the domain. Until its answer arrives, either name may lead to the file.
 final class PendingRenames: Sendable {

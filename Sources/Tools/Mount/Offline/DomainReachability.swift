@@ -2,7 +2,6 @@
 
 internal import BlocktreeClient
 internal import Support
-private import Synchronization
 
 /// No process of the domain can be reached.
 struct DomainUnreachable: Error {}

@@ -2,7 +2,7 @@
 
 internal import BlocktreeClient
 internal import Crypto
-private import Synchronization
+private import Support
 
 /// The beginning of each file of an ``OfflineStore``: format, salt, and a sealed header.
 struct OfflineHeader: Sendable {

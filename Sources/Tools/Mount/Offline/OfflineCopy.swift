@@ -2,7 +2,7 @@
 
 internal import BlocktreeClient
 private import Glibc
-private import Synchronization
+private import Support
 package import Trust
 
 /// The copy of a mounted directory on this machine's disk. Answers the requests of a mount without a connection.

@@ -2,7 +2,9 @@
 
 package import BlocktreeClient
 private import Glibc
-private import Synchronization
+private import Support
+
+private import struct Synchronization.Atomic
 
 /// An open file of an ``OfflineTree``: one of the domain, or a version in the copy.
 ///

@@ -4,7 +4,6 @@ internal import BlocktreeClient
 internal import Crypto
 private import Glibc
 internal import Support
-private import Synchronization
 package import Trust
 
 /// The disk space that an ``OfflineStore`` may use.

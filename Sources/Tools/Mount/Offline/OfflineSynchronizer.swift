@@ -3,8 +3,9 @@
 package import BlocktreeClient
 private import Glibc
 internal import Support
-private import Synchronization
 package import Trust
+
+private import struct Synchronization.Atomic
 
 /// Keeps an ``OfflineCopy`` up to date: copies everything once, and then each change that a watch reports.
 ///

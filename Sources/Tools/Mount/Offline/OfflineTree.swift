@@ -2,7 +2,7 @@
 
 package import BlocktreeClient
 private import Glibc
-private import Synchronization
+private import Support
 
 /// A directory of the domain with a copy on this machine. While no process can be reached, the tree shows the copy, and
 /// is read-only.

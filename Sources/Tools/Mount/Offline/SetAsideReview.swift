@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
-private import Synchronization
+private import Support
 internal import Trust
 
 /// Counts the files that are set aside, and removes those whose bytes the domain has at the same path.

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
-private import Synchronization
+private import Support
 
 /// Decides whether a version of a file is whole, or only a step of a program that is still writing.
 ///

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 private import Pacing
-private import Synchronization
+private import Support
 
 /// Tells whether the leader's answers take longer than on a local network. Only then are guesses worth their leases.
 final class LeaderDistance: Sendable {

@@ -2,7 +2,6 @@
 
 internal import BlocktreeClient
 private import Support
-private import Synchronization
 internal import Trust
 
 /// Makes the calls that `DirectoryPrefetch` and `ContentPrefetch` plan.

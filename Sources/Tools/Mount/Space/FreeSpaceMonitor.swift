@@ -2,7 +2,6 @@
 
 internal import BlocktreeClient
 private import Support
-private import Synchronization
 
 /// Keeps a mount's ``KnownFreeSpace`` current for the directories that programs write to.
 final class FreeSpaceMonitor: Sendable {

@@ -3,7 +3,7 @@
 internal import BlocktreeClient
 internal import FUSE
 private import Glibc
-private import Synchronization
+private import Support
 
 /// Decides for the requests of the kernel whether a write must be stored before it is acknowledged.
 struct SpaceBarrier<Tree: DomainTree> {

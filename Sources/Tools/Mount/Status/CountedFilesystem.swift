@@ -4,7 +4,7 @@ internal import BlocktreeClient
 package import FUSE
 private import FoundationEssentials
 private import Glibc
-private import Synchronization
+private import Support
 
 /// Counts the requests of a mounted tree, and returns a ``MountStatus`` to the user who has mounted it.
 ///

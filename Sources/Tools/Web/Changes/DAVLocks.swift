@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import BlocktreeClient
-private import Synchronization
+private import Support
 internal import Trust
 
 /// The locks of file managers (RFC 4918, 6 and 7). They affect only the changes made through this server. The

@@ -2,8 +2,9 @@
 
 internal import BlocktreeClient
 internal import NIOCore
-private import Synchronization
 internal import Trees
+
+private import struct Synchronization.Atomic
 
 /// A file or directory after a change.
 struct ChangedFile: Sendable {

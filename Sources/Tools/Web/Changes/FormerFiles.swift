@@ -2,7 +2,6 @@
 
 internal import BlocktreeClient
 private import Support
-private import Synchronization
 
 /// Files that the programs of one person have recently renamed or removed, and the drafts that replace them.
 final class FormerFiles: Sendable {

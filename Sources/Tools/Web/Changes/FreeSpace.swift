@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
-private import Synchronization
+private import Support
 
 /// The space that an upload can take. That includes the part of the trash that makes room for it.
 ///

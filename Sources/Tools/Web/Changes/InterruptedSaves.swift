@@ -5,7 +5,6 @@ private import Crypto
 private import Foundation
 private import Glibc
 private import Support
-private import Synchronization
 private import Trees
 private import Trust
 

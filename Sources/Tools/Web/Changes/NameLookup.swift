@@ -3,7 +3,6 @@
 package import BlocktreeClient
 private import Foundation
 private import Support
-private import Synchronization
 
 /// Finds the stored spelling of a path. macOS sends accents decomposed, and most other systems send them composed.
 ///

@@ -3,7 +3,7 @@
 internal import HTTPTypes
 internal import HummingbirdCore
 internal import NIOCore
-private import Synchronization
+private import Support
 
 /// The body of a request, checked for completeness.
 ///

@@ -6,7 +6,7 @@ internal import HummingbirdTLS
 internal import Logging
 internal import NIOCore
 internal import NIOSSL
-private import Synchronization
+private import Support
 internal import Trees
 internal import Trust
 

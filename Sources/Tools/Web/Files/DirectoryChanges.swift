@@ -4,7 +4,6 @@ internal import BlocktreeClient
 private import HTTPTypes
 internal import HummingbirdCore
 internal import Support
-private import Synchronization
 
 /// Answers the page's script when it must load a directory again.
 struct DirectoryChanges: Sendable {

@@ -3,7 +3,7 @@
 internal import BlocktreeClient
 internal import HummingbirdCore
 internal import NIOCore
-private import Synchronization
+private import Support
 internal import Trust
 
 /// Limits the number of simultaneous transfers. Each needs some memory and a share of the client's connections.

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
 internal import Trust
 internal import Trees
 internal import BlocktreeClient
-internal import Synchronization
 
 /// Moves, copies and removes trees for the page and for WebDAV.
 struct WebTrees: Sendable {

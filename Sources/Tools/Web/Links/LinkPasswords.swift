@@ -4,7 +4,6 @@ internal import BlocktreeClient
 internal import HTTPTypes
 internal import HummingbirdCore
 internal import Support
-private import Synchronization
 internal import Trust
 
 /// Checks the passwords of links: from a form, which sets a cookie, or from Basic authentication with any name.

@@ -4,7 +4,7 @@ internal import BlocktreeClient
 internal import HTTPTypes
 internal import HummingbirdCore
 internal import NIOCore
-private import Synchronization
+private import Support
 
 /// One request through a link. The domain finds each file, and the visit reads only the file with that id. So a name
 /// that becomes a symbolic link meanwhile leads nowhere.

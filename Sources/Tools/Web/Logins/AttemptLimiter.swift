@@ -2,7 +2,7 @@
 
 internal import HTTPTypes
 internal import HummingbirdCore
-private import Synchronization
+private import Support
 
 /// Limits attempts at a password: a number at once for each key, and as many again in each minute.
 package final class AttemptLimiter: Sendable {

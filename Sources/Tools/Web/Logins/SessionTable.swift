@@ -3,7 +3,6 @@
 package import FoundationEssentials
 private import Glibc
 internal import Support
-private import Synchronization
 internal import Trees
 internal import Trust
 

@@ -2,7 +2,6 @@
 
 internal import BlocktreeClient
 internal import Support
-private import Synchronization
 internal import Trees
 internal import Trust
 

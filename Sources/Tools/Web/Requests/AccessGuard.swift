@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
 internal import Trust
+
+private import struct Synchronization.Atomic
 
 /// Decides which requests the server accepts. Accepted requests have all rights of the profile, so only the user who
 /// started the server may send them.

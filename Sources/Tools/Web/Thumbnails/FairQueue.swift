@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Support
-private import Synchronization
 
 /// Runs a few jobs at a time. Callers take turns, so a caller with many jobs delays another one by one job.
 package final class FairQueue: Sendable {

@@ -2,7 +2,6 @@
 
 internal import BlocktreeClient
 internal import Support
-private import Synchronization
 internal import Trees
 
 /// Makes and caches the thumbnails and previews of a domain's pictures.

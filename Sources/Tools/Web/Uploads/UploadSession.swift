@@ -2,7 +2,6 @@
 
 internal import BlocktreeClient
 private import Support
-private import Synchronization
 
 /// Joins the bodies of several requests into the content of one write, which outlives their connections.
 final class UploadSession: Sendable {

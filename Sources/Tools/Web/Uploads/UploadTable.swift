@@ -3,7 +3,6 @@
 internal import BlocktreeClient
 internal import HTTPTypes
 private import Support
-private import Synchronization
 
 /// Runs the upload sessions of one site, and remembers their outcomes for browsers that have missed the answer.
 final class UploadTable: Sendable {

@@ -2,7 +2,7 @@
 
 internal import BlocktreeClient
 internal import HummingbirdCore
-private import Synchronization
+private import Support
 internal import Trees
 
 /// Finds names in the subfolders of a folder. The folder's listing shows its own matches.

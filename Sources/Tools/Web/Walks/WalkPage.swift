@@ -4,7 +4,7 @@ internal import BlocktreeClient
 internal import HTTPTypes
 internal import HummingbirdCore
 internal import NIOCore
-private import Synchronization
+private import Support
 internal import Trees
 
 /// A page whose content takes a walk below a folder. The walk has a time limit, and ends when the browser leaves.

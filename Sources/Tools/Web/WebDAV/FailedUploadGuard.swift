@@ -3,7 +3,7 @@
 internal import BlocktreeClient
 internal import HTTPTypes
 internal import HummingbirdCore
-private import Synchronization
+private import Support
 
 /// Refuses, once, the DELETE with which a client cleans up after a failed upload. The upload has left no partial file,
 /// so that DELETE would remove the previous, intact one.

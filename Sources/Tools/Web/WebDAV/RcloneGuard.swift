@@ -4,7 +4,6 @@ internal import BlocktreeClient
 internal import HTTPTypes
 internal import HummingbirdCore
 private import Support
-private import Synchronization
 
 /// Applies ``UnconfirmedUploads``, ``RcloneAnnouncements``, ``RcloneRuns`` and ``RcloneSpellings`` to requests.
 final class RcloneGuard: Sendable {

@@ -2,7 +2,8 @@
 
 import Inodes
 import Sectors
-import Synchronization
+import struct Synchronization.Atomic
+import Support
 import TestClusters
 import TestDomains
 import Testing

@@ -3,7 +3,7 @@
 import Inodes
 import SectorStore
 import Sectors
-import Synchronization
+import Support
 import TestClusters
 import TestDomains
 import TestSupport

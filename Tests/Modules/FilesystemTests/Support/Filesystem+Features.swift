@@ -4,7 +4,6 @@ import Actors
 import Inodes
 import Sectors
 import Support
-import Synchronization
 import Trust
 
 @testable import Filesystem

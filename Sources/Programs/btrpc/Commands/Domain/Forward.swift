@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
+private import Support
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
 private import Glibc
 internal import Signals
-private import Synchronization
 
 /// `btrpc forward`
 struct ForwardCommand: ClientCommand {

@@ -8,7 +8,6 @@ internal import CommandParsing
 internal import Foundation
 private import Glibc
 internal import Signals
-private import Synchronization
 
 /// `btrpc message`
 struct MessageCommand: AsyncParsableCommand {

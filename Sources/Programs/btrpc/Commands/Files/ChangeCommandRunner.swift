@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
+private import Support
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
 internal import Glibc
 internal import Signals
-private import Synchronization
 
 /// Runs a command for each change, one at a time.
 final class ChangeCommandRunner: Sendable {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import ArgumentParser
-private import Synchronization
+private import Support
 internal import Trees
 
 /// The options by which `put` and `get` choose files.

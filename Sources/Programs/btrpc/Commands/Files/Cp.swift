@@ -2,7 +2,7 @@
 
 internal import ArgumentParser
 internal import BlocktreeClient
-private import Synchronization
+private import Support
 internal import Trees
 
 /// `btrpc cp`

@@ -3,7 +3,7 @@
 internal import ArgumentParser
 internal import BlocktreeClient
 private import Mount
-private import Synchronization
+private import Support
 internal import Trees
 
 /// `btrpc diff`

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Administration
+private import Support
 internal import Trees
 internal import BlocktreeClient
-private import Synchronization
 internal import Trust
 
 /// Removes files and directories, for `btrpc rm`.

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
+private import Support
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
 private import FoundationEssentials
-private import Synchronization
 
 /// `btrpc ls`
 struct Ls: ClientCommand {

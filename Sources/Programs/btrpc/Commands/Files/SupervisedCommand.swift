@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
 internal import Trees
 internal import BlocktreeClient
 internal import Foundation
 private import Glibc
 internal import Signals
-internal import Synchronization
 
 /// A command that runs under a lock or with a forwarded port, together with all programs that it starts. The lock must
 /// not be released, nor the port closed, before they have ended.

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
+private import Support
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
-private import Synchronization
 internal import Trust
 
 /// `btrpc trash empty`

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
+private import Support
 internal import Trees
 internal import BlocktreeClient
-private import Synchronization
 internal import Trust
 
 /// The file by which several machines run the command of a watch only once. The machine that runs the command has a

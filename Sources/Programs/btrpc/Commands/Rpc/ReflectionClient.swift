@@ -3,8 +3,8 @@
 internal import BlocktreeClient
 internal import BlocktreeSchema
 internal import GRPCCore
+private import Support
 internal import SwiftProtobuf
-private import Synchronization
 internal import Trees
 
 /// Queries the reflection service of an exposed server: version v1, or else v1alpha.

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Sectors
-private import Synchronization
+
+private import struct Synchronization.Atomic
 
 /// Remembers whether the present call has committed something.
 ///

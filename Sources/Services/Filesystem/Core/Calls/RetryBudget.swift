@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import struct Synchronization.Atomic
 
 /// Limits how often the steps of one operation are retried.
 ///

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import DequeModule
-private import Synchronization
+private import Support
 
 /// Combines requests that change the same resource. One task at a time takes the pending requests of the waiting tasks,
 /// performs them as a batch, and returns each result to its task. So concurrent writes to a directory share commits,

@@ -2,7 +2,7 @@
 
 internal import Inodes
 internal import Sectors
-private import Synchronization
+private import Support
 internal import Trust
 
 /// Sends concurrent commits of one caller as one commit, so that small changes in many directories share a log entry.

@@ -3,7 +3,7 @@
 internal import Inodes
 internal import Pacing
 internal import Sectors
-private import Synchronization
+private import Support
 
 /// Keeps the bulk commits of this process within the window of each cluster, so that small commits pass between them.
 final class CommitPacing: Sendable {

@@ -2,7 +2,7 @@
 
 internal import Inodes
 internal import Sectors
-private import Synchronization
+private import Support
 internal import Trust
 
 /// Hands out inode numbers from ranges that were reserved at a cluster. Numbers that are left when the process ends

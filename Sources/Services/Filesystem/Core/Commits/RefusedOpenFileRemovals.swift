@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-private import Synchronization
+private import Support
 
 /// Files that a cluster has recently refused to remove because a process has them open. An edit that removes their last
 /// name keeps the inode. If the file was closed meanwhile, cleanup deletes the inode later.

@@ -2,7 +2,6 @@
 
 internal import Inodes
 private import Support
-private import Synchronization
 internal import Trust
 
 /// A name that a file has lost.

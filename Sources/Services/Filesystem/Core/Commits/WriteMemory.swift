@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 
 /// Shares the memory of this process among large writes. No write waits for it, so a stalled one cannot block another:
 /// with less memory, a write continues in smaller commits.

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-private import Synchronization
+private import Support
 
 /// New inodes that are stored and marked, and that this process is about to name in a directory of another generation.
 final class CrossClusterInodeTable: Sendable {

@@ -2,8 +2,10 @@
 
 internal import Inodes
 internal import Sectors
-private import Synchronization
+private import Support
 internal import Trust
+
+private import struct Synchronization.Atomic
 
 /// Keeps a copy of each entry of a delegated directory in the entry's inode, and repairs entries from these copies.
 ///

@@ -2,7 +2,7 @@
 
 internal import Inodes
 private import Sectors
-private import Synchronization
+private import Support
 internal import Trust
 
 /// The name under which a path lookup has found a directory.

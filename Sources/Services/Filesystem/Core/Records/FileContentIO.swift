@@ -3,8 +3,9 @@
 internal import Inodes
 internal import Sectors
 internal import SectorStore
-private import Synchronization
 internal import Trust
+
+private import struct Synchronization.Atomic
 
 /// Reads and verifies the contents of inodes, and prepares changed contents for a commit. Combines sectors, integrity
 /// trees and keys.

@@ -2,7 +2,7 @@
 
 internal import Sectors
 internal import Inodes
-private import Synchronization
+private import Support
 internal import Trust
 
 // The key of a file or directory is in its directory entry, so a directory's key opens everything below. A process

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-private import Synchronization
+private import Support
 internal import Trust
 
 /// Cached information about one inode: its key and, while the state is in the ``InodeCache``, its verified record, its

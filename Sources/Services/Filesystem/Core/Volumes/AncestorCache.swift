@@ -2,7 +2,7 @@
 
 package import Inodes
 package import Sectors
-private import Synchronization
+private import Support
 internal import Trust
 
 /// Copies of the records of the home and all directories above it, for checking permissions and finding their owners.

@@ -2,8 +2,10 @@
 
 internal import Inodes
 internal import Sectors
-private import Synchronization
+private import Support
 internal import Trust
+
+private import struct Synchronization.Atomic
 
 /// A cache of the names in the home directory when another cluster stores it, so that this process need not ask that
 /// cluster for every path.

@@ -2,7 +2,7 @@
 
 internal import Inodes
 internal import Sectors
-private import Synchronization
+private import Support
 internal import Trust
 
 /// The volumes that a filesystem service uses: that of its own cluster, and those of other clusters whose directories

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Sectors
-internal import Synchronization
+internal import Support
 package import Trust
 
 /// Reports items that were deleted before their time: to the process's log, and in a record for `StatFilesystem`.

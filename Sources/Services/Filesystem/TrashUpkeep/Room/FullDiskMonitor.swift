@@ -2,7 +2,9 @@
 
 internal import SectorStore
 internal import Sectors
-internal import Synchronization
+internal import Support
+
+internal import struct Synchronization.Atomic
 
 /// Tracks the changes that the leader's disk has refused, and whether deleting files frees space on it.
 final class FullDiskMonitor: Sendable {

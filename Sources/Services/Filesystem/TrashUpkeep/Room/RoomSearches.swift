@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import DequeModule
-internal import Synchronization
+internal import Support
 internal import Trust
+
+internal import struct Synchronization.Atomic
 
 /// Limits the searches of the trash, because each one visits many directories. It keeps their candidates for later
 /// commits, and adds the items that this node moves to the trash meanwhile.

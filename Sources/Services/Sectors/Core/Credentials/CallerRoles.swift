@@ -2,7 +2,7 @@
 
 package import Inodes
 internal import SectorStore
-internal import Synchronization
+internal import Support
 package import Trust
 
 /// Roles of callers in this cluster. It decides by the credentials that it stores or has copies of. All other

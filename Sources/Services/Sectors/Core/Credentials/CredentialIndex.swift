@@ -3,7 +3,7 @@
 internal import FoundationEssentials
 package import Inodes
 internal import SectorStore
-private import Synchronization
+private import Support
 package import Trust
 
 /// A credential file and its position in the tree.

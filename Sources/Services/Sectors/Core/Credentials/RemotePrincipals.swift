@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 package import Trust
 
 /// Remembers principals of other clusters for a limited time after their own cluster has confirmed them. It sends no

@@ -2,7 +2,7 @@
 
 internal import Foundation
 internal import Inodes
-internal import Synchronization
+internal import Support
 internal import Trust
 
 /// Refuses a commit after which no person would own the root directory. Devices do not count, because they end with
