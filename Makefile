@@ -135,10 +135,12 @@ ci-packages:
 	@scripts/install-packages libjemalloc2 $(BUILD_PACKAGES) $(LINT_PACKAGES) $(TEST_PACKAGES) $(SYSTEM_TEST_PACKAGES) \
 		$(GO_PACKAGES)
 
+SANITIZER ?= address
+
 .PHONY: test-sanitized
-test-sanitized: ## Runs the tests of the transport and the store, and the end-to-end tests, under Address Sanitizer.
+test-sanitized: ## Runs the end-to-end tests and others under Address Sanitizer, or with SANITIZER=thread to find races.
 	@scripts/install-packages $(BUILD_PACKAGES) $(TEST_PACKAGES)
-	BLOCKTREE_QUICK=$(QUICK) scripts/test-sanitized '$(value FILTER)'
+	BLOCKTREE_QUICK=$(QUICK) scripts/test-sanitized '$(SANITIZER)' '$(value FILTER)'
 
 .PHONY: test-bench
 test-bench: test-tools ## Builds btbench, and tests that the benchmarks run.

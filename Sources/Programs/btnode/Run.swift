@@ -68,7 +68,7 @@ struct Run: AsyncParsableCommand {
   @Option(help: ArgumentHelp("How long calls may continue after SIGTERM, such as 30s or 2m.", valueName: "seconds"))
   var grace: DurationArgument?
 
-  @Option(help: ArgumentHelp("The number of event loops.", valueName: "count"))
+  @Option(help: ArgumentHelp("The number of event loops. Default: half of the cores, up to 4.", valueName: "count"))
   var threads: Int?
 
   @Option(

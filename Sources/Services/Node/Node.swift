@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import CLinux
 private import Glibc
 internal import Inodes
 package import Logging
@@ -9,10 +8,11 @@ internal import NIOPosix
 package import SectorStore
 internal import Sectors
 internal import Signals
-private import Synchronization
 internal import Traces
 internal import Transport
 package import Trust
+
+private import struct Synchronization.Atomic
 
 /// A running node. It opens the store, runs the sector service over the store and the filesystem service over that, and
 /// serves both, with health and reflection, until it is told to stop.
@@ -33,10 +33,6 @@ package struct Node: Sendable {
     package let process: TreePath
     package let addresses: [NetworkAddress]
   }
-
-  /// The number of threads that seal and open large pieces, and of those that read the store: one for each core that
-  /// this process may use. Some of their work blocks, so even one core needs two.
-  static let workerThreadCount: Int = min(max(Int(blocktree_usable_core_count()), 2), 16)
 
   package init(
     _ directory: NodeDirectory, _ configuration: NodeConfiguration, logger: Logger, files: any FileLayer = HostFiles(),
@@ -115,7 +111,7 @@ package struct Node: Sendable {
       throw NodeError.servesNothing(identity.credential.path)
     }
     let home = try DelegatedHome(storedState, of: identity.credential.path)
-    let pool = NIOThreadPool(numberOfThreads: Self.workerThreadCount)
+    let pool = NIOThreadPool(numberOfThreads: ThreadCounts.thisMachine.workers)
     pool.start()
     let eventLoops = MultiThreadedEventLoopGroup(numberOfThreads: self.configuration.eventLoopCount)
     let result: Result<Void, any Error>

@@ -52,7 +52,6 @@ extension LiveCluster {
     // Slower than the default, because tests run many debug builds on a small machine. With the default, the idle
     // members of each cluster took a third of a processor.
     var all = settings.merging(["BLOCKTREE_CLUSTER_HEARTBEAT_MILLISECONDS": "100"]) { own, _ in own }
-    all["BLOCKTREE_THREADS"] = all["BLOCKTREE_THREADS"] ?? ProcessInfo.processInfo.environment["BLOCKTREE_THREADS"]
     if metrics { all["BLOCKTREE_METRICS_LISTEN"] = "\(try self.host(of: member)):\(Self.metricsPort)" }
     return all
   }

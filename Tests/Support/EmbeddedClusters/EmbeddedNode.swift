@@ -21,7 +21,7 @@ struct EmbeddedNode: RunningNode {
   /// Starts the node. The caller must call ``stop()``.
   init(_ directory: NodeDirectory, environment: [String: String]) throws {
     let configuration = try NodeConfiguration(
-      flags: [:], environment: environment, file: nil, directory: directory)
+      flags: [:], environment: EventLoops.added(to: environment), file: nil, directory: directory)
     let logger = Logger(label: "test") { [log = self.log] _ in
       LineLogHandler(level: .info, format: .text) { line in log.bytes.withLock { $0 += line } }
     }

@@ -72,8 +72,8 @@ package final class Program: Sendable {
     self.scratch = try Scratch()
     self.log = log ?? "\(self.scratch.path)/errors"
     var variables = ProcessInfo.processInfo.environment.filter { !$0.key.hasPrefix("BLOCKTREE_") }
-    if name == "btnode" { variables["BLOCKTREE_THREADS"] = ProcessInfo.processInfo.environment["BLOCKTREE_THREADS"] }
-    variables.merge(environment) { _, new in new }
+    // Scripts start nodes, too.
+    variables.merge(EventLoops.added(to: environment)) { _, new in new }
     variables[Self.mark] = self.scratch.path
     (self.id, self.input) = try Self.spawn(
       Self.path(of: name), arguments, variables, output: "\(self.scratch.path)/output", log: self.log,

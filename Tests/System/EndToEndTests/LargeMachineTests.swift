@@ -4,7 +4,7 @@ import DaemonClusters
 import TestSupport
 import Testing
 
-@Suite("btrpc on a large machine", .needs("gcc"), .timeLimit(.minutes(15)), .timed)
+@Suite("The programs on a large machine", .needs("gcc"), .timeLimit(.minutes(15)), .timed)
 struct LargeMachineTests {
   @Test("384 processors do not increase the threads or descriptors beyond a limit")
   func threads() async throws {
@@ -32,5 +32,33 @@ struct LargeMachineTests {
       // Fewer threads would mean that the program has not seen the imitated processors.
       #expect((16...64).contains(count))
     }
+  }
+
+  @Test("A node starts four event loops, fewer within a container's limit, and more if `threads` says so")
+  func eventLoops() async throws {
+    let scratch = try Scratch()
+    defer { withExtendedLifetime(scratch) {} }
+    let output = try await Shell(directory: scratch.path, profile: "\(scratch.path)/node/profile").succeed(
+      """
+      gcc -shared -fPIC -o many.so '\(Installed.path("Tests/System/EndToEndTests/c/many-processors.c"))'
+      export ASAN_OPTIONS=${ASAN_OPTIONS-}:verify_asan_link_order=0
+      unset BLOCKTREE_THREADS
+      btnode init --dir node --listen \(NodeUnderTest.newHost()):0 > /dev/null
+      count_loops() {
+        : > ready
+        env LD_PRELOAD=./many.so "$@" btnode run --dir node > ready &
+        until [ -s ready ]; do kill -0 $!; sleep 0.05; done
+        cat /proc/$!/task/*/comm | grep -c NIO-ELT
+        kill $!
+        wait $!
+      }
+      echo '400000 100000' > four
+      echo '50000 100000' > half
+      count_loops
+      count_loops CPU_MAX=four
+      count_loops CPU_MAX=half
+      count_loops CPU_MAX=half BLOCKTREE_THREADS=6
+      """)
+    #expect(output == "4\n2\n1\n6\n")
   }
 }

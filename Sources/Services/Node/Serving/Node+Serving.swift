@@ -40,7 +40,7 @@ extension Node {
     try OpenFileLimit.require(forStoreAt: place)
     var configuration = StoreConfiguration(generation: generation.rawValue)
     configuration.checkpointThresholdBytes = self.configuration.checkpointBytes
-    configuration.readerThreadCount = Self.workerThreadCount
+    configuration.readerThreadCount = ThreadCounts.thisMachine.workers
     let (opening, files) = (configuration, self.files)
     let result = try await pool.runIfActive {
       Result { () throws(StoreError) in try SectorStore.open(at: place, opening, files: files, appliesLog: appliesLog) }

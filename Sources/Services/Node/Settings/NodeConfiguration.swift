@@ -31,8 +31,8 @@ package struct NodeConfiguration: Sendable {
   package var logLevel = Logger.Level.info
   /// `log.format`: text, json or journal.
   package var logFormat = LogFormat.text
-  /// `threads`: the number of event loops. With few cores, one busy thread is faster than two that wake each other.
-  package var eventLoopCount = 1
+  /// `threads`: the number of event loops.
+  package var eventLoopCount: Int = ThreadCounts.thisMachine.eventLoops
   /// `shutdown.graceSeconds`: how long calls may continue after SIGTERM.
   package var gracePeriod = Duration.seconds(10)
   /// `store.checkpointBytes`: a checkpoint begins when the log has grown by this many bytes.

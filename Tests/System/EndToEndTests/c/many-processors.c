@@ -1,12 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// A library for LD_PRELOAD that makes a program see 384 processors.
+// A library for LD_PRELOAD that makes a program see 384 processors. If CPU_MAX names a file, that file is the
+// limit of the program's container.
 
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
+#include <fcntl.h>
+#include <linux/magic.h>
 #include <pthread.h>
 #include <sched.h>
+#include <stdarg.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/vfs.h>
 #include <unistd.h>
@@ -40,9 +45,19 @@ static void load_libdispatch(void) {
 int statfs(const char *path, struct statfs *result) {
   if (strcmp(path, "/sys/fs/cgroup") == 0) {
     load_libdispatch();
+    result->f_type = CGROUP2_SUPER_MAGIC;
     errno = ENOENT;
-    return -1;
+    return getenv("CPU_MAX") ? 0 : -1;
   }
   int (*real)(const char *, struct statfs *) = dlsym(RTLD_NEXT, "statfs");
   return real(path, result);
+}
+
+int open(const char *path, int flags, ...) {
+  va_list arguments;
+  va_start(arguments, flags);
+  mode_t mode = va_arg(arguments, mode_t);
+  va_end(arguments);
+  int is_limit = getenv("CPU_MAX") && strcmp(path, "/sys/fs/cgroup/cpu.max") == 0;
+  return openat(AT_FDCWD, is_limit ? getenv("CPU_MAX") : path, flags, mode);
 }
