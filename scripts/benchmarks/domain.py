@@ -6,6 +6,7 @@ import json
 import os
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 
 from .cluster import Cluster, Member
@@ -72,6 +73,19 @@ def wait_until_quiet(member: Member) -> None:
     wait_until(f"{member.name} is quiet", lambda: calls_during(lambda: time.sleep(2), member) <= 4, JOB_TIMEOUT)
 
 
+def thread_seconds(member: Member) -> dict[str, float]:
+    """The processor time of each thread, by its id."""
+    times: dict[str, float] = {}
+    for thread in Path(f"/proc/{member.pid}/task").iterdir():
+        with suppress(FileNotFoundError, ProcessLookupError):
+            times[thread.name] = _stat_seconds(thread)
+    return times
+
+
 def processor_seconds(member: Member) -> float:
-    fields: list[str] = Path(f"/proc/{member.pid}/stat").read_text().rsplit(")", 1)[1].split()
+    return _stat_seconds(Path(f"/proc/{member.pid}"))
+
+
+def _stat_seconds(task: Path) -> float:
+    fields: list[str] = (task / "stat").read_text().rsplit(")", 1)[1].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")

@@ -11,8 +11,8 @@ from itertools import product
 from pathlib import Path
 
 from .cluster import Cluster, Member
-from .domain import processor_seconds
-from .files import MIB, SMALL_BYTES, make_large
+from .domain import processor_seconds, thread_seconds
+from .files import MIB, SMALL_BYTES, make_large, make_tree
 from .grpcload import IN_FLIGHT, GoClient, go_server
 from .latency import add_latencies, probe
 from .network import LOOPBACK, Network
@@ -29,6 +29,7 @@ WARM_UP_CALLS: int = 4 * IN_FLIGHT
 PROBE_INTERVAL: float = 0.02
 # An upload counts as alone this many seconds after other writes.
 QUIET_SECONDS: int = 2
+CLIENTS: int = 8
 
 
 @dataclass
@@ -84,6 +85,29 @@ class Parts:
         run("cmp", self.large, self.cluster.top / "copy")
         self.column.add(f"cp of {self.options.mib} MiB: KiB on the client's link", traffic / 1024)
 
+    def loops(self) -> None:
+        calls: int = max(1, self.options.calls // 4)
+        files: int = max(1, self.options.files // CLIENTS)
+        tree: Path = make_tree(self.cluster.top / "tree", files)
+        for count in (1, 4):
+            self._restart(BLOCKTREE_THREADS=str(count))
+            self._share_loops(f"threads={count}", calls, tree, files)
+
+    def du(self) -> None:
+        count: int = self.options.files
+        self.cluster.btrpc("put", "-r", make_tree(self.cluster.top / "tree", count, per_folder=count), "/tree")
+        self.cluster.btrpc("mkdir", "/single")
+        # With one write in flight, the files share no commit, and so no signature.
+        with small_writer(self.cluster, self.cluster.leader(), "/single") as write:
+            if not all(write() for _ in range(count)):
+                raise Failure("a write has failed")
+        for path, title in (("/tree", "files from put -r"), ("/single", "files written singly")):
+            self._restart()
+            node: Member = self.cluster.leader()
+            before: float = processor_seconds(node)
+            self.cluster.btrpc("du", path)
+            self.column.add(f"cold du of {title}: node, µs a file", (processor_seconds(node) - before) * 1e6 / count)
+
     def read_allocations(self) -> None:
         node, client = self._warm_reader()
         count: int = max(1, self.options.calls // 4)
@@ -116,6 +140,40 @@ class Parts:
         if rate > self.options.disk_rate:
             raise Failure("the upload was faster than the disk; add the node's write calls to preload.c")
         self._write_beside(self.medium, rate, f"disk of {self.options.disk_rate} MiB/s")
+
+    def _restart(self, **settings: str) -> None:
+        for member in self.cluster.members:
+            member.stop()
+        for member in self.cluster.members:
+            member.start(**settings)
+        for member in self.cluster.members:
+            member.wait_until_ready()
+        self.cluster.settle()
+
+    def _share_loops(self, setting: str, calls: int, tree: Path, files: int) -> None:
+        _, client = self._warm_reader()
+        self._run_clients(
+            f"{CLIENTS} readers, {setting}", "read", calls, lambda _: client.call("read", "/small", calls)
+        )
+        self._run_clients(
+            f"{CLIENTS} put -r, {setting}",
+            "file",
+            files,
+            lambda index: self.cluster.btrpc("put", "-r", tree, f"/{setting}.{index}"),
+        )
+
+    def _run_clients(self, title: str, unit: str, count: int, job: Callable[[int], object]) -> None:
+        """Each client performs `count` units of work, over its own connection."""
+        leader: Member = self.cluster.leader()
+        total, threads = processor_seconds(leader), thread_seconds(leader)
+        with ThreadPoolExecutor(CLIENTS) as pool:
+            list(pool.map(job, range(CLIENTS)))
+        spent: float = processor_seconds(leader) - total
+        busiest: float = max(now - threads.get(thread, 0) for thread, now in thread_seconds(leader).items())
+        if self.cluster.leader() is not leader:
+            raise Failure("the leader has changed")
+        self.column.add(f"{title}: leader, µs a {unit}", spent * 1e6 / (CLIENTS * count))
+        self.column.add(f"{title}: busiest thread, µs a {unit}", busiest * 1e6 / (CLIENTS * count))
 
     def _write_beside(self, file: Path, rate_alone: float, disk: str) -> None:
         self.cluster.btrpc("mkdir", "/probes")
@@ -177,6 +235,8 @@ SETUPS: list[Setup] = [
     Setup(1, preloads=False, parts={"reads": Parts.reads, "download": Parts.download}),
     Setup(3, preloads=False, parts={"put": Parts.put, "wait": Parts.wait, "writes": Parts.writes}),
     Setup(1, preloads=False, parts={"cp": Parts.cp}, network=LAN),
+    Setup(3, preloads=False, parts={"loops": Parts.loops}),
+    Setup(1, preloads=False, parts={"du": Parts.du}),
     Setup(1, preloads=True, parts={"allocations": Parts.read_allocations}),
     Setup(
         3,
@@ -191,6 +251,7 @@ def parse_options() -> argparse.Namespace:
     add_former_option(parser)
     parser.add_argument("--rounds", type=positive, default=5, help="how often each part runs")
     parser.add_argument("--calls", type=positive, default=16000, help="of each kind in 'reads'; other parts make fewer")
+    parser.add_argument("--files", type=positive, default=4000, help="in all in 'loops'; of each kind in 'du'")
     parser.add_argument("--mib", type=positive, default=256, help="of a file; a quarter in 'copies' and 'slow-wait'")
     parser.add_argument("--disk-rate", type=positive, default=20, help="MiB/s of each disk in 'slow-wait'")
     return parser.parse_args()
