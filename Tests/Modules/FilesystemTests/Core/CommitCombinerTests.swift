@@ -54,6 +54,27 @@ struct CommitCombinerTests {
     #expect(await self.run(67) { _ in .leadershipLost } == (4, 64))
   }
 
+  @Test("Changes of attributes wait behind a single commit")
+  func waitsForOne() async {
+    let combiner = CommitCombiner(delayMax: .seconds(600))
+    let sizes = Mutex<[Int]>([])
+    let perform: @Sendable (UInt64) async -> Void = { number in
+      _ = try? await combiner.perform(Self.commit(number), for: .anonymous, at: nil, waitsForOne: true) {
+        commit async throws(SectorError) in
+        sizes.withLock { $0.append(commit.removals.count) }
+        await #expect(throws: Never.self) { try await eventually { sizes.withLock { $0.count > 1 } } }
+        return Self.applied
+      }
+    }
+    // A full batch is sent when the next part arrives. The first commit ends only after that.
+    await withDiscardingTaskGroup { group in
+      for number: UInt64 in 1...66 { group.addTask { await perform(number) } }
+    }
+    // With two commits in flight, the second part would go alone, and end the wait of the first.
+    let sent = sizes.withLock { $0 }
+    #expect(sent.sorted() == [1, 1, 64] && sent.prefix(2).contains(64))
+  }
+
   @Test("A commit does not wait for the end of stalled ones")
   func stalled() async {
     #expect(await self.run(3, delayMax: .milliseconds(1)) { _ in nil } == (3, 0))

@@ -52,14 +52,18 @@ final class CommitCombiner: Sendable {
     guard edit.mayShareCommit, volume.generation == core.sectors.generation else {
       return try await volume.perform(commit, by: core.identity)
     }
-    return try await self.perform(commit, for: edit.caller, at: core.member) { commit async throws(SectorError) in
+    // Changes of attributes do not queue at a directory, so many of them arrive here at once.
+    return try await self.perform(commit, for: edit.caller, at: core.member, waitsForOne: edit.directories.isEmpty) {
+      commit async throws(SectorError) in
       try await volume.perform(commit, by: core.identity)
     }
   }
 
   /// Performs a commit, with the same result as `send` gives for it alone. The receipt may contain further records.
+  ///
+  /// - Parameter waitsForOne: whether to wait for further parts even if only one commit is in flight.
   func perform(
-    _ commit: Commit, for caller: CallerIdentity, at member: SectorCluster?,
+    _ commit: Commit, for caller: CallerIdentity, at member: SectorCluster?, waitsForOne: Bool = false,
     send: (Commit) async throws(SectorError) -> CommitSuccess
   ) async throws(SectorError) -> CommitSuccess {
     let call = CallContext()
@@ -68,7 +72,7 @@ final class CommitCombiner: Sendable {
       caller: caller, leaseHolder: commit.leaseHolder, hasOperations: commit.isForOtherCallers,
       forwardsToLeader: WriteForwardingVolume.forwardsToLeader, unconfirmedTerm: call.confirmation?.unconfirmedTerm)
     let outcome: Outcome
-    switch await self.enqueue(part, call, key) {
+    switch await self.enqueue(part, call, key, inFlightCountMax: waitsForOne ? 1 : Self.inFlightCountTarget) {
     case .answered(let shared): outcome = shared
     case .sendsAlone:
       defer { self.finish(key) }
@@ -92,16 +96,19 @@ final class CommitCombiner: Sendable {
     return part.isAnswered(by: outcome) ? try outcome.get() : try await send(commit)
   }
 
-  private func enqueue(_ part: CombinedCommit, _ call: CallContext, _ key: Key) async -> Role {
+  private func enqueue(_ part: CombinedCommit, _ call: CallContext, _ key: Key, inFlightCountMax: Int) async -> Role {
     await withCheckedContinuation { (waiter: CheckedContinuation<Role, Never>) in
-      let role: Role? = self.queues.withLock { self.add(part, call, waiter, to: &$0[key, default: Queue()]) }
+      let role: Role? = self.queues.withLock {
+        self.add(part, call, waiter, inFlightCountMax, to: &$0[key, default: Queue()])
+      }
       if let role { waiter.resume(returning: role) }
     }
   }
 
   /// Returns nil if another task will send the commit.
   private func add(
-    _ part: CombinedCommit, _ call: CallContext, _ waiter: CheckedContinuation<Role, Never>, to queue: inout Queue
+    _ part: CombinedCommit, _ call: CallContext, _ waiter: CheckedContinuation<Role, Never>, _ inFlightCountMax: Int,
+    to queue: inout Queue
   ) -> Role? {
     if let last = queue.batches.indices.last, queue.batches[last].combined.add(part) {
       queue.batches[last].calls.append(call)
@@ -109,7 +116,7 @@ final class CommitCombiner: Sendable {
       return nil
     }
     queue.batches.last?.timer.cancel()
-    if queue.inFlightCount < Self.inFlightCountTarget {
+    if queue.inFlightCount < inFlightCountMax {
       queue.inFlightCount += 1
       return .sendsAlone
     }
