@@ -23,6 +23,24 @@ enum ContinueOnError {
     }
   }
 
+  /// Prints the error of one of a command's paths, or throws it if the command must end.
+  static func report(_ error: any Error, pathCount: Int) throws {
+    if error is CancellationError || error is PipeClosed || pathCount == 1 { throw error }
+    FailureOutput.print(error)
+    self.hasFailedPath.set()
+  }
+
+  /// Changes paths in ``PathGroups``, and passes the results to `finish` in order. Treats errors as
+  /// ``ClientCommand/forEach(_:_:)`` does. For a regular file, `change` must not print anything.
+  static func change<Value: Sendable>(
+    _ paths: [RemotePath], _ client: Client, _ change: @escaping @Sendable (PathGroups.Target) async throws -> Value,
+    finish: (RemotePath, Value) throws -> Void
+  ) async throws {
+    try await PathGroups.forEach(paths, in: client, change: change) { path, result in
+      do { try finish(path, result.get()) } catch { try self.report(error, pathCount: paths.count) }
+    }
+  }
+
   static func report(_ failure: PathFailure) throws {
     guard let error = failure.error as? BlocktreeError else { throw failure.error }
     guard error.affectsOneFile else { throw failure }

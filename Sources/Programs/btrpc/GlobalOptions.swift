@@ -115,13 +115,7 @@ extension ClientCommand {
   /// ``ContinueOnError/hasFailedPath``.
   func forEach<Path>(_ paths: [Path], _ body: (Path) async throws -> Void) async throws {
     for path in paths {
-      do {
-        try await body(path)
-      } catch {
-        if error is CancellationError || error is PipeClosed || paths.count == 1 { throw error }
-        FailureOutput.print(error)
-        ContinueOnError.hasFailedPath.set()
-      }
+      do { try await body(path) } catch { try ContinueOnError.report(error, pathCount: paths.count) }
     }
   }
 }

@@ -59,13 +59,17 @@ package struct TreeRemoval: Sendable {
     (self.removesLostNames, self.removeOne, self.report) = (removesLostNames, removeOne, report)
   }
 
-  package func run(_ path: RemotePath, directories: RemovableDirectories) async throws -> Outcome {
+  /// - Parameter lookup: the result of a `stat` that has not followed a final link, if the caller has just made one.
+  package func run(
+    _ path: RemotePath, directories: RemovableDirectories, lookup: Result<FileInfo, any Error>? = nil
+  ) async throws -> Outcome {
     // The trash can take a whole directory in one step.
     let isWhole: Bool = directories == .all && !self.isPermanent
     var step = Step(path: path, kind: directories == .empty || isWhole ? .any : .file, withContents: isWhole)
     do {
       do {
-        let info = try await self.client.stat(path.text, followsLink: false)
+        let info: FileInfo =
+          if let lookup { try lookup.get() } else { try await self.client.stat(path.text, followsLink: false) }
         if info.type == .credential { step.credential = info.id }
       } catch let error as BlocktreeError where error.affectsOneFile && self.removesLostNames {
         // The removal reports this error. Stop only if no process answers, to avoid waiting for a second timeout.

@@ -7,20 +7,28 @@ internal import Trust
 package struct TrashRestorer: Sendable {
   private let mover: TrashMover
   private let progress: @Sendable () -> Void
+  private let listings: TrashListingCache?
 
   private var operations: any FileOperations { self.mover.operations }
-  private var search: TrashSearch { TrashSearch(self.operations) }
+  private var search: TrashSearch {
+    var search: TrashSearch = TrashSearch(self.operations)
+    search.cache = self.listings
+    return search
+  }
 
   /// - Parameters:
   ///   - copier: nil to refuse targets that a rename cannot reach.
   ///   - acceptsReaders: whether the keys of the target's directories may give more principals access.
+  ///   - sharesSearch: whether consecutive calls of ``restore(_:id:to:since:)`` share the listings of trashes. The
+  ///     caller must not change files in another way between these calls.
   ///   - progress: called for each restored part of a tree.
   package init(
     _ operations: any FileOperations, copier: (any TrashCopier)? = nil, acceptsReaders: Bool = false,
-    progress: @escaping @Sendable () -> Void = {}
+    sharesSearch: Bool = false, progress: @escaping @Sendable () -> Void = {}
   ) {
     self.mover = TrashMover(operations: operations, copier: copier, acceptsReaders: acceptsReaders)
     self.progress = progress
+    self.listings = sharesSearch ? TrashListingCache() : nil
   }
 
   /// Restores the file or tree that was last removed from a path. If there is none, restores the last removal below an
@@ -32,6 +40,19 @@ package struct TrashRestorer: Sendable {
   ///   - since: for a directory, restores all items below it from this time on, instead of the last removal.
   package func restore(
     _ text: String, id: String? = nil, to destination: String? = nil, since: Timestamp? = nil
+  ) async throws -> RestoreReport {
+    do {
+      let report: RestoreReport = try await self.findAndRestore(text, id: id, to: destination, since: since)
+      self.listings?.invalidate(after: report)
+      return report
+    } catch {
+      self.listings?.invalidate(after: nil)
+      throw error
+    }
+  }
+
+  private func findAndRestore(
+    _ text: String, id: String?, to destination: String?, since: Timestamp?
   ) async throws -> RestoreReport {
     let (path, target) = try (self.operations.parsedPath(text), self.operations.parsedPath(destination ?? text))
     let found = try await self.search.all(at: text)

@@ -53,6 +53,8 @@ package struct TrashSearch: Sendable {
 
   private let operations: any FileOperations
   private let caller: String?
+  /// Set this to let ``all(at:)`` reuse listings. They do not fill ``Findings/partlySearched``.
+  var cache: TrashListingCache?
 
   /// - Parameter caller: the caller's path, for ``Findings/partlySearched``. This costs a request for each directory.
   package init(_ operations: any FileOperations, caller: String? = nil) {
@@ -126,8 +128,8 @@ package struct TrashSearch: Sendable {
     var findings = Findings()
     guard let name = path.last?.description, let parent = path.parent else { return findings }
     for directory in try await self.presentAndRemovedDirectories(at: parent, &findings) {
-      let listing = try await self.listing(of: directory)
-      findings.add(listing.trash.filter { $0.originalPath == path }, from: listing)
+      let listing: Listing = try await self.listing(of: directory, removedFrom: path)
+      findings.add(listing.trash, from: listing)
       let place = try directory.currentPath.child(name)
       guard let removal = directory.removal, let info = try await self.info(at: place, originally: path, &findings)
       else { continue }
@@ -198,9 +200,9 @@ package struct TrashSearch: Sendable {
       let place = try above.currentPath.child(name)
       let directory: Directory = Directory(originalPath: path, currentPath: place, removal: above.removal)
       if try await self.mayExist(directory, &findings) { directories.append(directory) }
-      let listing: Listing = try await self.listing(of: above)
+      let listing: Listing = try await self.listing(of: above, removedFrom: path)
       if let error = listing.error, LookupFailure(error) == .unknown { findings.unsearched[parent] = error }
-      directories += Self.directories(among: listing.trash.filter { $0.originalPath == path })
+      directories += Self.directories(among: listing.trash)
     }
     return directories
   }
@@ -235,6 +237,17 @@ package struct TrashSearch: Sendable {
     files.filter { $0.entry.type == .directory }.map {
       Directory(originalPath: $0.originalPath, currentPath: $0.currentPath, removal: $0)
     }
+  }
+
+  /// A listing with only the items that had one path.
+  private func listing(of directory: Directory, removedFrom path: TreePath) async throws -> Listing {
+    if let items = self.cache?.items(from: path, in: directory.currentPath) {
+      return Listing(originalPath: directory.originalPath, trash: items)
+    }
+    var listing: Listing = try await self.listing(of: directory)
+    self.cache?.store(listing, of: directory.currentPath)
+    listing.trash.removeAll { $0.originalPath != path }
+    return listing
   }
 
   private func listing(of directory: Directory) async throws -> Listing {

@@ -30,7 +30,9 @@ package struct TrashedFile: Sendable {
   static func isOlder(_ left: TrashedFile, _ right: TrashedFile) -> Bool {
     if left.item.removed != right.item.removed { return left.item.removed < right.item.removed }
     // Within one millisecond, the items in a directory's trash are older than the files that went with the directory.
-    return (left.removedWith == nil ? 0 : 1, left.id) < (right.removedWith == nil ? 0 : 1, right.id)
+    if (left.removedWith == nil) != (right.removedWith == nil) { return left.removedWith == nil }
+    // Files that shared a commit often have the same time.
+    return left.originalPath == right.originalPath ? left.id < right.id : left.originalPath < right.originalPath
   }
 }
 
@@ -45,6 +47,9 @@ extension TrashedFile {
 }
 
 extension TreePath {
+  /// Whether the last name is that of an item in the trash.
+  package var namesTrashItem: Bool { self.last?.isInTrash == true }
+
   /// Appends a name without checking the path's length. Names in the trash are longer than the original ones, and only
   /// the requests for a path that became too long must fail.
   func child(_ name: String) throws -> TreePath {

@@ -36,7 +36,7 @@ struct Chmod: ClientCommand {
 
   func run(_ client: Client) async throws {
     let mode = self.mode
-    try await AttributeChange(options: self.options, recursive: self.recursive).run(client, self.paths, self.forEach) {
+    try await AttributeChange(options: self.options, recursive: self.recursive).run(client, self.paths) {
       AttributeChanges(mode: mode.applied(to: $0.mode, isDirectory: $0.type == .directory))
     }
     // Each check costs a call, and a long list usually names files of one directory.
@@ -76,7 +76,7 @@ struct Chown: ClientCommand {
 
   func run(_ client: Client) async throws {
     let changes = AttributeChanges(owner: self.ownership.owner, group: self.ownership.group)
-    try await AttributeChange(options: self.options, recursive: self.recursive).run(client, self.paths, self.forEach) {
+    try await AttributeChange(options: self.options, recursive: self.recursive).run(client, self.paths) {
       _ in changes
     }
     if let owner = self.ownership.owner, let warning = await AccessAdvice(client).afterOwnerChange(to: owner) {
@@ -110,19 +110,26 @@ struct AttributeChange {
   let options: GlobalOptions
   let recursive: Bool
 
-  typealias ForEach = ([RemotePath], (RemotePath) async throws -> Void) async throws -> Void
-
   func run(
-    _ client: Client, _ paths: [RemotePath], _ forEach: ForEach,
-    _ changes: @escaping @Sendable (FileInfo) -> AttributeChanges
+    _ client: Client, _ paths: [RemotePath], _ changes: @escaping @Sendable (FileInfo) -> AttributeChanges
   ) async throws {
     var array = JSONArrayWriter()
     let hasFailed = LatchingFlag()
-    try await forEach(paths) { path in
-      let info = try await withErrorPath(path.text) { try await client.stat(path.text) }
+    try await ContinueOnError.change(paths, client) { target -> FileInfo in
+      let path: RemotePath = target.path
+      let info: FileInfo = try await withErrorPath(path.text) {
+        if let known = try target.lookup?.get(), known.type != .symbolicLink { return known }
+        return try await client.stat(path.text)
+      }
       if self.recursive, info.type == .directory { try await self.changeBelow(path, info, client, changes, hasFailed) }
       // Change the directory itself last: the change may remove permissions that the rest needs.
-      let changed = try await withErrorPath(path.text) { try await client.setAttributes(path.text, changes(info)) }
+      return try await withErrorPath(path.text) {
+        // The changes of a group must arrive together to share a commit.
+        var sender: Client = client
+        sender.batchesOperations = target.isInGroup
+        return try await sender.setAttributes(path.text, changes(info))
+      }
+    } finish: { path, changed in
       if self.options.json { try array.append(FileJSON(path: path.text, info: changed)) }
     }
     if self.options.json { try array.finish() }

@@ -16,12 +16,21 @@ struct FileRemoval: Sendable {
   /// Whether the user must confirm the removal of each credential.
   var asksForCredentials: Bool = false
 
-  func remove(_ path: RemotePath, directories: TreeRemoval.RemovableDirectories) async throws -> TreeRemoval.Outcome {
+  /// - Returns: also the line of `--verbose` for the path itself, which the caller must print in its turn.
+  func remove(
+    _ target: PathGroups.Target, directories: TreeRemoval.RemovableDirectories
+  ) async throws -> (outcome: TreeRemoval.Outcome, line: String?) {
+    let path: RemotePath = target.path
+    let lastLine: Mutex<String?> = Mutex(nil)
     let removedCount: Mutex<Int> = Mutex(0)
     let removal: TreeRemoval = TreeRemoval(
       self.client, isPermanent: self.isPermanent,
       removeOne: { step in
         let item: TrashItem? = try await self.removeOne(step)
+        if self.isVerbose, !self.options.json {
+          let line: String = "removed \(step.path)" + (item.map { ", kept until \(Format.time($0.keptUntil))" } ?? "")
+          if step.path == path { lastLine.withLock { $0 = line } } else { try CommandOutput.printLine(line) }
+        }
         removedCount.withLock { $0 += 1 }
         return item
       }, report: ContinueOnError.report)
@@ -32,9 +41,9 @@ struct FileRemoval: Sendable {
       }
     }
     do {
-      let outcome: TreeRemoval.Outcome = try await removal.run(path, directories: directories)
+      let outcome: TreeRemoval.Outcome = try await removal.run(path, directories: directories, lookup: target.lookup)
       if case .removed = outcome { isComplete = true }
-      return outcome
+      return (outcome, lastLine.withLock { $0 })
     } catch let error as TreeRemoval.DelegatedDirectory {
       throw CommandFailure(
         "\(path): nothing was removed, as \(error.path) has a cluster of its own; run 'btrpc node drain "
@@ -64,10 +73,6 @@ struct FileRemoval: Sendable {
     }
     if let atSite { try await atSite.run(removeCredential: remove) } else { try await remove() }
     await self.warnOrUpdateProfile(principal, at: step.path)
-    if self.isVerbose, !self.options.json {
-      let until = item.map { ", kept until \(Format.time($0.keptUntil))" } ?? ""
-      try CommandOutput.printLine("removed \(step.path)\(until)")
-    }
     return item
   }
 

@@ -73,15 +73,19 @@ struct Rm: ClientCommand {
     let removal = FileRemoval(
       client: client, options: self.options, isPermanent: self.permanent, isVerbose: self.verbose,
       asksForCredentials: !self.ignoresMissingFiles && !self.options.json && TerminalPrompt.isAvailable)
-    try await self.forEach(self.paths) { path in
-      let outcome: TreeRemoval.Outcome
+    let directories: TreeRemoval.RemovableDirectories =
+      self.recursive ? .all : self.removesEmptyDirectories ? .empty : .none
+    let ignoresMissingFiles: Bool = self.ignoresMissingFiles
+    try await ContinueOnError.change(self.paths, client) { target -> (TreeRemoval.Outcome, String?)? in
       do {
-        outcome = try await removal.remove(
-          path, directories: self.recursive ? .all : self.removesEmptyDirectories ? .empty : .none)
-      } catch let failure as PathFailure where self.ignoresMissingFiles {
+        return try await removal.remove(target, directories: directories)
+      } catch let failure as PathFailure where ignoresMissingFiles {
         guard let error = failure.error as? BlocktreeError, error.reason == .notFound else { throw failure }
-        return
+        return nil
       }
+    } finish: { path, result in
+      guard let (outcome, line) = result else { return }
+      if let line { try CommandOutput.printLine(line) }
       switch outcome {
       case .incomplete: isAllRemoved = false
       case .removed(let item):

@@ -71,7 +71,7 @@ struct TrashRestore: ClientCommand {
     if let to { intoDirectory = try await client.isDirectory(to, required: self.originalPaths.count > 1) }
     let restorer = TrashRestorer(
       client, copier: CrossClusterRestore(client: client, note: CommandOutput.printNote),
-      acceptsReaders: self.acceptsMoreReaders)
+      acceptsReaders: self.acceptsMoreReaders, sharesSearch: self.originalPaths.count > 1)
     let since = self.since.map { Timestamp(seconds: Timestamp.now.seconds - Int64($0), fraction: 0) }
     try await self.forEach(self.originalPaths) { path in
       var target = self.to ?? path
