@@ -27,9 +27,9 @@ struct EncodedEntry {
   /// Reads one element of `DirectoryTreeSector.entries`, with its tag and length. Returns nil if the entry is invalid,
   /// or has another encoding.
   init?(in bytes: [UInt8], at start: Int) {
-    var sector = Fields(index: start, end: bytes.count)
+    var sector = OrderedFields(index: start, end: bytes.count)
     guard let body = sector.range(1, in: bytes) else { return nil }
-    var fields = Fields(index: body.lowerBound, end: body.upperBound)
+    var fields = OrderedFields(index: body.lowerBound, end: body.upperBound)
     guard let name = fields.range(1, in: bytes), Self.isValidName(bytes[name]), let id = fields.range(2, in: bytes),
       let fileID = Self.fileID(in: bytes, at: id), let number = fields.number(3, in: bytes),
       let type = UInt8(exactly: number).flatMap({ FileType(rawValue: $0) })
@@ -68,8 +68,8 @@ struct EncodedEntry {
     return isPlain || (try? PathComponent(bytes: Array(name))) != nil
   }
 
-  private static func fileID(in bytes: [UInt8], at range: Range<Int>) -> FileID? {
-    var fields = Fields(index: range.lowerBound, end: range.upperBound)
+  static func fileID(in bytes: [UInt8], at range: Range<Int>) -> FileID? {
+    var fields = OrderedFields(index: range.lowerBound, end: range.upperBound)
     guard let generation = fields.number(1, in: bytes), let inode = fields.number(2, in: bytes), fields.isAtEnd,
       generation > 0, inode > 0
     else { return nil }
@@ -78,7 +78,7 @@ struct EncodedEntry {
 
   /// Reads the fields that follow the type.
   private static func key(in bytes: [UInt8], at range: Range<Int>) -> KeyFields? {
-    var fields = Fields(index: range.lowerBound, end: range.upperBound)
+    var fields = OrderedFields(index: range.lowerBound, end: range.upperBound)
     guard let key = fields.range(4, in: bytes), key.count == FileKey.byteCount,
       let epoch = fields.number(5, in: bytes).flatMap({ UInt32(exactly: $0) }), epoch > 0, epoch < .max,
       let safeEpoch = UInt32(exactly: fields.number(7, in: bytes) ?? 1)
@@ -89,43 +89,5 @@ struct EncodedEntry {
     return KeyFields(
       bytes: key, epoch: epoch, safeInDirectoryEpoch: max(1, safeEpoch), isMarkedCompromised: isMarkedCompromised,
       next: next)
-  }
-}
-
-/// The unread fields of a protobuf message. If the next field is not the wanted one, or is malformed, a method returns
-/// nil and reads nothing.
-private struct Fields {
-  var index: Int
-  let end: Int
-
-  var isAtEnd: Bool { self.index == self.end }
-
-  mutating func number(_ field: UInt8, in bytes: [UInt8]) -> UInt64? {
-    guard let (value, next) = self.varint(after: field << 3, in: bytes) else { return nil }
-    self.index = next
-    return value
-  }
-
-  /// Reads a field with bytes or a message, and returns the indexes of its content.
-  mutating func range(_ field: UInt8, in bytes: [UInt8]) -> Range<Int>? {
-    guard let (count, start) = self.varint(after: field << 3 | 2, in: bytes), count <= UInt64(self.end - start) else {
-      return nil
-    }
-    self.index = start + Int(count)
-    return start..<self.index
-  }
-
-  private func varint(after tag: UInt8, in bytes: [UInt8]) -> (value: UInt64, next: Int)? {
-    guard self.index < self.end, bytes[self.index] == tag else { return nil }
-    var (value, shift): (UInt64, UInt64) = (0, 0)
-    for index in self.index + 1..<self.end {
-      let byte = bytes[index]
-      // The tenth byte has room for only one bit.
-      guard shift < 63 || byte <= 1 else { return nil }
-      value |= UInt64(byte & 0x7f) &<< shift
-      if byte < 0x80 { return (value, index + 1) }
-      shift += 7
-    }
-    return nil
   }
 }

@@ -65,6 +65,11 @@ extension Digest32 {
   }
 }
 
+extension Data {
+  /// Faster than `Array(self)`, which sets up an iterator even for empty data.
+  fileprivate var copiedBytes: [UInt8] { self.isEmpty ? [] : self.withUnsafeBytes { [UInt8]($0) } }
+}
+
 extension TreePath {
   init(field: String, _ text: String) throws(RecordError) {
     do { try self.init(parsing: text) } catch { throw .malformed(field) }
@@ -110,14 +115,14 @@ extension ContentPart: RecordPart {
     guard message.earlierKeys.count <= RecordLimits.earlierKeysMax else { throw .tooLarge("earlier_keys") }
     try self.init(
       fileID: FileID(message.fileID), version: Version(message.version), size: message.size,
-      sectorSize: Int(message.sectorSize), contentID: Array(message.contentID), keyEpoch: message.keyEpoch,
+      sectorSize: Int(message.sectorSize), contentID: message.contentID.copiedBytes, keyEpoch: message.keyEpoch,
       modified: message.modifiedNs)
     if message.hasModified { self.modified = try message.modified.time() }
-    self.inlineContent = Array(message.inlineContent)
+    self.inlineContent = message.inlineContent.copiedBytes
     let sectorCount = self.sectorCount
     self.treeLevels = Int(message.treeLevels)
     guard self.treeLevels == TreeShape.levels(sectorCount: sectorCount) else { throw .contradiction("tree_levels") }
-    let leaves = Array(message.leaves)
+    let leaves = message.leaves.copiedBytes
     if self.treeLevels == 0 {
       guard leaves.count == Int(sectorCount) * Leaf.byteCount, message.integrityRoot.isEmpty else {
         throw .contradiction("leaves")
@@ -264,7 +269,7 @@ extension AttributesPart: RecordPart {
       guard self.type == .directory else { throw .malformed("share") }
       self.share = try Share(message.share)
     }
-    self.extendedAttributes = Array(message.extendedAttributes)
+    self.extendedAttributes = message.extendedAttributes.copiedBytes
   }
 
   package func encoded() throws(RecordError) -> [UInt8] {
@@ -377,7 +382,7 @@ extension LinksPart: RecordPart {
 extension Signed {
   package convenience init(_ message: Blocktree_V1_SignedPart) throws(RecordError) {
     try self.init(
-      body: Array(message.body), signature: BatchSignature(message.signature),
+      body: message.body.copiedBytes, signature: BatchSignature(message.signature),
       signer: Digest32(message.signer, field: "signer"))
   }
 
@@ -409,13 +414,17 @@ extension Acceptance {
 extension InodeRecord {
   /// Parses a record and checks that its parts belong together. Does not verify signatures.
   package init(_ message: Blocktree_V1_InodeRecord) throws(RecordError) {
-    // Stores accept no higher versions, and the record of another cluster must have a next version, too.
-    guard message.version <= UInt64(Int64.max) else { throw .malformed("version") }
     guard message.credential.count <= RecordLimits.credentialByteCountMax else { throw .tooLarge("credential") }
     try self.init(
       fileID: FileID(message.fileID), version: Version(message.version), content: Signed(message.content),
       attributes: Signed(message.attributes), links: Signed(message.links), credential: Array(message.credential),
       acceptance: message.hasAcceptance ? Acceptance(message.acceptance) : nil)
+    try self.requireConsistent()
+  }
+
+  private func requireConsistent() throws(RecordError) {
+    // Stores accept no higher versions, and the record of another cluster must have a next version, too.
+    guard self.version.rawValue <= UInt64(Int64.max) else { throw .malformed("version") }
     guard self.content.part.fileID == self.fileID, self.attributes.part.fileID == self.fileID,
       self.links.part.fileID == self.fileID
     else { throw .contradiction("file_id") }
@@ -427,7 +436,12 @@ extension InodeRecord {
   }
 
   package init(serialized bytes: [UInt8]) throws(RecordError) {
-    try self.init(Blocktree_V1_InodeRecord(body: bytes, field: "record"))
+    guard let record = InodeRecord(usualEncoding: bytes) else {
+      self = try InodeRecord(Blocktree_V1_InodeRecord(body: bytes, field: "record"))
+      return
+    }
+    try record.requireConsistent()
+    self = record
   }
 
   package var message: Blocktree_V1_InodeRecord {

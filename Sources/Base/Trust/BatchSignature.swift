@@ -74,7 +74,11 @@ package struct BatchSignature: Hashable, Sendable {
 
   package init(bytes: some Collection<UInt8>) throws(TrustError) {
     guard bytes.count <= Self.byteCountMax else { throw .tooLong }
-    let bytes = Array(bytes)
+    try self.init(encoded: Array(bytes))
+  }
+
+  /// Parses ``bytes`` without the cost of a generic call from another module.
+  package init(encoded bytes: [UInt8]) throws(TrustError) {
     guard let version = bytes.first else { throw .malformed }
     guard version == 1 else { throw .unknownVersion }
     guard bytes.count >= 5 + Self.signatureByteCount else { throw .malformed }

@@ -19,6 +19,11 @@ package struct Digest32: Hashable, Comparable, Sendable, CustomStringConvertible
     self = direct ?? Array(bytes).withUnsafeBytes { Self(hashing: $0) }
   }
 
+  /// The SHA-256 of an array. Other modules cannot specialize the generic initializer.
+  package init(sha256 bytes: [UInt8]) {
+    self = bytes.withUnsafeBytes { Self(hashing: $0) }
+  }
+
   /// The SHA-256 of a buffer.
   package init(hashing buffer: UnsafeRawBufferPointer) {
     var words: (UInt64, UInt64, UInt64, UInt64) = (0, 0, 0, 0)
@@ -37,6 +42,12 @@ package struct Digest32: Hashable, Comparable, Sendable, CustomStringConvertible
     guard bytes.count == Self.byteCount else { return nil }
     let direct = bytes.withContiguousStorageIfAvailable { Self(reading: UnsafeRawBufferPointer($0)) }
     self = direct ?? Array(bytes).withUnsafeBytes { Self(reading: $0) }
+  }
+
+  /// Takes a slice of exactly 32 bytes. Other modules cannot specialize the generic initializer.
+  package init?(bytes: ArraySlice<UInt8>) {
+    guard bytes.count == Self.byteCount else { return nil }
+    self = bytes.withUnsafeBytes { Self(reading: $0) }
   }
 
   /// Reads the first 32 bytes of a buffer that must hold at least that many.

@@ -14,6 +14,12 @@ package final class SignatureCache: Sendable {
     let treeSize: UInt16
     let root: Digest32
     let signature: [UInt8]
+
+    /// The synthesized function would make one call for each byte of the signature.
+    func hash(into hasher: inout Hasher) {
+      self.root.withUnsafeBytes { hasher.combine(bytes: $0) }
+      self.signature.withUnsafeBytes { hasher.combine(bytes: $0) }
+    }
   }
 
   private let verifiedSignatures: Mutex<ApproximateLRUCache<CachedSignature, Bool>>

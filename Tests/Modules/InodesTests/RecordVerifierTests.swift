@@ -1,10 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import BlocktreeSchema
 import Foundation
-import Inodes
+import SwiftProtobuf
 import TestDomains
 import Testing
 import Trust
+
+@testable import Inodes
 
 @Suite("The verifier of stored records")
 struct RecordVerifierTests {
@@ -38,6 +41,42 @@ struct RecordVerifierTests {
       signature: try member.key.sign(record.acceptanceDigest, purpose: .acceptance), signer: member.chain.digest,
       accepted: Int64((Date().timeIntervalSince1970 + 60) * 1e9))
     return record
+  }
+
+  @Test("A batch refuses a false signature of any part under a valid acceptance, and names unknown signers")
+  func batch() throws {
+    let signers = SignerCache(verifier: self.domain.verifier)
+    _ = try signers.add(stored: self.node.chain)
+    var verifier = RecordBatchVerifier(as: .member, signers: signers, signatures: SignatureCache())
+    func accepts(_ change: (inout InodeRecord) throws -> Void) throws -> Bool {
+      verifier.accepts(try self.record(by: self.ann, acceptedBy: self.node, change: change))
+    }
+    #expect(try !accepts { _ in })
+    #expect(verifier.unknownSigners == [self.ann.chain.digest])
+    _ = try signers.add(stored: self.ann.chain)
+    #expect(try accepts { _ in })
+    let wrong = RecordSigner(key: self.node.key, chainDigest: self.ann.chain.digest)
+    #expect(try !accepts { $0.content = try wrong.sign($0.content.part) })
+    #expect(try !accepts { $0.attributes = try wrong.sign($0.attributes.part) })
+    #expect(try !accepts { $0.links = try wrong.sign($0.links.part) })
+  }
+
+  @Test("A stored record parses as SwiftProtobuf parses it, also with any byte changed or cut off")
+  func parsing() throws {
+    let record = try self.record(by: self.ann, acceptedBy: self.node)
+    let bytes = try record.serialized()
+    #expect(InodeRecord(usualEncoding: bytes) == record)
+    for position in bytes.indices {
+      var variants = [Array(bytes[..<position])]
+      for mask: UInt8 in [0x01, 0x80] {
+        variants.append(bytes)
+        variants[variants.count - 1][position] ^= mask
+      }
+      for variant in variants {
+        let expected = try? InodeRecord(Blocktree_V1_InodeRecord(serializedBytes: variant))
+        #expect((try? InodeRecord(serialized: variant)) == expected)
+      }
+    }
   }
 
   /// The faulty parts that a member, another process and a client find.
