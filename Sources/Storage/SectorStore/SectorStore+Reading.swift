@@ -85,6 +85,23 @@ extension SectorStore {
     }
   }
 
+  /// The newest durable records of several inodes. May wait for the disk, but uses at most one transaction.
+  ///
+  /// - Parameter caches: whether to keep records from the disk in memory.
+  /// - Returns: nil for a record that is missing or unreadable. ``record(_:)`` tells which, and records the damage.
+  package func intactRecords(_ inodes: [UInt64], caches: Bool) throws(StoreError) -> [StoredRecord?] {
+    try self.live.throwIfFailed()
+    return try self.live.intactRecords(inodes, caches: caches)
+  }
+
+  /// Like ``recordIfInMemory(_:)``, for several inodes at the same moment.
+  package func recordsIfInMemory(_ inodes: [UInt64]) throws(StoreError) -> [CachedRecord] {
+    try self.live.throwIfFailed()
+    return self.live.state.withLock { state in
+      inodes.map { if case .value(let record) = state.record($0) { .known(record) } else { .onDisk } }
+    }
+  }
+
   /// Inodes whose record names this parent, in order. May wait for the disk.
   package func inodes(parent: UInt64) throws(StoreError) -> [UInt64] {
     try self.live.throwIfFailed()

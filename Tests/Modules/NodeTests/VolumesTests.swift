@@ -4,6 +4,7 @@ import BlocktreeClient
 import Filesystem
 import GRPCCore
 import Inodes
+import NIOPosix
 import Node
 import SectorStore
 import Sectors
@@ -47,6 +48,36 @@ struct VolumesTests {
       await #expect(throws: SectorError.wrongGeneration(7)) {
         _ = try await volume.record(FileID(generation: 7, inode: 3))
       }
+    }
+  }
+
+  @Test("Many records take one request, and a refusal leaves out only the refused record")
+  func recordBatches() async throws {
+    let cluster = try await VolumeCluster()
+    let faults = VolumeFaults()
+    try await cluster.withVolume(faults: faults) { volume in
+      var inodes: [TestInode] = []
+      for _ in 0..<16 { inodes.append(try await cluster.makeFile()) }
+      let files = inodes.map(\.fileID)
+      func read(_ items: [RecordQuery.Item]) async throws -> [InodeRecord?] {
+        try await volume.records(
+          for: RecordQuery(items, verifies: true, caches: true), workers: CryptoThreadPool(pool: .singleton))
+      }
+      let absent = FileID(generation: .root, inode: 999)
+      let records = try await read((files + [absent]).map { RecordQuery.Item($0) })
+      #expect(records.map { $0?.fileID } == files.map(Optional.some) + [nil])
+      #expect(faults.count("ReadRecords") == 1 && faults.count("ReadCertificates") == 1)
+
+      try await cluster.apply(inodes[3].commit(by: cluster.node))
+      let again = try await read(zip(files, records).map { RecordQuery.Item($0, known: $1) })
+      #expect(again.map { $0?.version.rawValue } == files.indices.map { $0 == 3 ? 2 : 1 })
+      #expect(faults.count("ReadRecords") == 2)
+
+      // Refuse the requests for the first 16, 8, 4, 2 and 1 files.
+      for _ in 0..<5 { faults.inject(.refuse(.dataLoss(files[0], place: .record)), into: "ReadRecords") }
+      let rest = try await read(files.map { RecordQuery.Item($0) })
+      #expect(rest.map { $0 != nil } == files.indices.map { $0 > 0 })
+      #expect(faults.count("ReadRecords") == 2 + 9)
     }
   }
 

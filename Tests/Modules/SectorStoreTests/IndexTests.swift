@@ -44,6 +44,20 @@ struct IndexTests {
     }
   }
 
+  @Test("Several records are read in the order of the request", arguments: Kind.allCases)
+  func severalRecords(_ kind: Kind) throws {
+    try self.with(kind) { open in
+      let index = try open()
+      defer { index.close() }
+      let (first, second) = (self.record(1, 4, parents: [8, 9]), self.record(2, 1, flags: .pendingMark))
+      var layer = ChangeLayer()
+      layer.put(.put(first), inode: 1)
+      layer.put(.put(second), inode: 2)
+      try index.write(layer)
+      #expect(try index.intactRecords([2, 7, 1, 2]) == [second, nil, first, second])
+    }
+  }
+
   @Test("SQLite's index syncs every transaction, also after reopening")
   func syncsTransactions() throws {
     let directory = try Scratch()

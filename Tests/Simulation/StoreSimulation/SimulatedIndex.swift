@@ -45,6 +45,9 @@ package final class SimulatedIndex: StoreIndex, Sendable {
 
   package func lastApplied() -> (index: LogIndex, term: UInt64) { self.state.withLock { $0.applied } }
   package func record(_ inode: UInt64) -> StoredRecord? { self.state.withLock { $0.records[inode] } }
+  package func intactRecords(_ inodes: [UInt64]) -> [StoredRecord?] {
+    self.state.withLock { state in inodes.map { state.records[$0] } }
+  }
   package func unverifiedRecordVersion(_ inode: UInt64) -> UInt64? { self.record(inode)?.version }
   package func blockGroup(_ key: BlockGroupKey) -> BlockGroup? {
     self.state.withLock { state in

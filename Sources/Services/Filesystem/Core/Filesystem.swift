@@ -141,14 +141,19 @@ package final class Filesystem: Sendable {
       ReadConfirmation.requireNewConfirmation()
       return nil
     }
+    try self.finishRead(from: file.generation)
+    return record
+  }
+
+  /// Call this after reading the newest records of a generation.
+  func finishRead(from generation: Generation) throws(FilesystemError) {
     // Check whether this generation is retired only after reading the record: by then, this member has applied every
     // change that was acknowledged before the read.
-    if file.generation == self.sectors.generation {
+    if generation == self.sectors.generation {
       try self.requireNotRetired()
     } else {
       ReadConfirmation.requireNewConfirmation()
     }
-    return record
   }
 
   /// The newest version of an inode, with verified signatures; nil when the inode was removed.
@@ -156,6 +161,13 @@ package final class Filesystem: Sendable {
   /// - Throws: `keyOutdated` when the inode's key was replaced after `state` was looked up.
   func newestVersion(_ state: InodeState) async throws(FilesystemError) -> InodeState.VerifiedVersion? {
     guard let record = try await self.newestRecord(state.fileID) else { return nil }
+    return try await self.version(of: state, with: record, isVerified: false)
+  }
+
+  /// Checks the newest record of an inode against its type and key, and caches it.
+  func version(of state: InodeState, with record: InodeRecord, isVerified: Bool) async throws(FilesystemError)
+    -> InodeState.VerifiedVersion
+  {
     let cached: InodeRecord? =
       state.fileID.generation == self.sectors.generation && self.member != nil ? nil : state.lastCachedVersion?.record
     // Another cluster may have been restored, and then uses its versions again.
@@ -166,7 +178,7 @@ package final class Filesystem: Sendable {
       try self.requireCurrentKey(state, for: known.record)
       return known
     }
-    try await self.verify(record)
+    if !isVerified { try await self.verify(record) }
     guard record.attributes.part.type == state.type else { throw .dataLoss(state.fileID, .record) }
     try self.requireCurrentKey(state, for: record)
     try self.requireKeyOfSameHistory(state, for: record, after: cached)

@@ -81,45 +81,22 @@ package struct Listings: Sendable {
     try await self.core.redirectIfServedElsewhere(
       known.record, at: place.path, then: place.path == path.fileReference.path ? nil : place.path)
     if onlyIfLast, let next = page.next { return Page(entries: [], next: next.bytes, isStale: isStale) }
-    var items: [PathComponent: TrashItem] = [:]
-    if inTrash {
-      items = try await self.trash.items(
-        page.entries, in: state, known.record, at: place, withChanges: withInfo, for: caller)
-    }
-    var access: PathAccess = place.access.entering(known.record.attributes.part, for: caller)
-    let isReadable = place.callerHoldsKey || self.core.holdsReadcap(caller, known.record)
+    var describer: EntryDescriber = EntryDescriber(
+      self.core, in: state, known.record, at: place, withInfo: withInfo, for: caller,
+      trash: inTrash ? try await TrashListing(self.trash, of: state, known.record, at: place, for: caller) : nil)
     var entries: [ListedEntry] = []
     entries.reserveCapacity(page.entries.count)
     var byteCount = 0
     var next = page.next
-    for entry in page.entries {
-      var listed = ListedEntry(name: entry.name, fileID: entry.fileID, type: entry.type, info: nil)
-      if inTrash {
-        guard let item = items[entry.name] else { continue }
-        listed.trash = item
-      }
-      if withInfo {
-        // Skip entries that were removed meanwhile.
-        guard let description = try await self.describeEntry(entry, in: state) else { continue }
-        // Add a description only if the caller could get it with `stat`.
-        let isShown = access.isOpen || isReadable && entry.key != nil
-        switch description {
-        case .info(let info):
-          if let share = info.share {
-            access = await StandIn(self.core, for: caller).applied(to: access, meeting: share)
-          }
-          if isShown || access.reveals(info, to: caller) { listed.info = info.seen(by: caller, access) }
-          listed.isWithheld = listed.info == nil
-        case .damaged: (listed.isDamaged, listed.isWithheld) = (isShown, !isShown)
-        case .unreachable: break
+    batches: for first in stride(from: 0, to: page.entries.count, by: EntryBatch.entryCountMax) {
+      for listed in try await describer.describe(Array(page.entries[first...].prefix(EntryBatch.entryCountMax))) {
+        byteCount += listed.byteCount
+        if byteCount > Self.listingPageByteCountMax, let last = entries.last {
+          next = known.directory?.cursor(after: last.name, before: listed.name)
+          break batches
         }
+        entries.append(listed)
       }
-      byteCount += listed.byteCount
-      if byteCount > Self.listingPageByteCountMax, let last = entries.last {
-        next = known.directory?.cursor(after: last.name, before: entry.name)
-        break
-      }
-      entries.append(listed)
     }
     let read: LeasedRead? = lease.flatMap {
       self.leases.leasedRead(
@@ -133,36 +110,6 @@ package struct Listings: Sendable {
   static let pageEntryCountMax: Int = 1_000
   /// Estimated size limit of a page, in bytes.
   package static let listingPageByteCountMax = 1 << 20
-
-  private enum EntryDescription {
-    case info(FileInfo)
-    case damaged
-    /// Another cluster stores the file, and cannot be reached.
-    case unreachable
-  }
-
-  /// Describes the file of an entry; nil when both were removed. Errors of one file do not fail the whole listing.
-  private func describeEntry(
-    _ entry: DirectoryEntry, in directory: InodeState
-  ) async throws(FilesystemError) -> EntryDescription? {
-    do throws(FilesystemError) {
-      let state = try await self.core.state(of: entry)
-      if let known = try await self.core.newestVersion(state) {
-        return .info(self.core.info(of: known.record, key: state.key))
-      }
-      try await self.core.requireEntryRemoved(entry, from: directory)
-      return nil
-    } catch {
-      switch error {
-      case .dataLoss, .sector(.dataLoss): return .damaged
-      case .sector(.unreachable): return .unreachable
-      // The key was replaced after the directory was read. Without the key, the description lacks only the encrypted
-      // attributes.
-      case .keyOutdated: return try await self.core.newestRecord(entry.fileID).map { .info(self.core.info(of: $0)) }
-      default: throw error
-      }
-    }
-  }
 
   package func readSymbolicLink(
     _ path: some FileReferenceConvertible, for caller: CallerIdentity

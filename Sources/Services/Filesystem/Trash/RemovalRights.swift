@@ -65,10 +65,14 @@ struct RemovalRights: Sendable {
   }
 
   /// Whether a caller with write permission for a directory may remove this entry. Matters for sticky directories.
+  ///
+  /// - Parameter record: the entry's newest record, if it was read already.
   func mayRemove(
-    _ entry: DirectoryEntry, in directory: InodeRecord, _ access: PathAccess, _ caller: CallerIdentity
+    _ entry: DirectoryEntry, with record: InodeRecord? = nil, in directory: InodeRecord, _ access: PathAccess,
+    _ caller: CallerIdentity
   ) async throws(FilesystemError) -> Bool {
     guard access.isSticky(directory.attributes.part, for: caller) else { return true }
-    return try await self.filesystem.newestRecord(entry.fileID)?.attributes.part.ownerInStickyDirectory == caller.path
+    let record: InodeRecord? = if let record { record } else { try await self.filesystem.newestRecord(entry.fileID) }
+    return record?.attributes.part.ownerInStickyDirectory == caller.path
   }
 }

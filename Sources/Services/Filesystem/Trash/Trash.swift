@@ -105,40 +105,6 @@ struct Trash: Sendable {
     return zip(names, zip(place.way, place.way.dropFirst())).filter { $0.0.isInTrash }.map { ($0.1.0, $0.1.1) }
   }
 
-  /// Describes the entries of a directory's trash that a caller may see, by their names.
-  ///
-  /// - Parameter withChanges: whether to read the records, to find items that were changed.
-  func items(
-    _ entries: [DirectoryEntry], in directory: InodeState, _ record: InodeRecord, at place: ResolvedPath,
-    withChanges: Bool, for caller: CallerIdentity
-  ) async throws(FilesystemError) -> [PathComponent: TrashItem] {
-    guard place.access.permitsEntering(record.attributes.part, with: .write, for: caller) else {
-      throw .permissionDenied
-    }
-    let keptSeconds = try await self.retentionSeconds(at: place)
-    if entries.isEmpty { return [:] }
-    let kept: KeptAccess = KeptAccess(self.filesystem, for: caller)
-    let access: PathAccess = place.access.entering(record.attributes.part, for: caller)
-    return try await self.filesystem.reading(directory, as: caller) { edit throws(FilesystemError) in
-      var standings = TrashStandings(in: directory)
-      var items: [PathComponent: TrashItem] = [:]
-      for entry in entries {
-        // Items that are being deleted cannot be restored.
-        guard let name = TrashName(entry.name), !name.isCondemned,
-          try await RemovalRights(filesystem: self.filesystem).mayRemove(entry, in: record, place.access, caller)
-        else { continue }
-        guard try await kept.isOpen(entry, in: directory, access, &edit) else { continue }
-        var item = TrashItem(name, under: keptSeconds, hold: try? await edit.extendedAttributes(of: entry)?.hold)
-        if case .version(let file) = try await standings.standing(of: entry, &edit) { item.versionOf = file.name }
-        if withChanges, entry.type == .file, let stored = try? await edit.originalRecord(entry.fileID) {
-          item.noteChanges(of: stored)
-        }
-        items[entry.name] = item
-      }
-      return items
-    }
-  }
-
   /// Requires the access that an item needs in addition to its own rules. Does nothing outside the trash.
   func requireAccess(at place: ResolvedPath, for caller: CallerIdentity) async throws(FilesystemError) {
     guard place.isInTrash else { return }

@@ -31,8 +31,8 @@ final class RemoteVolume: Volume {
 
   let cluster: RemoteCluster
   let sectorSize: Int
-  private let signers: SignerCache
-  private let signatures: SignatureCache
+  let signers: SignerCache
+  let signatures: SignatureCache
   private let cachedRecords = Mutex<[FileID: InodeRecord]>([:])
   /// The cluster's format level if it allows shares, and when it was last requested.
   private let cachedFormatLevel: Mutex<(level: FormatLevel, time: ContinuousClock.Instant)?> = Mutex(nil)
@@ -233,7 +233,7 @@ final class RemoteVolume: Volume {
   }
 
   /// Fetches unknown chains. Chains that the cluster does not know either are left out.
-  private func fetchChains(_ unknown: [Digest32]) async throws(SectorError) -> [CertificateChain] {
+  func fetchChains(_ unknown: [Digest32]) async throws(SectorError) -> [CertificateChain] {
     if unknown.isEmpty { return [] }
     var request = Blocktree_V1_ReadCertificatesRequest()
     request.digests = unknown.map { Data($0.bytes) }

@@ -117,14 +117,21 @@ final class ClusterLog: Sendable {
       throw translate(error)
     }
     guard let stored else { return nil }
-    if let known = self.state.withLock({ $0.records.cachedRecord(file.inode, bytes: stored.bytes) }) { return known }
-    let record: InodeRecord
-    do { record = try InodeRecord(serialized: stored.bytes) } catch { throw .dataLoss(file, place: .record) }
-    guard record.fileID == file, record.version.rawValue == stored.version else {
-      throw .dataLoss(file, place: .record)
-    }
-    self.state.withLock { $0.records.insert(record, bytes: stored.bytes) }
+    if let known = self.cachedRecord(file, bytes: stored.bytes) { return known }
+    guard let record = InodeRecord(stored, of: file) else { throw .dataLoss(file, place: .record) }
+    self.cache([(record, stored.bytes)])
     return record
+  }
+
+  /// The record that was parsed from these bytes, if it is still cached.
+  func cachedRecord(_ file: FileID, bytes: [UInt8]) -> InodeRecord? {
+    self.state.withLock { $0.records.cachedRecord(file.inode, bytes: bytes) }
+  }
+
+  func cache(_ parsed: [(record: InodeRecord, bytes: [UInt8])]) {
+    self.state.withLock { state in
+      for (record, bytes) in parsed { state.records.insert(record, bytes: bytes) }
+    }
   }
 
   func requireOwnGeneration(_ file: FileID) throws(SectorError) {
@@ -251,6 +258,16 @@ final class ClusterLog: Sendable {
 
   /// Whether this member leads, as far as it knows.
   var isLeading: Bool { self.replica.leader == self.replica.member }
+}
+
+extension InodeRecord {
+  /// Parses a row of the store; nil if it is malformed, or has the record of another inode or version.
+  init?(_ stored: StoredRecord, of file: FileID) {
+    guard let record = try? InodeRecord(serialized: stored.bytes), record.fileID == file,
+      record.version.rawValue == stored.version
+    else { return nil }
+    self = record
+  }
 }
 
 extension Change {

@@ -120,12 +120,21 @@ extension SectorCluster {
 
   package var stateRevision: StateRevision { self.replica.stateRevision }
 
+  /// The newest durable records, each no older than the beginning of the call.
+  package func records(for query: RecordQuery) async throws(SectorError) -> [InodeRecord?] {
+    try await self.waitUntilCurrent()
+    return try await RecordBatchReader(cluster: self, query: query).read()
+  }
+
   /// The newest durable records of several inodes, all as of the same moment.
   package func records(_ files: [FileID]) async throws(SectorError) -> [InodeRecord?] {
     try await self.waitUntilCurrent()
-    var records: [InodeRecord?] = []
-    for file in files { records.append(try await self.log.possiblyStaleRecord(file)) }
-    if files.count < 2 { return records }
+    if let file = files.first, files.count == 1 { return [try await self.log.possiblyStaleRecord(file)] }
+    let query: RecordQuery = RecordQuery(files.map { RecordQuery.Item($0) }, verifies: false, caches: true)
+    var records: [InodeRecord?] = try await RecordBatchReader(cluster: self, query: query).read()
+    for (position, file) in files.enumerated() where records[position] == nil {
+      records[position] = try await self.log.possiblyStaleRecord(file)
+    }
     // Versions only increase. So records that are equal in two consecutive reads were all current between these reads.
     for _ in 0..<Self.consistentReadAttemptsMax {
       var again: [InodeRecord?] = []

@@ -8,9 +8,12 @@ final class ReaderThreads: Sendable {
     var waiting: [@Sendable () -> Void] = []
     var isStopped = false
     var threadCount = 0
+    var addedCount: Int = 0
   }
 
   private let jobs = ConditionLock(Jobs())
+
+  var addedJobCount: Int { self.jobs.withLock { $0.addedCount } }
 
   /// Starts another thread. Returns false if the system cannot start one.
   func startThread() -> Bool {
@@ -42,6 +45,7 @@ final class ReaderThreads: Sendable {
     let isTaken = self.jobs.withLock { jobs in
       if jobs.isStopped { return false }
       jobs.waiting.append(job)
+      jobs.addedCount += 1
       return true
     }
     if isTaken { self.jobs.wakeOne() }
@@ -57,6 +61,9 @@ final class ReaderThreads: Sendable {
 }
 
 extension SectorStore {
+  /// The number of jobs that the reader threads have received.
+  package var readerJobCount: Int { self.readers.addedJobCount }
+
   /// Runs a function that may wait for the disk on one of the store's threads.
   package func runOnReaderThread<Value: Sendable>(
     _ body: @escaping @Sendable () throws(StoreError) -> Value

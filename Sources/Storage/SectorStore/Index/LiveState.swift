@@ -42,6 +42,27 @@ final class LiveState: Sendable {
     return record
   }
 
+  /// Reads the records that are not in memory in one transaction. Nil for a record that is missing or unreadable.
+  func intactRecords(_ inodes: [UInt64], caches: Bool) throws(StoreError) -> [StoredRecord?] {
+    var records: [StoredRecord?] = Array(repeating: nil, count: inodes.count)
+    var onDisk: [Int] = []
+    let count: UInt64 = self.state.withLock { state in
+      for (position, inode) in inodes.enumerated() {
+        if case .value(let record) = state.record(inode) { records[position] = record } else { onDisk.append(position) }
+      }
+      return state.checkpointCount
+    }
+    if onDisk.isEmpty { return records }
+    let rows: [StoredRecord?] = try self.index.intactRecords(onDisk.map { inodes[$0] })
+    for (position, row) in zip(onDisk, rows) { records[position] = row }
+    if caches {
+      self.state.withLock { state in
+        for case let row? in rows { state.cacheIfCurrent(row, checkpointCount: count) }
+      }
+    }
+    return records
+  }
+
   func blockGroup(_ key: BlockGroupKey) throws(StoreError) -> BlockGroup? {
     while true {
       let (found, count) = self.state.withLock { ($0.blockGroup(key), $0.checkpointCount) }

@@ -23,6 +23,12 @@ struct RowStatement {
     self.statement = try database.makeStatement(sql: sql)
   }
 
+  /// Reuses the connection's prepared statement for this SQL.
+  init(_ database: Database, cached sql: String) throws {
+    self.database = database
+    self.statement = try database.cachedStatement(sql: sql)
+  }
+
   /// Runs the statement with a value for each parameter.
   func run(_ values: Value...) throws {
     defer { sqlite3_reset(self.statement.sqliteStatement) }
@@ -36,6 +42,29 @@ struct RowStatement {
     guard try self.step(values) else { return nil }
     guard let bytes = sqlite3_column_blob(handle, 0) else { return [] }
     return [UInt8](UnsafeRawBufferPointer(start: bytes, count: Int(sqlite3_column_bytes(handle, 0))))
+  }
+
+  /// Decodes the first row; nil without a row. The columns are valid only during `decode`.
+  func firstRow<Decoded>(_ values: Value..., decode: (Columns) throws -> Decoded) throws -> Decoded? {
+    let handle: OpaquePointer = self.statement.sqliteStatement
+    defer { sqlite3_reset(handle) }
+    return try self.step(values) ? decode(Columns(handle: handle)) : nil
+  }
+
+  struct Columns: IndexColumns {
+    fileprivate let handle: OpaquePointer
+
+    func unsigned(_ column: Int) -> UInt64 {
+      guard sqlite3_column_type(self.handle, CInt(column)) == SQLITE_INTEGER else { return .max }
+      return UInt64(bitPattern: sqlite3_column_int64(self.handle, CInt(column)))
+    }
+
+    func bytes(_ column: Int) -> [UInt8] {
+      let type: CInt = sqlite3_column_type(self.handle, CInt(column))
+      guard type == SQLITE_BLOB || type == SQLITE_TEXT, let bytes = sqlite3_column_blob(self.handle, CInt(column))
+      else { return [] }
+      return [UInt8](UnsafeRawBufferPointer(start: bytes, count: Int(sqlite3_column_bytes(self.handle, CInt(column)))))
+    }
   }
 
   /// Returns whether there is a row.

@@ -116,11 +116,28 @@ package final class SQLiteIndex: StoreIndex {
     return (index, term)
   }
 
+  private static let recordQuery: String =
+    "SELECT version, flags, parents, bytes, checksum FROM records WHERE inode = ?"
+
   package func record(_ inode: UInt64) throws(StoreError) -> StoredRecord? {
+    try self.read { try Self.record(inode, RowStatement($0, cached: Self.recordQuery)) }
+  }
+
+  package func intactRecords(_ inodes: [UInt64]) throws(StoreError) -> [StoredRecord?] {
     try self.read { database in
-      try database.cachedStatement(sql: "SELECT version, flags, parents, bytes, checksum FROM records WHERE inode = ?")
-        .firstRow([Int64(bitPattern: inode)]) { try Self.record(inode, $0, from: 0) }
+      let statement: RowStatement = try RowStatement(database, cached: Self.recordQuery)
+      var records: [StoredRecord?] = []
+      try database.inTransaction(.deferred) {
+        records = inodes.map { try? Self.record($0, statement) }
+        // SQLite refuses to commit a transaction that has met a damaged page.
+        return .rollback
+      }
+      return records
     }
+  }
+
+  private static func record(_ inode: UInt64, _ statement: RowStatement) throws -> StoredRecord? {
+    try statement.firstRow(.unsigned(inode)) { try Self.record(inode, $0, from: 0) }
   }
 
   package func unverifiedRecordVersion(_ inode: UInt64) throws(StoreError) -> UInt64? {

@@ -10,6 +10,8 @@ package protocol StoreIndex: AnyObject, Sendable {
   /// The last entry that the state contains.
   func lastApplied() throws(StoreError) -> (index: LogIndex, term: UInt64)
   func record(_ inode: UInt64) throws(StoreError) -> StoredRecord?
+  /// Reads several records in one transaction. Nil for a row that is missing or unreadable; ``record(_:)`` tells which.
+  func intactRecords(_ inodes: [UInt64]) throws(StoreError) -> [StoredRecord?]
   /// The version of a record, even if its row is damaged. So the version itself may be wrong.
   func unverifiedRecordVersion(_ inode: UInt64) throws(StoreError) -> UInt64?
   func blockGroup(_ key: BlockGroupKey) throws(StoreError) -> BlockGroup?

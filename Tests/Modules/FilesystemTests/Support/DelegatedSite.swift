@@ -264,6 +264,11 @@ struct GatedVolume: Volume {
     try await self.requireVisible(file)
     return try await self.base.record(file)
   }
+  func records(for query: RecordQuery, workers: CryptoThreadPool) async throws(SectorError) -> [InodeRecord?] {
+    await self.gate.arrive()
+    try self.gate.reach()
+    return try await self.base.records(for: query)
+  }
   func possiblyStaleRecord(_ file: FileID) async throws(SectorError) -> InodeRecord? {
     try self.gate.reach()
     return try await self.base.possiblyStaleRecord(file)

@@ -311,6 +311,14 @@ struct Edit: Sendable {
     return record
   }
 
+  /// Adds records that were read after the edit began, so that it need not read them one by one.
+  mutating func adoptRecords(of batch: EntryBatch) {
+    for case let record? in batch.items.lazy.map(\.record)
+    where self.directories[record.fileID] == nil && self.recordsRead[record.fileID] == nil {
+      self.recordsRead[record.fileID] = record
+    }
+  }
+
   /// The record of an inode that the edit has read and not changed; nil otherwise.
   func recordIfUnchanged(asRead file: FileID) -> InodeRecord? {
     self.drafts[file] == nil ? self.directories[file]?.known.record ?? self.recordsRead[file] : nil

@@ -15,7 +15,11 @@ package struct CryptoThreadPool: Sendable {
 
   /// Runs `work`, which processes this many bytes.
   func run<Result: Sendable>(byteCount: Int, _ work: @escaping @Sendable () -> Result) async -> Result {
-    guard byteCount >= Self.offloadByteCountMin else { return work() }
+    byteCount >= Self.offloadByteCountMin ? await self.offload(work) : work()
+  }
+
+  /// Runs `work` on one of the threads.
+  package func offload<Result: Sendable>(_ work: @escaping @Sendable () -> Result) async -> Result {
     do { return try await self.pool.runIfActive { work() } } catch {
       // The pool was shut down. Finish the work here.
       return work()

@@ -61,23 +61,26 @@ extension Filesystem {
 
   /// The inode of an entry, with the key that opens its present version.
   func state(of entry: DirectoryEntry) async throws(FilesystemError) -> InodeState {
-    var key = entry.key
-    if let next = entry.nextKey {
-      // The inode is changing to the next key, or has already done so.
-      if try await self.newestRecord(entry.fileID)?.content.part.keyEpoch == next.epoch { key = next }
-    } else if key == nil, entry.type != .credential {
-      key = try await self.readcapKey(of: entry.fileID)
+    var key: FileKey? = entry.key
+    if entry.needsRecordForKey, let record = try await self.newestRecord(entry.fileID) {
+      key = try await self.key(of: entry, with: record, isVerified: false)
     }
     return self.inodes.state(entry.fileID, type: entry.type, key: key)
   }
 
-  /// The key of a cut-off inode; nil when this process has no readcap for it.
-  private func readcapKey(of file: FileID) async throws(FilesystemError) -> FileKey? {
-    guard let record = try await self.newestRecord(file) else { return nil }
-    if let known = self.keysFromReadcaps[file], known.epoch == record.content.part.keyEpoch { return known }
-    try await self.verify(record)
+  /// The key of an entry, given its inode's newest record. Nil for a credential file, and for a cut-off inode for which
+  /// this process has no readcap.
+  func key(of entry: DirectoryEntry, with record: InodeRecord, isVerified: Bool) async throws(FilesystemError)
+    -> FileKey?
+  {
+    guard entry.needsRecordForKey else { return entry.key }
+    let epoch: UInt32 = record.content.part.keyEpoch
+    // The inode is changing to the next key, or has already done so.
+    if let next = entry.nextKey { return next.epoch == epoch ? next : entry.key }
+    if let known = self.keysFromReadcaps[entry.fileID], known.epoch == epoch { return known }
+    if !isVerified { try await self.verify(record) }
     guard let key = self.openReadcap(of: record) else { return nil }
-    self.keysFromReadcaps.note(key, of: file)
+    self.keysFromReadcaps.note(key, of: entry.fileID)
     return key
   }
 
@@ -153,4 +156,9 @@ extension Filesystem {
     // Each call of the generator is a system call.
     return withUnsafeBytes(of: (generator.next(), generator.next()) as (UInt64, UInt64), Array.init)
   }
+}
+
+extension DirectoryEntry {
+  /// Whether the entry has two keys, or its key is only in readcaps.
+  fileprivate var needsRecordForKey: Bool { self.nextKey != nil || self.key == nil && self.type != .credential }
 }

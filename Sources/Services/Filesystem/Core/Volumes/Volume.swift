@@ -21,6 +21,11 @@ package protocol Volume: Sendable {
   ///
   /// - Throws: `permissionDenied` when this process may not read it; `unreachable` when the cluster cannot be reached.
   func record(_ file: FileID) async throws(SectorError) -> InodeRecord?
+  /// The newest records of at most `SectorLimits.readRecordsMax` inodes, each no older than the beginning of the call.
+  /// Nil for a record that the caller must read alone, with ``record(_:)``.
+  ///
+  /// - Parameter workers: parses and verifies the records if the volume has no threads of its own.
+  func records(for query: RecordQuery, workers: CryptoThreadPool) async throws(SectorError) -> [InodeRecord?]
   /// A record that may be stale, for attributes that never change. Reads locally if possible.
   func possiblyStaleRecord(_ file: FileID) async throws(SectorError) -> InodeRecord?
   /// Verifies the cluster's acceptance and all signatures of a record.
@@ -154,6 +159,10 @@ package protocol BestEffortPin: AnyObject, Sendable {}
 extension Pin: BestEffortPin {}
 
 extension SectorCluster: Volume {
+  package func records(for query: RecordQuery, workers: CryptoThreadPool) async throws(SectorError) -> [InodeRecord?] {
+    try await self.records(for: query)
+  }
+
   package func pinFile(_ file: FileID, version: Version) async throws(SectorError) -> any BestEffortPin {
     try self.pin(file, version: version)
   }

@@ -211,6 +211,11 @@ struct WriteForwardingVolume: Volume {
   func record(_ file: FileID) async throws(SectorError) -> InodeRecord? {
     try await Retry.duringElection { () async throws(SectorError) in try await self.own.record(file) }
   }
+  func records(for query: RecordQuery, workers: CryptoThreadPool) async throws(SectorError) -> [InodeRecord?] {
+    try await Retry.duringElection { () async throws(SectorError) in
+      try await self.own.records(for: query, workers: workers)
+    }
+  }
   func possiblyStaleRecord(_ file: FileID) async throws(SectorError) -> InodeRecord? {
     try await self.own.possiblyStaleRecord(file)
   }
