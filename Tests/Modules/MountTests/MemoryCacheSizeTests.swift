@@ -17,14 +17,18 @@ struct MemoryCacheSizeTests {
 
   @Test("The limit is divided so that a few requests always fit, and is not exceeded")
   func shares() {
-    for size in [Self.smallest, .standard, MemoryCacheSize(mebibytes: .min), MemoryCacheSize(mebibytes: .max)] {
+    for mebibytes in [16, 17, MemoryCacheSize.standardMebibytes, MemoryCacheSize.allowedMebibytes.upperBound] {
+      let size = MemoryCacheSize(mebibytes: mebibytes)
       // Including the last request, and the data that these requests add to gathered writes.
       let requests = size.activeRequestByteCountMax + MountLimits.transferByteCountMax
       #expect(requests >= 2 * MountLimits.transferByteCountMax)
-      #expect(
-        2 * requests + size.pendingWriteByteCountMax + size.readAheadByteCountMax <= MemoryCacheSize.allowedMebibytes
-          .upperBound << 20)
+      #expect(2 * requests + size.pendingWriteByteCountMax + size.readAheadByteCountMax <= mebibytes << 20)
+      // A full cache of names leaves room for read-ahead.
+      let names = size.cachedMetadataCountMax * LeaseCache.entryByteCount
+      #expect(size.readAheadByteCountMax - names >= (mebibytes << 20) / 8)
     }
+    #expect(MemoryCacheSize.standard.cachedMetadataCountMax >= 2 * 65_000)
+    #expect(MemoryCacheSize(mebibytes: .max) == MemoryCacheSize(mebibytes: MemoryCacheSize.allowedMebibytes.upperBound))
     #expect(MemoryCacheSize(mebibytes: 0) == Self.smallest)
   }
 

@@ -61,7 +61,7 @@ extension LeaseCache {
         self.update(granted.grant.directory) { $0.set(name, to: .absent) }
       }
     }
-    self.forgetContentsIfFull()
+    self.evictIfFull()
   }
 
   /// - Parameter cursor: the cursor of the request.
@@ -84,7 +84,7 @@ extension LeaseCache {
       }
     }
     if isPartOfListing { self.continueListing(to: page.nextCursor, granted) }
-    self.forgetContentsIfFull()
+    self.evictIfFull()
   }
 
   /// Whether the next page of a listing could help to know all names of the directory.
@@ -193,7 +193,7 @@ extension LeaseCache {
     case .removed: answer = .absent
     }
     self.update(id) { $0.set(change.name, to: answer) }
-    self.forgetContentsIfFull()
+    self.evictIfFull()
   }
 
   /// Caches the description of a file that a finished change has opened, if the change has certainly created it.

@@ -32,8 +32,9 @@ struct LeaseCache: Sendable {
   /// The most directories to return with one renewal.
   private static let returnedCountMax = 4_096
 
-  /// The most names and descriptions together. Beyond that, the cache forgets all of them.
+  /// The most names and descriptions together. Beyond that, the cache evicts directories.
   let countMax: Int
+  private var random: any RandomNumberGenerator & Sendable
   /// Until when the leases last; nil without a stream.
   private(set) var expiry: Instant?
   private(set) var directories: [FileID: LeasedDirectory] = [:]
@@ -49,7 +50,16 @@ struct LeaseCache: Sendable {
   private var lastUse: Instant?
   private var fencePeriodStart: Instant?
 
-  init(countMax: Int) { self.countMax = countMax }
+  /// - Parameter random: chooses the directories to evict.
+  init(countMax: Int, random: any RandomNumberGenerator & Sendable) {
+    (self.countMax, self.random) = (countMax, random)
+  }
+
+  /// The number of names and descriptions that one eviction makes room for.
+  private var evictedCount: Int { self.countMax / 8 }
+
+  /// The number of names and descriptions that prefetching may count on. A full cache makes this room by evicting.
+  var availableCount: Int { max(self.countMax - self.count, self.evictedCount) }
 
   /// Approximate size in memory.
   var byteCount: Int { (self.count + self.directories.count) * Self.entryByteCount }
@@ -150,8 +160,18 @@ struct LeaseCache: Sendable {
     self.update(directory) { _ = $0.describedFiles.insert(info.id) }
   }
 
-  mutating func forgetContentsIfFull() {
-    if self.count > self.countMax { self.forgetAllContents() }
+  /// Evicts the contents of random directories if the cache is over its limit. Their leases continue.
+  ///
+  /// A directory goes as a whole, because a name that is missing from a complete listing would look absent. The choice
+  /// is random, because a repeated walk of a large tree needs the oldest directory next.
+  mutating func evictIfFull() {
+    guard self.count > self.countMax else { return }
+    // Sort them, so that the choice depends only on the random numbers.
+    let candidates: [FileID] = self.directories.compactMap { $0.value.count > 0 ? $0.key : nil }.sorted()
+    for id in candidates.shuffled(using: &self.random) {
+      if self.count <= self.countMax - self.evictedCount { break }
+      self.removeContents(of: id)
+    }
   }
 
   // MARK: Recalls
@@ -208,6 +228,10 @@ struct LeaseCache: Sendable {
 
   private mutating func forgetContents(of id: FileID) {
     self.fences.set(.directory(id))
+    self.removeContents(of: id)
+  }
+
+  private mutating func removeContents(of id: FileID) {
     for file in self.directories[id]?.describedFiles ?? [] { self.descriptions[file] = nil }
     self.update(id) { $0.forgetContents() }
   }

@@ -15,7 +15,7 @@ final class SharedLeaseCache: Sendable {
 
   init(_ size: MemoryCacheSize, now: @escaping @Sendable () -> Instant = { .now }) {
     self.memoryUsage = MemoryUsage(max: size.readAheadByteCountMax)
-    self.cache = Mutex(LeaseCache(countMax: size.cachedMetadataCountMax))
+    self.cache = Mutex(LeaseCache(countMax: size.cachedMetadataCountMax, random: SystemRandomNumberGenerator()))
     self.now = now
   }
 

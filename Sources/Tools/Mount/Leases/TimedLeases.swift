@@ -46,11 +46,11 @@ struct TimedLeases: Sendable {
     self.cache.with { cache, now in
       cache.fences.advance(to: self.ticket(now))
       // No leader limits the number of these leases.
-      if cache.directories.count > cache.countMax { cache.loseLeases() }
+      if cache.directories.count > cache.countMax / 2 { cache.loseLeases() }
       cache.renew(until: now + self.duration, returned: [], at: now)
       cache.root = Self.root
       body(&cache, now)
-      cache.forgetContentsIfFull()
+      cache.evictIfFull()
     }
   }
 

@@ -67,8 +67,8 @@ struct DirectoryPrefetch: Sendable {
     }
     self.rewardUsedGuesses(in: cache)
     self.credit.recordAccess(at: now)
-    // Each entry takes a name and a description, and guesses may fill half of the free space.
-    let byteCount: Int = min(self.window.room(at: now), (cache.countMax - cache.count) / 4 * Self.entryByteCount)
+    // Each entry takes a name and a description, and guesses may fill half of the available space.
+    let byteCount: Int = min(self.window.room(at: now), cache.availableCount / 4 * Self.entryByteCount)
     let freeLeaseCount: Int = max(Self.leaseCountMax - cache.directories.count, 0)
     let continuesPath: Bool = self.lastLookup.map { directory.path.prefix(depth: $0.depth) == $0 } ?? false
     self.lastLookup = name.flatMap { try? directory.path.appending($0) }

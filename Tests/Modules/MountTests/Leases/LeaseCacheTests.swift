@@ -247,7 +247,7 @@ struct LeaseCacheTests {
     #expect(test.cache.takeUnusedDirectories(at: test.now) == [Self.directory])
   }
 
-  @Test("A full cache forgets its contents, and does not complete the listing that has filled it")
+  @Test("A full cache evicts a directory, and does not complete the listing that has filled it")
   func limit() throws {
     var test = TestLeaseCache(countMax: 3)
     try test.list(["a": one, "b": two], next: [1])

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import TestSupport
 import Testing
 import Trust
 
@@ -13,8 +14,8 @@ struct TestLeaseCache {
   var cache: LeaseCache
   var now = ContinuousClock.now
 
-  init(countMax: Int = 100) {
-    self.cache = LeaseCache(countMax: countMax)
+  init(countMax: Int = 100, seed: UInt64 = 1) {
+    self.cache = LeaseCache(countMax: countMax, random: SeededRandom(seed: seed))
     self.renew()
   }
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import TestSupport
 import Testing
 import Trust
 
@@ -11,7 +12,7 @@ struct DistantWalker {
   typealias Step = TreeWalk.Step
   static let root = Step(id: FileID(generation: 1, inode: 1), path: .root)
 
-  var cache = LeaseCache(countMax: 64_000)
+  var cache = LeaseCache(countMax: 64_000, random: SeededRandom(seed: 1))
   var directories: DirectoryPrefetch
   var contents: ContentPrefetch
   var now = ContinuousClock.now
