@@ -21,7 +21,7 @@ package struct BlockCensus: Sendable {
     guard let item = EncodedItem(encoded), let body = item.body else { return }
     switch item.head {
     case .record(let inode):
-      guard let record = try? InodeRecord(serialized: Array(body.value)), let expected = ExpectedBlocks(record, inode)
+      guard let record = RecordSummary(serialized: Array(body.value)), let expected = ExpectedBlocks(record, inode)
       else { return }
       self.pending.append(expected)
     case .blocks(let inode, let level, let group, _, let mask, let part):
@@ -54,15 +54,14 @@ private struct ExpectedBlocks: Sendable {
   let sectorMask: UInt8
 
   /// Nil if the record needs no blocks.
-  init?(_ record: InodeRecord, _ inode: UInt64) {
-    let (content, links): (ContentPart, LinksPart) = (record.content.part, record.links.part)
+  init?(_ record: RecordSummary, _ inode: UInt64) {
     // A file without a name is being uploaded or removed.
-    guard links.count > 0 || record.attributes.part.type == .directory else { return nil }
+    guard record.linkCount > 0 || record.type == .directory else { return nil }
+    guard record.content.sectorMask != 0 || record.content.hasTreeNodes else { return nil }
     self.inode = inode
-    self.sectorCount = content.sectorCount - min(content.knownHoleSectorCount, content.sectorCount)
-    self.treeLevels = UInt8(clamping: content.treeLevels)
-    self.sectorMask = content.recordLeaves.reversed().reduce(0) { $0 << 1 | ($1.isHole ? 0 : 1) }
-    if self.treeLevels == 0 ? self.sectorMask == 0 : content.integrityRoot.isZero { return nil }
+    self.sectorCount = record.content.storedSectorCount
+    self.treeLevels = UInt8(clamping: record.content.treeLevels)
+    self.sectorMask = record.content.sectorMask
   }
 }
 

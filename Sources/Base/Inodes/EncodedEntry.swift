@@ -30,8 +30,8 @@ struct EncodedEntry {
     var sector = OrderedFields(index: start, end: bytes.count)
     guard let body = sector.range(1, in: bytes) else { return nil }
     var fields = OrderedFields(index: body.lowerBound, end: body.upperBound)
-    guard let name = fields.range(1, in: bytes), Self.isValidName(bytes[name]), let id = fields.range(2, in: bytes),
-      let fileID = Self.fileID(in: bytes, at: id), let number = fields.number(3, in: bytes),
+    guard let name = fields.range(1, in: bytes), Self.isValidName(bytes[name]), let id = fields.message(2, in: bytes),
+      let fileID = FileID(fields: id, in: bytes), let number = fields.number(3, in: bytes),
       let type = UInt8(exactly: number).flatMap({ FileType(rawValue: $0) })
     else { return nil }
     let key = fields.isAtEnd ? nil : Self.key(in: bytes, at: fields.index..<fields.end)
@@ -66,14 +66,6 @@ struct EncodedEntry {
       (3...PathComponent.byteCountMax).contains(name.count)
       && name.allSatisfy { $0 > 0 && $0 < 0x80 && $0 != UInt8(ascii: "/") }
     return isPlain || (try? PathComponent(bytes: Array(name))) != nil
-  }
-
-  static func fileID(in bytes: [UInt8], at range: Range<Int>) -> FileID? {
-    var fields = OrderedFields(index: range.lowerBound, end: range.upperBound)
-    guard let generation = fields.number(1, in: bytes), let inode = fields.number(2, in: bytes), fields.isAtEnd,
-      generation > 0, inode > 0
-    else { return nil }
-    return FileID(generation: Generation(generation), inode: InodeNumber(inode))
   }
 
   /// Reads the fields that follow the type.

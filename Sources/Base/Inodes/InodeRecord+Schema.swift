@@ -6,7 +6,7 @@ internal import SwiftProtobuf
 package import Trust
 
 // Conversions between records and their schema. Bytes are parsed once, into types that cannot be invalid. A missing,
-// unknown or oversized field is an error, never a default.
+// unknown or oversized field is an error, never a default. `RecordScanner` repeats the checks of ordinary records.
 
 extension FileID {
   package init(_ message: Blocktree_V1_FileId) throws(RecordError) {
@@ -210,9 +210,9 @@ extension AccessEntry {
 
 extension Readcap {
   package init(_ message: Blocktree_V1_Readcap) throws(RecordError) {
-    guard message.epoch > 0, message.sealedKey.count <= 512, message.agreementKey.count <= 128 else {
-      throw .malformed("readcap")
-    }
+    guard message.epoch > 0, message.sealedKey.count <= RecordLimits.readcapSealedKeyByteCountMax,
+      message.agreementKey.count <= RecordLimits.readcapPublicKeyByteCountMax
+    else { throw .malformed("readcap") }
     try self.init(
       principal: TreePath(field: "readcap.principal", message.principal),
       keyID: Digest32(message.keyID, field: "readcap.key_id"), epoch: message.epoch,

@@ -355,6 +355,8 @@ package enum RecordLimits {
   package static let recordByteCountMax = 65_536
   package static let accessEntriesMax = 64
   package static let readcapsMax = 64
+  static let readcapSealedKeyByteCountMax: Int = 512
+  static let readcapPublicKeyByteCountMax: Int = 128
   package static let nameCountMax = 1_000
   package static let inlineContentByteCountMax = 4_096 + 28
   package static let extendedAttributesByteCountMax = 16_384

@@ -79,24 +79,36 @@ package struct BatchSignature: Hashable, Sendable {
 
   /// Parses ``bytes`` without the cost of a generic call from another module.
   package init(encoded bytes: [UInt8]) throws(TrustError) {
-    guard let version = bytes.first else { throw .malformed }
-    guard version == 1 else { throw .unknownVersion }
-    guard bytes.count >= 5 + Self.signatureByteCount else { throw .malformed }
-    self.leafIndex = UInt16(bytes[1]) << 8 | UInt16(bytes[2])
-    self.treeSize = UInt16(bytes[3]) << 8 | UInt16(bytes[4])
-    guard self.treeSize <= Self.treeSizeMax else { throw .tooLong }
-    guard self.leafIndex < self.treeSize else { throw .malformed }
-    let pathCount = MerkleTree.auditPathCount(leaf: Int(self.leafIndex), size: Int(self.treeSize))
-    let pathEnd = 5 + pathCount * Digest32.byteCount
-    guard bytes.count == pathEnd + Self.signatureByteCount else { throw .malformed }
+    (self.leafIndex, self.treeSize) = try Self.checkedPosition(in: bytes[...])
+    let pathEnd = bytes.count - Self.signatureByteCount
     var path: [Digest32] = []
-    path.reserveCapacity(pathCount)
+    path.reserveCapacity(pathEnd / Digest32.byteCount)
     for start in stride(from: 5, to: pathEnd, by: Digest32.byteCount) {
       guard let digest = Digest32(bytes: bytes[start..<(start + Digest32.byteCount)]) else { throw .malformed }
       path.append(digest)
     }
     self.auditPath = path
     self.signature = Array(bytes[pathEnd...])
+  }
+
+  /// Whether ``init(bytes:)`` accepts these bytes. Allocates nothing.
+  package static func isWellFormed(_ bytes: ArraySlice<UInt8>) -> Bool { (try? self.checkedPosition(in: bytes)) != nil }
+
+  /// Reads the header of an encoded signature, and checks that the length matches it.
+  private static func checkedPosition(
+    in bytes: ArraySlice<UInt8>
+  ) throws(TrustError) -> (leafIndex: UInt16, treeSize: UInt16) {
+    guard let version = bytes.first else { throw .malformed }
+    guard version == 1 else { throw .unknownVersion }
+    guard bytes.count >= 5 + Self.signatureByteCount else { throw .malformed }
+    let start: Int = bytes.startIndex
+    let leafIndex: UInt16 = UInt16(bytes[start + 1]) << 8 | UInt16(bytes[start + 2])
+    let treeSize: UInt16 = UInt16(bytes[start + 3]) << 8 | UInt16(bytes[start + 4])
+    guard treeSize <= Self.treeSizeMax else { throw .tooLong }
+    guard leafIndex < treeSize else { throw .malformed }
+    let pathCount: Int = MerkleTree.auditPathCount(leaf: Int(leafIndex), size: Int(treeSize))
+    guard bytes.count == 5 + pathCount * Digest32.byteCount + Self.signatureByteCount else { throw .malformed }
+    return (leafIndex, treeSize)
   }
 }
 

@@ -16,6 +16,22 @@ struct SnapshotOutlineTests {
     return outlines
   }
 
+  @Test("A range's digest covers the content id of each listed inode that has a record, and no other")
+  func contentIDs() async throws {
+    let bench = try Bench { $0.sectorSize = 4_096 }
+    defer { bench.store.stopWithoutCheckpoint() }
+    for inode in [1, 2, 3, 4, 6, 7, 9] as [UInt64] { _ = try await bench.store.commit(Bench.put(inode, 1)) }
+    let snapshot = try await bench.store.snapshot()
+    let digest = try SnapshotOutline.rangeDigest(of: [], inodesWithBlocks: [1, 2, 4, 5, 6, 7, 9, 10], in: snapshot) {
+      [UInt8($0.inode)]
+    }
+    // The digest is that of the outlines, followed by the ids.
+    let expected = try SnapshotOutline.rangeDigest(of: [[1, 2, 4, 6, 7, 9]], inodesWithBlocks: [], in: snapshot) { _ in
+      []
+    }
+    #expect(digest == expected)
+  }
+
   @Test("Outlines match the items, also within a group, and in a store that has discarded its blocks")
   func matchItems() async throws {
     let bench = try Bench { $0.sectorSize = 65_536 }

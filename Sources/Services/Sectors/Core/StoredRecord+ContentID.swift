@@ -5,5 +5,5 @@ internal import SectorStore
 
 extension StoredRecord {
   /// Differs between files that had the same inode number. The whole record, if it cannot be parsed.
-  var contentID: [UInt8] { (try? InodeRecord(serialized: self.bytes))?.content.part.stableContentID ?? self.bytes }
+  var contentID: [UInt8] { RecordSummary(serialized: self.bytes)?.contentID ?? self.bytes }
 }

@@ -39,10 +39,15 @@ package struct SnapshotOutline: Sendable {
   ) throws(StoreError) -> [UInt8] {
     var hasher = DifferenceHasher()
     for outline in outlines { hasher.add(outline[...]) }
-    for inode in inodesWithBlocks {
+    var remaining: ArraySlice<UInt64> = inodesWithBlocks[...]
+    while var inode = remaining.popFirst() {
       try self.forEach(in: snapshot, after: .record(inode &- 1)) { outline in
-        if case .record(let record) = outline.item, record.inode == inode { hasher.add(contentID(record)[...]) }
-        return false
+        guard case .record(let record) = outline.item, record.inode == inode else { return false }
+        hasher.add(contentID(record)[...])
+        // Consecutive inodes share one query, which costs more than a row.
+        guard remaining.first == inode &+ 1 else { return false }
+        inode = remaining.removeFirst()
+        return true
       }
     }
     return hasher.digest
