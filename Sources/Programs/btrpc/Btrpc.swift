@@ -3,6 +3,7 @@
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
+private import CLinux
 internal import CommandParsing
 private import Glibc
 internal import Signals
@@ -116,6 +117,9 @@ struct Btrpc: AsyncParsableCommand {
     // Commands that this program runs get these descriptors, and no others.
     _ = ChildDescriptors.inherited
     SharedThreads.limit()
+    // Otherwise malloc returns a transfer's buffers to the kernel, and each chunk faults its pages in again. A higher
+    // value gains nothing, and each thread's arena can keep this much.
+    blocktree_keep_freed_memory(4 << 20)
     if FstabMount.isInvokedByMount { Glibc.exit(await FstabMount.run(self.arguments)) }
     do {
       var command = try await self.asyncParseAsRoot(

@@ -19,6 +19,10 @@ int blocktree_enter_mount_namespace(int file);
 /* The number of cores on which this thread may run; 0 if it is unknown. */
 int blocktree_usable_core_count(void);
 
+/* Makes malloc serve blocks below this size from its arenas, and keep this much free memory at the top of each arena,
+   instead of returning it to the kernel. See mallopt. */
+void blocktree_keep_freed_memory(int bytes);
+
 /* Whether a signal is ignored. */
 int blocktree_is_ignored(int number);
 
