@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-private import Synchronization
+private import Support
 internal import Trust
 
 /// The trash listings that the consecutive restores of one command share. It follows the effects of these restores,

@@ -114,7 +114,7 @@ struct BatchedListingTests {
       try await domain.withFilesystem { (filesystem: Filesystem) async throws in
         try await filesystem.makeDirectory("/d")
         try await self.fill("/d", count: 3, filesystem)
-        let file = try await filesystem.put("/large", [UInt8](repeating: 1, count: (1 << 20) + 1), mode: 0o755)
+        let file = try await filesystem.put("/large", [UInt8](repeating: 1, count: (2 << 20) + 1), mode: 0o755)
         large = try await filesystem.group.record(file.fileID)
       }
       try await domain.withFilesystem { (filesystem: Filesystem) async throws in

@@ -15,8 +15,8 @@ struct EntryBatch: Sendable {
   }
 
   static let entryCountMax: Int = 128
-  /// About 10,000 short names. The records of larger directories would push everything else out of the caches.
-  private static let cachedDirectoryByteCountMax: UInt64 = 1 << 20
+  /// About 20,000 short names. The records of larger directories would push everything else out of the caches.
+  private static let cachedDirectoryByteCountMax: UInt64 = 2 << 20
 
   private(set) var items: [Item]
   /// Whether the records belong in the caches.
