@@ -21,8 +21,13 @@ final class CallOrigin: ServerContext.TransportSpecific {
   let executor: EventLoopExecutor
   /// Whether only the leader of the cluster should perform the call; see ``LeaderOnlyHeader``.
   let requiresLeader: Bool
+  let abandonment: CallAbandonment?
 
-  init(connection: ConnectionIdentity, direct: DirectStream?, executor: EventLoopExecutor, requiresLeader: Bool) {
+  init(
+    connection: ConnectionIdentity, direct: DirectStream?, executor: EventLoopExecutor, requiresLeader: Bool,
+    abandonment: CallAbandonment? = nil
+  ) {
+    self.abandonment = abandonment
     self.connection = connection
     self.direct = direct
     self.executor = executor
@@ -38,6 +43,9 @@ extension ServerContext {
 
   /// Runs the task of the call; nil when another transport serves the call.
   package var executor: EventLoopExecutor? { self.origin?.executor }
+
+  /// Nil when another transport serves the call.
+  package var abandonment: CallAbandonment? { self.origin?.abandonment }
 
   /// The messages of a call to one of the transport's direct methods.
   ///

@@ -180,7 +180,8 @@ final class CallDispatcher: Sendable {
     let answers: AnswerWriter = AnswerWriter(
       access: ThreadSafeStream(call.stream, on: eventLoop), head: self.answerHead)
     let origin: CallOrigin = CallOrigin(
-      connection: identity, direct: direct, executor: workers.executor, requiresLeader: call.stream.head.requiresLeader)
+      connection: identity, direct: direct, executor: workers.executor, requiresLeader: call.stream.head.requiresLeader,
+      abandonment: call.abandonment)
     workers.run {
       await withServerContextRPCCancellationHandle { cancellation in
         bound.value.handlerBegan(cancellation)

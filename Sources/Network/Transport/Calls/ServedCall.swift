@@ -16,6 +16,7 @@ final class ServedCall: HTTP2Call {
   /// Notified of the end of the call, then set to nil, so that it is notified only once.
   private var observer: (any CallObserver)?
   let method: MethodDescriptor
+  let abandonment: CallAbandonment = CallAbandonment()
   /// Serves a call that takes one message, once the whole request has arrived.
   private var serveCompleteRequest: (() -> Void)?
   private let start = ContinuousClock.now
@@ -34,6 +35,7 @@ final class ServedCall: HTTP2Call {
     if let timeout = stream.head.timeout {
       self.deadline = eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(timeout)) {
         self.isPastDeadline = true
+        self.abandonment.abandon()
         self.cancel()
       }
     }
@@ -63,6 +65,7 @@ final class ServedCall: HTTP2Call {
   func streamChanged() {
     if let refusal = self.stream.refusal, self.stream.isOpen { self.stream.sendStatus(CallStatus(refusal)) }
     if self.stream.refusal != nil || !self.stream.isOpen {
+      self.abandonment.abandon()
       self.cancel()
       self.port?.closed()
       // No handler will run. The closure refers to this call, and would keep it and its connection in memory.

@@ -41,6 +41,7 @@ package final class Filesystem: Sendable {
   let savesInProgress: SavesInProgress = SavesInProgress()
   private let combiner: CommitCombiner = CommitCombiner()
   let pacing: CommitPacing
+  package let overload: OverloadCounts = OverloadCounts()
   let content: FileContentIO
   let signer: RecordSigner
   let agreementKey: AgreementPrivateKey
