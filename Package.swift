@@ -325,7 +325,7 @@ package.targets += folder(
       [
         "Actors", "BlocktreeSchema", "Filesystem", "Inodes", "Pacing", "SectorStore", "Sectors", "Support",
         "TestClusters", "TestDomains",
-        "TestSupport", "Transport", "Trust", .crypto, .grpcCore, .grpcProtobuf, .nioPosix, .protobuf,
+        "TestSupport", "Transport", "Trust", .crypto, .grpcCore, .grpcProtobuf, .nioCore, .nioPosix, .protobuf,
       ]),
     tests("FUSETests", ["BlocktreeClient", "FUSE", "TestSupport", .nioCore, .nioPosix]),
     tests("InodesTests", ["BlocktreeSchema", "Inodes", "TestDomains", "TestSupport", "Trust", .crypto, .protobuf]),

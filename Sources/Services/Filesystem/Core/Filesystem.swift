@@ -5,6 +5,7 @@ internal import Inodes
 internal import NIOPosix
 internal import SectorStore
 package import Sectors
+internal import Transport
 internal import Trust
 
 /// The core of the filesystem service: turns sealed sectors into directories and files.
@@ -404,8 +405,7 @@ package final class Filesystem: Sendable {
     var outcomes: [RequestOutcome] = []
     var room: RoomRequest?
     loop: for request in requests {
-      // Heartbeats share this thread.
-      if outcomes.count % 8 == 7 { await Task.yield() }
+      if outcomes.count % 8 == 7 { await LongWork.pauseIfNeeded() }
       let before = edit
       do throws(FilesystemError) {
         if let operation = request.operation {

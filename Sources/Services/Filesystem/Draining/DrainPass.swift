@@ -2,6 +2,7 @@
 
 internal import Inodes
 internal import Sectors
+internal import Transport
 internal import Trust
 
 /// Updates the copies of everything in a delegated directory. Each pass compares every inode with its copy, and updates
@@ -161,7 +162,8 @@ struct DrainPass: Sendable {
 
   private func throttle(bytes: Int) async throws(FilesystemError) {
     // After the source is frozen, the drain cannot be paused or cancelled.
-    if self.kind == .exceptCredentials { try await self.progress.throttle(bytes: bytes) }
+    guard self.kind == .exceptCredentials else { return await LongWork.pauseIfNeeded() }
+    try await self.progress.throttle(bytes: bytes)
   }
 
   /// Reads the inodes of several entries concurrently. Skips inodes that were removed or are being changed.

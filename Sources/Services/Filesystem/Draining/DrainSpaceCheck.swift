@@ -35,10 +35,12 @@ struct DrainSpaceCheck: Sendable {
     var counted: Set<FileID> = []
     var directories: [InodeState] = [self.directory]
     while let next = directories.popLast(), try await shouldContinue() {
+      try await WalkStep.begin()
       var entries = (try await self.filesystem.newestEntries(in: next) ?? []).filter {
         $0.fileID.generation == self.generation
       }[...]
       while !entries.isEmpty, try await shouldContinue() {
+        try await WalkStep.begin()
         for (entry, record) in try await self.records(of: entries.prefix(Self.concurrentReadsMax)) {
           if entry.type == .directory || record.links.part.count > 1, !counted.insert(entry.fileID).inserted {
             continue

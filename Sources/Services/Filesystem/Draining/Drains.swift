@@ -216,11 +216,13 @@ package struct Drains: Sendable {
     // Report all processes at once, so that the operator need not try again after removing each of them.
     var processes: [TreePath] = []
     while let next = queue.popLast(), ContinuousClock.now < end {
+      try await WalkStep.begin()
       let isTop = next.fileID == directory.fileID
       guard next.key != nil else { throw .drainRefused(.noKey) }
       guard let known = try await self.core.newestDirectory(next) else { continue }
       if !isTop, known.record.attributes.part.servedByGeneration != nil { throw .drainRefused(.hasNestedCluster) }
       for entry in try await self.core.entries(in: next, known).sorted(by: { $0.name < $1.name }) {
+        try await WalkStep.begin()
         guard entry.fileID.generation == generation else {
           if isTop { continue }
           throw .drainRefused(.hasNestedCluster)

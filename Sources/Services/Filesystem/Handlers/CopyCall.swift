@@ -3,6 +3,7 @@
 internal import BlocktreeSchema
 internal import Inodes
 internal import SwiftProtobuf
+internal import Transport
 internal import Trust
 
 /// One `Copy` call: reads as `Read` does, and writes as `Write` does. The copy has its own key, so each byte is opened
@@ -99,8 +100,8 @@ struct CopyCall: Sendable {
         }
         try await permission.checkIfDue(reader)
         try await report(offset)
-        // Heartbeats share this thread, and small extents need no other one.
-        await Task.yield()
+        // Small extents never leave the event loop.
+        await LongWork.pauseIfNeeded()
       } while offset < extent.end
     }
   }

@@ -112,9 +112,15 @@ struct FilesystemSession: SessionService {
       default: false
       }
     }
+    // During a pause, the next message can arrive. It must not overtake a change in this one.
+    let mayPause: Bool = isPaced && operations.allSatisfy { if case .read = $0.operation { true } else { false } }
     await withDiscardingTaskGroup { tasks in
       for (index, operation) in operations.enumerated() {
-        if isPaced, index % 4 == 3 { await Task.yield() }
+        if isPaced, index % 4 == 3 {
+          // Run the operations that were added, so that their time counts.
+          await Task.yield()
+          if mayPause { await LongWork.pauseIfNeeded() }
+        }
         tasks.addTask {
           let result = self.traces == nil ? await self.perform(operation) : await self.performTraced(operation)
           answers.send(result, for: index)

@@ -155,6 +155,7 @@ struct RekeyRun {
   func throwIfUnreachable() throws(FilesystemError) { if let unreachableError { throw unreachableError } }
 
   private mutating func note(_ error: FilesystemError, of file: FileID) throws(FilesystemError) {
+    if Task.isCancelled { throw .taskStopped }
     switch error {
     // The task was stopped. End this run.
     case .taskStopped: throw error

@@ -3,6 +3,7 @@
 internal import Inodes
 internal import Sectors
 internal import SectorStore
+internal import Transport
 internal import Trust
 
 /// Scans the inodes with a mark in batches, and continues where the last batch ended. During many concurrent writes
@@ -90,8 +91,9 @@ package struct PendingCollector: Sendable {
     }
     var (settled, removed, left) = (0, 0, 0)
     // Without a leader, each read takes long. Stop if this process is shutting down.
-    for inode in round.order(inodes) where !Task.isCancelled {
-      guard left < round.unchangedInodesPerBatchMax else {
+    for inode in round.order(inodes) {
+      await LongWork.pauseIfNeeded()
+      guard !Task.isCancelled, left < round.unchangedInodesPerBatchMax else {
         round.stop(before: inode)
         return (settled, removed)
       }

@@ -134,6 +134,7 @@ final class ConsentScan: Sendable {
     var room: Int = core.member == nil ? Self.entriesAtGatewayMax : Self.entriesMax
     if !isRestricted, start.crossing.to != nil { room = Self.entriesInSearchMax }
     while var visit = waiting.popLast() {
+      try await WalkStep.begin()
       guard let record = try await core.newestVersion(visit.directory)?.record else { continue }
       let attributes: AttributesPart = record.attributes.part
       conditions.append(.init(record.fileID, record.version))
@@ -181,6 +182,7 @@ final class ConsentScan: Sendable {
       }
       let inside: PathAccess = visit.access.entering(attributes, for: identity)
       for entry in summary.directories {
+        try await WalkStep.begin()
         let directory: InodeState = try await core.state(of: entry)
         let isProtected: Bool = try await KeptNote.protects(entry, in: core) || visit.isProtected
         waiting.append(
@@ -208,13 +210,11 @@ final class ConsentScan: Sendable {
     while let page = try await core.nextPage(of: &scan) {
       summary.entryCount += page.entries.count
       guard summary.entryCount <= room else { throw .shareRefused(.tooLarge) }
-      guard !Task.isCancelled else { throw .sector(.busy) }
       if page.entries.contains(where: \.name.isInTrash) { summary.hasTrash = true }
       summary.directories += page.entries.filter { $0.type == .directory }
       try await ReadConfirmation.groupReads { () async throws(FilesystemError) in
-        for (index, entry) in page.entries.enumerated() where entry.type != .directory {
-          // Heartbeats share this thread.
-          if index % 64 == 63 { await Task.yield() }
+        for entry in page.entries where entry.type != .directory {
+          try await WalkStep.begin()
           guard let record = try await core.newestRecord(entry.fileID) else { continue }
           let owner: TreePath = record.attributes.part.rules.owner
           if entry.type == .credential, summary.firstCredential == nil { summary.firstCredential = entry.name }

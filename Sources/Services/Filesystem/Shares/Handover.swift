@@ -91,8 +91,6 @@ struct Handover {
         let entries: [DirectoryEntry] = page.entries.filter { $0.fileID.generation == self.folder.generation }
         for first in stride(from: 0, to: entries.count, by: Self.filesPerCommitMax) {
           try await self.progress.throttle(bytes: 0)
-          // Heartbeats share this thread.
-          await Task.yield()
           let names: [PathComponent] = entries[first...].prefix(Self.filesPerCommitMax).map(\.name)
           for entry in try await self.take(names, in: directory) {
             waiting.append(try await self.core.state(of: entry))

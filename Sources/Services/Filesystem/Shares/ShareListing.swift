@@ -32,6 +32,7 @@ struct ShareListing: Sendable {
     var cutOff: Set<TreePath> = []
     var byteCount: Int = 0
     for folder in search.index.folders.sorted() where last.map({ $0 < folder }) ?? true {
+      try await WalkStep.begin()
       do throws(FilesystemError) {
         guard let record = try await self.core.newestRecord(folder), let share = record.attributes.part.share,
           seesAll || share.role(of: self.caller) != nil, let path = try await self.path(of: record),

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 private import Support
+internal import Transport
 
 /// The progress of a task in this process.
 package final class TaskProgress: Sendable {
@@ -109,10 +110,11 @@ package final class TaskProgress: Sendable {
     }
   }
 
-  /// Waits until the rate limit allows to move this many bytes.
+  /// Waits until the rate limit allows to move this many bytes, and lets the event loop read its sockets.
   ///
   /// - Throws: `taskStopped`.
   func throttle(bytes: Int) async throws(FilesystemError) {
+    await LongWork.pauseIfNeeded()
     let (until, isStopped) = self.inner.withLock { inner in
       let now = ContinuousClock.now
       let start = max(inner.throttledUntil ?? now, now)

@@ -71,12 +71,10 @@ struct KeptAccess: Sendable {
       let access: PathAccess? = directory.formerAccess?.entering(directory.record.attributes.part, for: self.caller)
       var scan: DirectoryScan = DirectoryScan(directory.state)
       while let page = try await self.core.nextPage(of: &scan) {
-        guard !Task.isCancelled else { throw .sector(.busy) }
         try await ReadConfirmation.groupReads { () async throws(FilesystemError) in
           // Items in the directory's own trash stay there.
-          for (index, entry) in page.entries.enumerated() where !entry.name.isInTrash {
-            // Heartbeats share this thread.
-            if index % 64 == 63 { await Task.yield() }
+          for entry in page.entries where !entry.name.isInTrash {
+            try await WalkStep.begin()
             let state: InodeState = try await self.core.state(of: entry)
             guard let record = try await Self.intactRecord(state, in: self.core) else { continue }
             let file = KeptFile(record: record, state: state, name: top.name, note: top.note, formerAccess: access)

@@ -3,6 +3,7 @@
 internal import Inodes
 internal import SectorStore
 internal import Sectors
+internal import Transport
 internal import Trust
 
 /// Some items of one directory's trash, with their marks.
@@ -45,9 +46,8 @@ struct KeptBatch: Sendable {
     (self.core, self.directory, self.way) = (core, directory, way)
     self.items = try await ReadConfirmation.groupReads { () async throws(FilesystemError) -> [Item] in
       var items: [Item] = []
-      for (index, entry) in entries.filter(\.name.isInTrash).enumerated() {
-        // Heartbeats share this thread.
-        if index % 64 == 63 { await Task.yield() }
+      for entry in entries where entry.name.isInTrash {
+        await LongWork.pauseIfNeeded()
         if let item = try await Item(entry, in: core) { items.append(item) }
       }
       return items

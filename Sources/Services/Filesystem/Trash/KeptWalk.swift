@@ -37,14 +37,13 @@ struct KeptWalk: Sendable {
       let way: [InodeRecord] = above + [record]
       var scan: DirectoryScan = DirectoryScan(directory)
       while let entries = try await self.intactEntries(&scan) {
-        guard !Task.isCancelled else { throw .sector(.busy) }
         try await body(KeptBatch(among: entries, in: directory, below: way, self.core))
         for entry in entries where entry.type == .directory {
           let isStoredHere: Bool = entry.fileID.generation == self.core.sectors.generation
           if isStoredHere, marked?.mustEnter(entry.fileID.inode.rawValue) == false { continue }
+          try await WalkStep.begin()
           waiting.append((try await self.core.state(of: entry), way))
         }
-        await Task.yield()
       }
     }
   }

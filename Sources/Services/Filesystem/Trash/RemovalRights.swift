@@ -43,6 +43,7 @@ struct RemovalRights: Sendable {
           throw .notEmptyForTrash("PERMISSION")
         }
         for child in entries where child.type == .directory {
+          try await WalkStep.begin()
           let below = try await self.filesystem.state(of: child)
           guard below.key != nil else { throw .notEmptyForTrash("PERMISSION") }
           directories.append((below, access.entering(record.attributes.part, for: caller)))
@@ -60,7 +61,10 @@ struct RemovalRights: Sendable {
     guard access.permits([.read, .write, .execute], by: directory.attributes.part, for: caller) else {
       return false
     }
-    for entry in entries where try await !self.mayRemove(entry, in: directory, access, caller) { return false }
+    for entry in entries {
+      try await WalkStep.begin()
+      guard try await self.mayRemove(entry, in: directory, access, caller) else { return false }
+    }
     return true
   }
 

@@ -2,6 +2,7 @@
 
 internal import Inodes
 internal import Sectors
+internal import Transport
 internal import Trust
 
 /// Finds, checks and adds the entries of a directory's trash.
@@ -63,6 +64,7 @@ enum TrashEntries {
       var keptSeconds: UInt32 = 0
       var cursor: DirectoryCursor?
       repeat {
+        await LongWork.pauseIfNeeded()
         let page = try await edit.filesystem.page(of: open.state, known, from: cursor, count: 1_000)
         for entry in page.entries {
           guard let name = TrashName(entry.name) else { throw error }

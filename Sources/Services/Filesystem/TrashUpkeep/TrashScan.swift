@@ -47,7 +47,7 @@ struct TrashScan: Sendable {
 
   /// Counts the items in the trash, and deletes expired ones.
   ///
-  /// - Throws: `taskStopped` when this process no longer leads.
+  /// - Throws: `taskStopped` when this process no longer leads, or the task is cancelled.
   mutating func countAndPurge() async throws(FilesystemError) {
     try await self.scanDirectory(self.filesystem.homeDirectory, keptSeconds: nil, isInTrash: false, depth: 0)
   }
@@ -70,6 +70,7 @@ struct TrashScan: Sendable {
         return (replaced: removed, age: self.clock.age(removed: removed, keptSeconds: kept))
       }
       for index in VersionThinning.indexesToDelete(versions) where index + 1 < files.count {
+        try await WalkStep.begin()
         let version: InodeRecord? = try? await self.filesystem.newestRecord(files[index].entry.fileID)
         let successor: InodeRecord? = try? await self.filesystem.newestRecord(files[index + 1].entry.fileID)
         if VersionThinning.mayDelete(
@@ -123,6 +124,7 @@ struct TrashScan: Sendable {
           among: page.entries, in: directory, below: Array(self.way.prefix(depth + 1)), self.filesystem)
         var expired: [DirectoryEntry] = []
         for entry in page.entries where entry.type != .credential {
+          try await WalkStep.begin()
           if entry.name.isInTrash || !self.isStoredHere(entry.fileID) { needsVisits = true }
           if self.unreachable.contains(entry.fileID.generation) { continue }
           do throws(FilesystemError) {
@@ -158,7 +160,7 @@ struct TrashScan: Sendable {
 
   /// Throws the error if it ends the check.
   private mutating func noteFailure(_ error: FilesystemError) throws(FilesystemError) {
-    if case .taskStopped = error { throw error }
+    if error == .taskStopped || Task.isCancelled { throw .taskStopped }
     if case .sector(.unreachable(let generation)) = error { self.unreachable.insert(generation) }
   }
 
@@ -194,6 +196,7 @@ struct TrashScan: Sendable {
     var scan = DirectoryScan(state)
     while let page = try await self.filesystem.nextPage(of: &scan) {
       for child in page.entries {
+        try await WalkStep.begin()
         if child.name.isInTrash, try await !self.isExpired(child, in: state, keptSeconds: kept) { return true }
         if try await self.containsUnexpired(child, keptSeconds: kept, depth: depth + 1) { return true }
       }
@@ -289,6 +292,7 @@ struct TrashScan: Sendable {
       .sorted { $0.name.removalTimeMilliseconds < $1.name.removalTimeMilliseconds }
     var histories: [[FileHistory.Item]] = []
     for namesakes in Dictionary(grouping: items, by: \.name.original).values where namesakes.count > 2 {
+      try await WalkStep.begin()
       let names = namesakes.map(\.name)
       try await self.filesystem.reading(directory, as: .anonymous) { edit throws(FilesystemError) in
         var standings = TrashStandings(in: directory)

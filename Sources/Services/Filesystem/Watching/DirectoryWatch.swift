@@ -2,6 +2,7 @@
 
 internal import Inodes
 internal import Sectors
+internal import Transport
 internal import Trust
 
 /// The changes of one inode in a range of log entries.
@@ -146,6 +147,7 @@ struct DirectoryWatch: Sendable {
   ) async throws(FilesystemError) {
     var queue = directories
     while let directory = queue.popLast() {
+      await LongWork.pauseIfNeeded()
       switch try await self.list(directory) {
       case .closed: break
       case .unwatched: self.reportUnwatched(directory, into: &events)

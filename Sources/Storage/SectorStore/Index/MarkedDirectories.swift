@@ -20,8 +20,8 @@ package struct MarkedDirectories: Sendable {
   /// The time that a call may spend on finding the directories, well within a client's timeout.
   package static let timeInCallMax: Duration = .seconds(5)
 
-  /// - Parameter limit: if finding the directories takes longer, the walk must enter all. After a crash, that can save
-  ///   reading every directory of the store in advance.
+  /// - Parameter limit: if finding the directories takes longer, or the task is cancelled, the walk must enter all.
+  ///   After a crash, that can save reading every directory of the store in advance.
   package init(_ store: SectorStore, within limit: Duration? = nil) async throws(StoreError) {
     let start: ContinuousClock.Instant = .now
     let live: LiveState = store.live
@@ -33,8 +33,8 @@ package struct MarkedDirectories: Sendable {
     self.live = live
     self.appliedIndex = index
     self.inodes = Set(unread)
-    while !unread.isEmpty, !Task.isCancelled {
-      if let limit, start + limit <= .now {
+    while !unread.isEmpty {
+      if Task.isCancelled || limit.map({ start + $0 <= .now }) == true {
         self.entersAll = true
         return
       }

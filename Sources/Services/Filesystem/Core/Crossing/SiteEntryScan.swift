@@ -2,6 +2,7 @@
 
 internal import Inodes
 internal import Sectors
+internal import Transport
 internal import Trust
 
 /// Compares the entries of delegated directories with their copies, and repairs both; see `EntryCopies`.
@@ -158,6 +159,7 @@ package struct SiteEntryScan: Sendable {
     var renames: Bool = false
     while !files.isEmpty {
       for file in files {
+        await LongWork.pauseIfNeeded()
         if Task.isCancelled { throw .taskStopped }
         outcomes[file] = try await self.check(file, listed[file], in: directory, sealer, renamesIfTaken: renames)
       }

@@ -3,6 +3,7 @@
 internal import Inodes
 internal import SectorStore
 internal import Sectors
+internal import Transport
 internal import Trust
 
 /// The entries of a directory. In format 2, only those that an operation needed are in memory.
@@ -167,10 +168,15 @@ enum DirectoryCursor: Hashable, Sendable {
 /// meanwhile, some entries are returned twice.
 struct DirectoryScan: Sendable {
   let directory: InodeState
+  /// For work that other callers may be waiting for. It must have a time limit of its own.
+  let ignoresCancellation: Bool
   fileprivate(set) var next: DirectoryCursor?
   fileprivate(set) var isDone = false
 
-  init(_ directory: InodeState) { self.directory = directory }
+  init(_ directory: InodeState, ignoresCancellation: Bool = false) {
+    self.directory = directory
+    self.ignoresCancellation = ignoresCancellation
+  }
 
   fileprivate static let entriesPerPageMax = 1_000
 }
@@ -346,6 +352,7 @@ extension Filesystem {
       let countMax = max(1, FileContentIO.chunkByteCount / size)
       var found: [DirectoryEntry] = []
       for first in stride(from: 0, to: count, by: countMax) {
+        await LongWork.pauseIfNeeded()
         let bytes = try await self.readSectors(first..<min(first + countMax, count), of: state, &known)
         for (number, start) in stride(from: 0, to: bytes.count, by: size).enumerated() {
           do throws(DirectoryTreeError) {
@@ -418,9 +425,12 @@ extension Filesystem {
 
   /// The next entries of a scan, with the version that they were read from; nil at the end, and when the directory was
   /// removed. A page can be empty.
+  ///
+  /// - Throws: `busy` if the task is cancelled, even at the end: the walk may have skipped entries after that error.
   func nextPage(
     of scan: inout DirectoryScan
   ) async throws(FilesystemError) -> (known: InodeState.VerifiedVersion, entries: [DirectoryEntry])? {
+    if scan.ignoresCancellation { await LongWork.pauseIfNeeded() } else { try await WalkStep.begin() }
     guard !scan.isDone else { return nil }
     let (directory, cursor) = (scan.directory, scan.next)
     let page = try await self.readingNewestDirectory(directory) {

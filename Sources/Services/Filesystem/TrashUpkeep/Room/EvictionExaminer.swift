@@ -3,6 +3,7 @@
 internal import Inodes
 internal import SectorStore
 internal import Sectors
+internal import Transport
 internal import Trust
 
 /// Reads the present state of a candidate for eviction: whether it is still there, what it contains, and whether the
@@ -122,6 +123,7 @@ struct EvictionExaminer: Sendable {
   private func collect(
     _ entry: DirectoryEntry, _ record: InodeRecord, in directory: Directory, into contents: inout Contents, depth: Int
   ) async throws(FilesystemError) -> Bool {
+    await LongWork.pauseIfNeeded()
     guard .now < self.deadline else { throw .sector(.busy) }
     contents.isProtected = self.request.protectedFiles.contains(entry.fileID)
     guard !contents.isProtected, depth < EvictionSearch.depthMax, contents.files.count < Self.inodesPerItemMax,
@@ -134,7 +136,8 @@ struct EvictionExaminer: Sendable {
     }
     guard entry.type == .directory else { return true }
     guard let inner = try await self.enter(entry, record, from: directory) else { return false }
-    var scan: DirectoryScan = DirectoryScan(inner.state)
+    // The refused commit may be a batch for other callers.
+    var scan: DirectoryScan = DirectoryScan(inner.state, ignoresCancellation: true)
     while let page = try await self.filesystem.nextPage(of: &scan) {
       for child in page.entries {
         guard let record = try await self.filesystem.newestRecord(child.fileID),

@@ -3,6 +3,7 @@
 internal import Inodes
 internal import SectorStore
 internal import Sectors
+internal import Transport
 internal import Trust
 
 /// Chooses items in the trash whose deletion is certain to end a shortage. Deletes nothing.
@@ -100,6 +101,7 @@ struct EvictionPlanner: Sendable {
     for stage in self.stages {
       while !attempt.shortage.isEmpty, .now < deadline, let (item, rank) = candidates.takeOldest(of: stage) {
         guard attempt.examined.insert(item).inserted else { continue }
+        await LongWork.pauseIfNeeded()
         try await self.consider(item, ranked: rank, in: stage, &attempt, &candidates)
       }
       if candidates.needsSearch(for: stage) { break }
@@ -154,6 +156,7 @@ struct EvictionPlanner: Sendable {
     var step = Step(items: [item])
     var mayHelp: Bool = closed.count < contents.count
     for (file, names) in contents where file.generation == self.maker.member.generation {
+      await LongWork.pauseIfNeeded()
       var linked: LinkedFile = attempt.linkedFiles[file] ?? LinkedFile()
       linked.directories += names.directories
       if !isRemovableByWriter { linked.isRemovableByWriter = false }

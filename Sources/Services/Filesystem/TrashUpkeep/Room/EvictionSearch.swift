@@ -56,6 +56,8 @@ struct EvictionSearch: Sendable {
       guard let names = path?.components.dropFirst(self.filesystem.home.path.components.count) else { continue }
       try await self.search(state, at: Array(names), access)
     }
+    // Later writes use the result, so a cancelled search must not return one.
+    try await WalkStep.begin()
     self.candidates.finishSearch()
     self.candidates.mayLackOwnItems = self.hasTimedOut && self.writer != nil
     return self.candidates
@@ -69,13 +71,13 @@ struct EvictionSearch: Sendable {
       let known = try await self.filesystem.newestVersion(directory),
       known.record.attributes.part.servedByGeneration == nil || directory.fileID == self.filesystem.home.fileID
     else { return }
-    await Task.yield()
     var visit: Visit = Visit(names: names, access: access, attributes: known.record.attributes.part)
     defer { for item in visit.newestVersions.values { self.candidates.collect(item, as: .other) } }
     var scan = DirectoryScan(directory)
     while let page = try await self.filesystem.nextPage(of: &scan) {
       for entry in page.entries where entry.type != .credential {
-        self.hasTimedOut = Task.isCancelled || .now >= self.deadline
+        try await WalkStep.begin()
+        self.hasTimedOut = .now >= self.deadline
         if self.hasTimedOut { return }
         // Skip entries that are damaged or unreachable: they cannot be deleted.
         try? await self.search(entry, &visit)
