@@ -71,13 +71,13 @@ struct VolumeCluster: Sendable {
 
   /// Runs the calling process's volumes while `body` runs.
   func withVolumes<Result: Sendable>(
-    timing: RemoteVolumes.Timing = .patient,
+    timing: RemoteVolumes.Timing = .patient, eventLoops: MultiThreadedEventLoopGroup = .singleton,
     _ processes: @escaping RemoteVolumes.ProcessLookup, _ body: (RemoteVolumes, ConnectionPool) async throws -> Result
   ) async throws -> Result {
     var limits = TransportLimits()
     limits.maxBackoff = .milliseconds(100)
     let pool = try ConnectionPool(
-      Dialer(self.security(self.caller), group: MultiThreadedEventLoopGroup.singleton, limits: limits))
+      Dialer(self.security(self.caller), group: eventLoops, limits: limits))
     let volumes = RemoteVolumes(
       pool: pool, verifier: self.cluster.domain.verifier, signatures: SignatureCache(), timing: timing,
       processes: processes)

@@ -3,7 +3,9 @@
 import BlocktreeClient
 import Filesystem
 import GRPCCore
+import Glibc
 import Inodes
+import NIOCore
 import NIOPosix
 import Node
 import SectorStore
@@ -379,6 +381,40 @@ struct VolumesTests {
             return faults.count("Status") == statusCount + 1 && faults.count("ReadRecords") == readCount + 1
           }
         }
+      }
+    }
+  }
+
+  @Test("A node that is too busy to read the answer to a health check keeps its connection")
+  func busyCaller() async throws {
+    let cluster = try await VolumeCluster()
+    let (faults, loops) = (VolumeFaults(), MultiThreadedEventLoopGroup(numberOfThreads: 1))
+    defer { loops.shutdownGracefully { _ in } }
+    var timing = RemoteVolumes.Timing.patient
+    (timing.watchInterval, timing.probeTimeout) = (.milliseconds(20), .seconds(3))
+    try await cluster.serve(faults: faults) { [timing] process in
+      try await cluster.withVolumes(timing: timing, eventLoops: loops) { _ in
+        [process]
+      } _: { volumes, pool in
+        let connection = try await pool.connection(to: #require(process.addresses.first), expecting: process.path)
+        let volume = try await volumes.volume(.root, serving: .root, .rootDirectory)
+        let blockCaller: VolumeFaults.Fault = .loseAnswer {
+          await withCheckedContinuation { (continuation: CheckedContinuation<Void, Never>) in
+            loops.next().execute {
+              continuation.resume()
+              sleep(4)
+            }
+          }
+        }
+        faults.inject(blockCaller, into: "Check")
+        faults.set(.hang, for: "ReadRecords")
+        let checkCount = faults.count("Check")
+        let waiting = Task { _ = try? await volume.record(.rootDirectory) }
+        // The second probe begins only when the first one has ended.
+        try await eventually { faults.count("Check") >= checkCount + 2 || !connection.isUsable }
+        #expect(connection.isUsable)
+        waiting.cancel()
+        await waiting.value
       }
     }
   }

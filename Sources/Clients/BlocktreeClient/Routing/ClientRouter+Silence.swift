@@ -141,15 +141,6 @@ extension ClusterCaller {
 }
 
 extension NodeConnection {
-  /// Whether the process answers, or enough data still moves on the connection. On a slow connection, the health check
-  /// or its answer may wait behind other data.
-  func respondsOrTransfersData(within patience: Duration) async -> Bool {
-    let former = await self.sentAndReceivedByteCountIfOpen
-    if await self.isAlive(within: patience) { return true }
-    guard let former, let present = await self.sentAndReceivedByteCountIfOpen else { return false }
-    return present >= former + ConnectionProgress.progressByteCountMin
-  }
-
   /// Checks the separate connection for large transfers, because it can fail alone.
   fileprivate func closeSilentCompanion(within patience: Duration) async {
     if let companion = self.largeTransferConnection, await !companion.respondsOrTransfersData(within: patience),
@@ -157,25 +148,6 @@ extension NodeConnection {
     {
       companion.close()
     }
-  }
-
-  /// The timeout of a health check passes in this many steps on the event loop. A backlog in this program then delays
-  /// the timeout as it delays the answer, and is not blamed on the node.
-  private static var probeStepCount: Int { 30 }
-
-  fileprivate func isAlive(within patience: Duration) async -> Bool {
-    let step: Duration = await self.patience(patience) / Self.probeStepCount
-    let isLate: Bool? = try? await self.onEventLoop {
-      try await race {
-        _ = try await Grpc_Health_V1_Health.Client(wrapping: self.client).check(.init())
-        return false
-      } against: {
-        for _ in 0..<Self.probeStepCount { try await Task.sleep(for: step) }
-        return true
-      }
-    }
-    // An error is an answer, or comes from a connection that is already closed.
-    return isLate != true
   }
 }
 

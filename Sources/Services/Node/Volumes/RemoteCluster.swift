@@ -219,17 +219,10 @@ final class RemoteCluster: Sendable {
   }
 
   private func probe(_ connection: NodeConnection, at place: ClusterEndpoints.Endpoint) async {
-    var options = CallOptions.defaults
-    options.timeout = self.timing.probeTimeout + .nanoseconds(self.link.silenceAllowance)
-    do {
-      // The probe may wait behind the data of the calls.
-      _ = try await connection.withStallTimeout(options) {
-        try await Grpc_Health_V1_Health.Client(wrapping: connection.client).check(.init(), options: $0)
-      }
-      self.circuitBreaker.recordResponse()
-    } catch {
-      // Only a timeout means that the process does not answer. Any other error is an answer.
-      guard (error as? RPCError)?.code == .deadlineExceeded else { return }
+    switch await connection.checkHealth(timeout: self.timing.probeTimeout + .nanoseconds(self.link.silenceAllowance)) {
+    case .answered: self.circuitBreaker.recordResponse()
+    case .inconclusive: break
+    case .silent:
       self.processes.markUnresponsive(place)
       connection.close()
     }
