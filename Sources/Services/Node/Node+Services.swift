@@ -33,6 +33,9 @@ extension Node {
       services.append(deadline)
     }
     services += self.metricsServices(server)
+    if let filesystem = components.filesystem {
+      services.append(OverloadWarning(counts: filesystem.core.overload, logger: self.logger))
+    }
     if let member { services.append(BackgroundJob(name: "MemberConnectionService") { await member.connections.run() }) }
     if let clients { services += self.credentialMonitoringServices(clients, server) }
     // A process that waits for a store needs this, too: perhaps its present credential is the reason.

@@ -113,3 +113,19 @@ tests:
           - {labels: '{alertname="BlocktreeCallsFail"}', value: 1}
       - expr: count by (alertname) (ALERTS{alertstate="firing", alertname="BlocktreeCallsFail"})
         eval_time: 60m
+  - name: Lasting overload fires, but a burst, a few waiting calls and a few dropped ones do not.
+    interval: 1m
+    input_series:
+      - {series: 'blocktree_calls_waiting{instance="waits", kind="read"}', values: "40x30"}
+      - {series: 'blocktree_calls_waiting{instance="waits", kind="upload"}', values: "40x30"}
+      - {series: 'blocktree_calls_dropped_total{instance="drops", kind="change"}', values: "0+60x30"}
+      - {series: 'blocktree_calls_waiting{instance="burst", kind="read"}', values: "0x14 900x1 0x13"}
+      - {series: 'blocktree_calls_dropped_total{instance="burst", kind="read"}', values: "0x14 5000x15"}
+      - {series: 'blocktree_calls_waiting{instance="few", kind="upload"}', values: "20x30"}
+      - {series: 'blocktree_calls_dropped_total{instance="few", kind="read"}', values: "0+2x30"}
+    promql_expr_test:
+      - expr: count by (instance) (count_over_time(ALERTS{alertstate="firing", alertname="BlocktreeOverloaded"}[30m]))
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{instance="waits"}', value: 1}
+          - {labels: '{instance="drops"}', value: 1}

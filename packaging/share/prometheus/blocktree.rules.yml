@@ -124,6 +124,16 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} answers {{ $labels.method }} with {{ $labels.status }}; for details, see its log."
           manual: docs/recovery.md#damaged-data
+      - alert: BlocktreeOverloaded
+        expr: >-
+          sum by (instance) (avg_over_time(blocktree_calls_waiting[5m])) >= 64
+          or sum by (instance) (rate(blocktree_calls_dropped_total[5m])) > 0.1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is overloaded: many calls wait, or time out before their turn."
+          manual: docs/operating.md#an-overloaded-node
       - alert: BlocktreeLeaderChanges
         expr: increase(blocktree_cluster_leader_changes_total[1h]) > 6
         for: 10m

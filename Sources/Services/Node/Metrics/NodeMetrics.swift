@@ -58,7 +58,9 @@ struct NodeMetrics: Sendable {
       families += self.storeFamilies(cluster) + self.clusterFamilies(cluster)
     }
     families += self.sentContentFamilies()
-    if let filesystem { families += self.directoryFamilies(filesystem) }
+    if let filesystem {
+      families += self.directoryFamilies(filesystem) + OverloadSample(filesystem.core.overload).families
+    }
     if let scrub { families += self.scrubFamilies(scrub) }
     if let transfers { families += self.snapshotFamilies(transfers.totals) }
     if let traces { families += traces.families }
