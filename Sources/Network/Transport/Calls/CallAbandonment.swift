@@ -4,7 +4,8 @@ private import struct Synchronization.Atomic
 
 /// Tells a handler that its caller no longer waits: the call's stream was reset or lost, or its deadline has passed.
 ///
-/// Unlike the call's cancellation, it ignores a shutdown of the server.
+/// Unlike the call's cancellation, it ignores a shutdown of the server: no call becomes abandoned while its connection
+/// drains.
 package final class CallAbandonment: Sendable {
   private let flag: Atomic<Bool> = Atomic(false)
 

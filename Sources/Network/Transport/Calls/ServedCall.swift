@@ -11,6 +11,7 @@ final class ServedCall: HTTP2Call {
   /// Tells the handler that the call has ended, or must end soon.
   private var cancellation: ServerContext.RPCCancellationHandle?
   private var isCancelled = false
+  private var isDraining: Bool = false
   private var deadline: Scheduled<Void>?
   private(set) var isPastDeadline = false
   /// Notified of the end of the call, then set to nil, so that it is notified only once.
@@ -35,8 +36,7 @@ final class ServedCall: HTTP2Call {
     if let timeout = stream.head.timeout {
       self.deadline = eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(timeout)) {
         self.isPastDeadline = true
-        self.abandonment.abandon()
-        self.cancel()
+        self.abandon()
       }
     }
   }
@@ -57,6 +57,12 @@ final class ServedCall: HTTP2Call {
 
   func statusSent(_ status: Status) { self.observer.take()?.callEnded(self.method, status.code, since: self.start) }
 
+  private func abandon() {
+    // A stopping server finishes the work that it has accepted, even after it has closed the connection.
+    if !self.isDraining { self.abandonment.abandon() }
+    self.cancel()
+  }
+
   private func cancel() {
     self.isCancelled = true
     self.cancellation?.cancel()
@@ -65,8 +71,7 @@ final class ServedCall: HTTP2Call {
   func streamChanged() {
     if let refusal = self.stream.refusal, self.stream.isOpen { self.stream.sendStatus(CallStatus(refusal)) }
     if self.stream.refusal != nil || !self.stream.isOpen {
-      self.abandonment.abandon()
-      self.cancel()
+      self.abandon()
       self.port?.closed()
       // No handler will run. The closure refers to this call, and would keep it and its connection in memory.
       if self.serveCompleteRequest.take() != nil { self.handlerEnded() }
@@ -81,7 +86,10 @@ final class ServedCall: HTTP2Call {
 
   func streamBecameWritable() { self.port?.writabilityChanged() }
 
-  func connectionBeganDraining() { if self.learnsOfDraining { self.cancel() } }
+  func connectionBeganDraining() {
+    self.isDraining = true
+    if self.learnsOfDraining { self.cancel() }
+  }
 }
 
 extension HTTP2Stream {

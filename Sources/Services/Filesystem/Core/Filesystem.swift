@@ -408,6 +408,7 @@ package final class Filesystem: Sendable {
       if outcomes.count % 8 == 7 { await LongWork.pauseIfNeeded() }
       let before = edit
       do throws(FilesystemError) {
+        try request.droppable?.dropIfAbandoned()
         if let operation = request.operation {
           if let result = try await self.results.find(operation, in: directory.fileID.generation) {
             outcomes.append(.repeated(result))
@@ -418,6 +419,7 @@ package final class Filesystem: Sendable {
         }
         let file = try await request.work(&edit)
         try await edit.complete(request.operation, about: file)
+        request.droppable?.noteProposal()
         outcomes.append(.performed(file))
         let own: RoomRequest = edit.roomRequest.take() ?? edit.defaultRoomRequest
         room = room?.shared(with: own) ?? own

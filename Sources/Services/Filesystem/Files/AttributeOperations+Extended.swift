@@ -84,6 +84,7 @@ extension AttributeOperations {
     attributes.extendedAttributes = try values.sealed(with: Self.cipher(of: inode, record))
     draft.attributes = attributes
     edit.put(draft)
+    try request.droppable?.willPropose()
     return try await self.core.commit(&edit)?[record.fileID].map { self.core.info(of: $0, key: inode.key) }
   }
 }

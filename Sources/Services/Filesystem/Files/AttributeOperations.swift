@@ -31,6 +31,7 @@ package struct AttributeOperations: Sendable {
         try await self.core.results.find(request.identifiedOperation, in: inode.fileID.generation) == nil
       {
         try await self.core.requireMaySetAttributes(change, of: known.record, place.access, mayWrite: mayWrite, request)
+        try request.droppable?.willPropose()
         try await protection.prepare(rule, at: place, by: request.caller)
       }
       var info = try await self.set(change, of: inode, known.record, place.access, mayWrite: mayWrite, request)
@@ -72,6 +73,7 @@ package struct AttributeOperations: Sendable {
     try await edit.complete(request.identifiedOperation, about: record.fileID)
     edit.setAttributes(
       of: record, change, extendedAttributes: try self.core.updatedExtendedAttributes(of: record, inode, after: change))
+    try request.droppable?.willPropose()
     return try await self.core.commit(&edit)?[record.fileID].map { self.core.info(of: $0, key: inode.key) }
   }
 

@@ -102,7 +102,7 @@ package struct FileWrites: Sendable {
   ) async throws(FilesystemError) -> Outcome {
     guard let key = state.key else { throw .noKey(state.fileID) }
     try await SaveInPlace(change, access, by: request.caller, in: self.core)?
-      .revokeFormerKeys(of: state.fileID, self.handles.keys)
+      .revokeFormerKeys(of: state.fileID, self.handles.keys, request.droppable)
     return try await state.changes.runExclusively { () async throws(FilesystemError) in
       try await Retry.whileNil { () throws(FilesystemError) -> Outcome? in
         try await self.attemptContentChange(change, of: state, key: key, under: lock, access, request, judge)
@@ -115,6 +115,7 @@ package struct FileWrites: Sendable {
     _ wanted: ContentChange, of state: InodeState, key: FileKey, under lock: RequiredLock?, _ access: PathAccess,
     _ request: OperationContext, _ judge: (InodeRecord) throws(FilesystemError) -> Void
   ) async throws(FilesystemError) -> Outcome? {
+    try request.droppable?.dropIfAbandoned()
     if let info = try await RepeatedOperation(request, in: self.core).answer(at: state) { return .done(info) }
     guard let known = try await self.core.newestVersion(state) else { return .fileRemoved }
     try judge(known.record)
@@ -144,6 +145,7 @@ package struct FileWrites: Sendable {
         extendedAttributes: try self.core.updatedExtendedAttributes(of: known.record, state, after: attributes))
     }
     edit.put(draft)
+    try request.droppable?.willPropose()
     let record = try await self.core.commit(&edit, of: state, tree: &change.tree, entries: nil)
     return record.map { .done(self.core.info(of: $0, key: key)) }
   }

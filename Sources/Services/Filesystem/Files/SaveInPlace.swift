@@ -18,12 +18,15 @@ struct SaveInPlace: Sendable {
   /// entering the file's queue.
   ///
   /// - Throws: `keyOutdated` if the file has a new key now.
-  func revokeFormerKeys(of file: FileID, _ keys: KeyRotation) async throws(FilesystemError) {
+  func revokeFormerKeys(of file: FileID, _ keys: KeyRotation, _ droppable: DroppableChange?)
+    async throws(FilesystemError)
+  {
     guard let record = try await self.core.newestRecord(file), !record.attributes.part.readcaps.isEmpty,
       let next = try await self.attributes(after: record)
     else { return }
     let lost: Set<TreePath> = Set(record.attributes.part.readcapHolders).subtracting(next.readcapHolders)
     guard !lost.isEmpty, let located = try await self.core.locateInode(file) else { return }
+    try droppable?.willPropose()
     try await keys.beginKeyEpoch(
       of: located.state, in: located.directory, located.entry?.name, keeping: { !lost.contains($0.principal) })
     throw .keyOutdated(file)

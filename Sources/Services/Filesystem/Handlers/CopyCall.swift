@@ -18,9 +18,10 @@ struct CopyCall: Sendable {
 
   private var core: Filesystem { self.handler.filesystem }
 
-  init(_ handler: FilesystemServiceHandler, _ request: Blocktree_V1_CopyRequest, by caller: CallerIdentity)
-    throws(FilesystemError)
-  {
+  init(
+    _ handler: FilesystemServiceHandler, _ request: Blocktree_V1_CopyRequest, by caller: CallerIdentity,
+    droppable: DroppableChange? = nil
+  ) throws(FilesystemError) {
     guard request.hasHeader else { throw .invalid(field: "header") }
     try request.header.requireWholeFile()
     guard request.sourceToken.utf8.count <= ContentToken.textByteCountMax else { throw .invalid(field: "source_token") }
@@ -31,7 +32,7 @@ struct CopyCall: Sendable {
     }
     (self.handler, self.request, self.checksum) = (handler, request, checksum)
     self.source = .with { $0.path = request.source }
-    self.operation = try OperationContext(caller, request.header, content: checksum)
+    self.operation = try OperationContext(caller, request.header, content: checksum, droppable: droppable)
   }
 
   /// - Parameter report: gets the position in the source, and ends the copy by throwing.

@@ -25,8 +25,11 @@ extension Mode {
 }
 
 extension OperationContext {
-  init(_ caller: CallerIdentity, _ request: some IdentifiedRequest) throws(FilesystemError) {
+  init(_ caller: CallerIdentity, _ request: some IdentifiedRequest, droppable: DroppableChange? = nil)
+    throws(FilesystemError)
+  {
     self.init(caller: caller)
+    self.droppable = droppable
     guard request.hasOperation else { return }
     let operation = request.operation
     do { self.operation = try OperationID(operation) } catch { throw .invalid(field: error.field) }
@@ -39,10 +42,14 @@ extension OperationContext {
     self.forgottenFiles = ForgottenFiles(files, by: holder)
   }
 
-  /// - Parameter content: nil while the data is still arriving. The context has no fingerprint then.
-  init(_ caller: CallerIdentity, _ header: Blocktree_V1_WriteHeader, content: ContentChecksum?) throws(FilesystemError)
-  {
-    try self.init(caller, header)
+  /// - Parameters:
+  ///   - content: nil while the data is still arriving. The context has no fingerprint then.
+  ///   - droppable: ignored for a write to an open file.
+  init(
+    _ caller: CallerIdentity, _ header: Blocktree_V1_WriteHeader, content: ContentChecksum?,
+    droppable: DroppableChange? = nil
+  ) throws(FilesystemError) {
+    try self.init(caller, header, droppable: header.openFile.isEmpty ? droppable : nil)
     if let content { self.fingerprint?.add(content) } else { self.fingerprint = nil }
     if header.replacedToTrash { self.replacementTrashPolicy = .filesAndEmptyDirectories }
     self.defaultSecondsInTrash = header.keptSeconds

@@ -77,7 +77,7 @@ extension FilesystemServiceHandler: CallTable {
   ///   - method: receives the call that the operation stands for, even if it fails.
   func performOperation(
     _ operation: Blocktree_V1_FilesystemOperation.OneOf_Operation?, _ caller: CallerIdentity,
-    with credential: VerifiedCredential?, method: inout MethodDescriptor?
+    with credential: VerifiedCredential?, droppable: DroppableChange? = nil, method: inout MethodDescriptor?
   ) async throws(FilesystemError) -> Blocktree_V1_FilesystemResult.OneOf_Result {
     switch operation {
     case .stat(let request):
@@ -88,40 +88,40 @@ extension FilesystemServiceHandler: CallTable {
       return .list(try await self.list(request, caller))
     case .makeDirectory(let request):
       method = Method.MakeDirectory.descriptor
-      return .info(try await self.makeDirectory(request, caller).message)
+      return .info(try await self.makeDirectory(request, caller, droppable).message)
     case .makeSymbolicLink(let request):
       method = Method.MakeSymbolicLink.descriptor
-      return .info(try await self.makeSymbolicLink(request, caller).message)
+      return .info(try await self.makeSymbolicLink(request, caller, droppable).message)
     case .readSymbolicLink(let request):
       method = Method.ReadSymbolicLink.descriptor
       return .symbolicLink(try await self.readSymbolicLink(request, caller))
     case .makeLink(let request):
       method = Method.MakeLink.descriptor
-      return .info(try await self.makeLink(request, caller).message)
+      return .info(try await self.makeLink(request, caller, droppable).message)
     case .read(let request):
       method = Method.Read.descriptor
       return .read(try await self.readInOneMessage(request, caller))
     case .write(let request):
       method = Method.Write.descriptor
-      return .info(try await self.writeInOneMessage(request, caller).message)
+      return .info(try await self.writeInOneMessage(request, caller, droppable).message)
     case .truncate(let request):
       method = Method.Truncate.descriptor
-      return .info(try await self.truncate(request, caller).message)
+      return .info(try await self.truncate(request, caller, droppable).message)
     case .rename(let request):
       method = Method.Rename.descriptor
-      return .info(try await self.rename(request, caller).message)
+      return .info(try await self.rename(request, caller, droppable).message)
     case .remove(let request):
       method = Method.Remove.descriptor
-      return .remove(try await self.remove(request, caller))
+      return .remove(try await self.remove(request, caller, droppable))
     case .setAttributes(let request):
       method = Method.SetAttributes.descriptor
-      return .info(try await self.setAttributes(request, caller).message)
+      return .info(try await self.setAttributes(request, caller, droppable).message)
     case .statFilesystem(let request):
       method = Method.StatFilesystem.descriptor
       return .filesystem(try await self.statFilesystem(request, caller))
     case .openFile(let request):
       method = Method.OpenFile.descriptor
-      return .opened(try await self.openRequestedFile(request, caller, with: credential))
+      return .opened(try await self.openRequestedFile(request, caller, with: credential, droppable))
     case .keepFiles(let request):
       method = Method.KeepFiles.descriptor
       return .kept(try self.keepFiles(request, caller, with: credential))
@@ -139,7 +139,7 @@ extension FilesystemServiceHandler: CallTable {
       return .extendedAttributes(try await self.readExtendedAttributes(request, caller))
     case .changeExtendedAttribute(let request):
       method = Method.ChangeExtendedAttribute.descriptor
-      return .info(try await self.changeExtendedAttribute(request, caller).message)
+      return .info(try await self.changeExtendedAttribute(request, caller, droppable).message)
     case nil: throw .invalid(field: "operation")
     }
   }

@@ -34,16 +34,22 @@ extension FilesystemServiceHandler {
   /// Performs a call that changes something.
   func performChangingCall<Asked, Answer>(
     _ request: Asked, _ context: ServerContext,
-    _ body: (Asked, CallerIdentity) async throws(FilesystemError) -> Answer
+    _ body: (Asked, CallerIdentity, DroppableChange?) async throws(FilesystemError) -> Answer
   ) async throws(FilesystemError) -> Answer {
     _ = try self.caller(context)
+    let droppable: DroppableChange? = self.droppableChange(context)
     return try await self.forwardingCommitsToLeader(context) { () async throws(FilesystemError) in
       try await CommitPacing.working(for: context.remotePeer) { () async throws(FilesystemError) in
         try await self.filesystem.confirmingReads { () async throws(FilesystemError) in
-          try await body(request, self.recheckedCaller(context.caller))
+          try await body(request, self.recheckedCaller(context.caller), droppable)
         }
       }
     }
+  }
+
+  /// Call this once for each call, outside of its retries.
+  func droppableChange(_ context: ServerContext) -> DroppableChange? {
+    DroppableChange(context.abandonment, in: self.filesystem)
   }
 
   /// Makes a change whose retry succeeds even if its path no longer leads to the file.

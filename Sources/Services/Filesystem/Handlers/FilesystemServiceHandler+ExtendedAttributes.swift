@@ -16,7 +16,7 @@ extension FilesystemServiceHandler {
   package func changeExtendedAttribute(
     request: Blocktree_V1_ChangeExtendedAttributeRequest, context: ServerContext
   ) async throws -> Blocktree_V1_ChangeExtendedAttributeResponse {
-    let info = try await self.performChangingCall(request, context, self.changeExtendedAttribute(_:_:))
+    let info = try await self.performChangingCall(request, context, self.changeExtendedAttribute(_:_:_:))
     return .with { $0.info = info.message }
   }
 
@@ -34,7 +34,8 @@ extension FilesystemServiceHandler {
   }
 
   func changeExtendedAttribute(
-    _ request: Blocktree_V1_ChangeExtendedAttributeRequest, _ caller: CallerIdentity
+    _ request: Blocktree_V1_ChangeExtendedAttributeRequest, _ caller: CallerIdentity,
+    _ droppable: DroppableChange? = nil
   ) async throws(FilesystemError) -> FileInfo {
     let value = Array(request.attribute.value)
     let change: ExtendedAttributes.Change
@@ -45,10 +46,11 @@ extension FilesystemServiceHandler {
     case .remove: change = .remove
     case .unspecified, .UNRECOGNIZED: throw .invalid(field: "change")
     }
-    let asked = try OperationContext(caller, request)
+    var asked = try OperationContext(caller, request)
     if let file = try Self.openFileAddress(request.openFile, insteadOf: request.path) {
       return try await self.openFiles.changeExtendedAttribute(request.attribute.name, of: file, change, asked)
     }
+    asked.droppable = droppable
     return try await self.applyOnce(asked, at: FileReference(request)) { asked, path async throws(FilesystemError) in
       try await self.parts.attributes.changeExtendedAttribute(
         request.attribute.name, of: path, follow: request.follow, change, asked)

@@ -13,7 +13,8 @@ internal import Trust
 /// Operations on open files, for unary calls and session streams.
 extension FilesystemServiceHandler {
   func openRequestedFile(
-    _ request: Blocktree_V1_OpenFileRequest, _ caller: CallerIdentity, with credential: VerifiedCredential?
+    _ request: Blocktree_V1_OpenFileRequest, _ caller: CallerIdentity, with credential: VerifiedCredential?,
+    _ droppable: DroppableChange?
   ) async throws(FilesystemError) -> Blocktree_V1_OpenFileResponse {
     let path = try FileReference(request)
     var owner: ActorAddress?
@@ -34,6 +35,7 @@ extension FilesystemServiceHandler {
       creation?.leaseHolder = context.leaseHolder
       creation?.forgottenFiles = context.forgottenFiles
       creation?.fingerprint = context.fingerprint
+      creation?.droppable = droppable
       if request.hasOrigin { creation?.origin = try RequestOrigin(request.origin) }
     }
     let opened = try await self.openFiles.open(
@@ -59,8 +61,8 @@ extension FilesystemServiceHandler {
   package func openFile(
     request: Blocktree_V1_OpenFileRequest, context: ServerContext
   ) async throws -> Blocktree_V1_OpenFileResponse {
-    try await self.performChangingCall(request, context) { request, caller async throws(FilesystemError) in
-      try await self.openRequestedFile(request, caller, with: context.caller.credential)
+    try await self.performChangingCall(request, context) { request, caller, droppable async throws(FilesystemError) in
+      try await self.openRequestedFile(request, caller, with: context.caller.credential, droppable)
     }
   }
 

@@ -54,9 +54,11 @@ extension FilesystemServiceHandler {
   }
 
   func makeDirectory(
-    _ request: Blocktree_V1_MakeDirectoryRequest, _ caller: CallerIdentity
+    _ request: Blocktree_V1_MakeDirectoryRequest, _ caller: CallerIdentity, _ droppable: DroppableChange? = nil
   ) async throws(FilesystemError) -> FileInfo {
-    try await self.applyOnce(OperationContext(caller, request), at: FileReference(request), type: .directory) {
+    try await self.applyOnce(
+      OperationContext(caller, request, droppable: droppable), at: FileReference(request), type: .directory
+    ) {
       asked, path async throws(FilesystemError) in
       try await self.parts.creations.makeDirectory(
         path, mode: Mode(request: request.mode, exact: request.hasExactMode ? request.exactMode : nil, default: 0o755),
@@ -67,14 +69,16 @@ extension FilesystemServiceHandler {
   package func makeDirectory(
     request: Blocktree_V1_MakeDirectoryRequest, context: ServerContext
   ) async throws -> Blocktree_V1_MakeDirectoryResponse {
-    let info = try await self.performChangingCall(request, context, self.makeDirectory(_:_:))
+    let info = try await self.performChangingCall(request, context, self.makeDirectory(_:_:_:))
     return .with { $0.info = info.message }
   }
 
   func makeSymbolicLink(
-    _ request: Blocktree_V1_MakeSymbolicLinkRequest, _ caller: CallerIdentity
+    _ request: Blocktree_V1_MakeSymbolicLinkRequest, _ caller: CallerIdentity, _ droppable: DroppableChange? = nil
   ) async throws(FilesystemError) -> FileInfo {
-    try await self.applyOnce(OperationContext(caller, request), at: FileReference(request), type: .symbolicLink) {
+    try await self.applyOnce(
+      OperationContext(caller, request, droppable: droppable), at: FileReference(request), type: .symbolicLink
+    ) {
       asked, path async throws(FilesystemError) in
       try await self.parts.creations.makeSymbolicLink(
         path, target: Array(request.target.utf8), unix: UnixAttributes.made(by: request.hasUnix ? request.unix : nil),
@@ -85,7 +89,7 @@ extension FilesystemServiceHandler {
   package func makeSymbolicLink(
     request: Blocktree_V1_MakeSymbolicLinkRequest, context: ServerContext
   ) async throws -> Blocktree_V1_MakeSymbolicLinkResponse {
-    let info = try await self.performChangingCall(request, context, self.makeSymbolicLink(_:_:))
+    let info = try await self.performChangingCall(request, context, self.makeSymbolicLink(_:_:_:))
     return .with { $0.info = info.message }
   }
 
@@ -103,9 +107,9 @@ extension FilesystemServiceHandler {
   }
 
   func makeLink(
-    _ request: Blocktree_V1_MakeLinkRequest, _ caller: CallerIdentity
+    _ request: Blocktree_V1_MakeLinkRequest, _ caller: CallerIdentity, _ droppable: DroppableChange? = nil
   ) async throws(FilesystemError) -> FileInfo {
-    try await self.applyOnce(OperationContext(caller, request), at: FileReference(request)) {
+    try await self.applyOnce(OperationContext(caller, request, droppable: droppable), at: FileReference(request)) {
       asked, path async throws(FilesystemError) in
       try await self.parts.creations.makeLink(
         FileReference(request.existing, request.hasKnownExisting ? request.knownExisting : nil), as: path,
@@ -116,12 +120,12 @@ extension FilesystemServiceHandler {
   package func makeLink(
     request: Blocktree_V1_MakeLinkRequest, context: ServerContext
   ) async throws -> Blocktree_V1_MakeLinkResponse {
-    let info = try await self.performChangingCall(request, context, self.makeLink(_:_:))
+    let info = try await self.performChangingCall(request, context, self.makeLink(_:_:_:))
     return .with { $0.info = info.message }
   }
 
   func truncate(
-    _ request: Blocktree_V1_TruncateRequest, _ caller: CallerIdentity
+    _ request: Blocktree_V1_TruncateRequest, _ caller: CallerIdentity, _ droppable: DroppableChange? = nil
   ) async throws(FilesystemError) -> FileInfo {
     var asked = try OperationContext(caller, request)
     if request.toTrash { asked.replacementTrashPolicy = .filesAndEmptyDirectories }
@@ -130,6 +134,7 @@ extension FilesystemServiceHandler {
     if let file = try Self.openFileAddress(request.openFile, insteadOf: request.path) {
       return try await self.openFiles.truncate(file, to: request.size, asked)
     }
+    asked.droppable = droppable
     return try await self.applyOnce(asked, at: FileReference(request)) { asked, path async throws(FilesystemError) in
       try await self.parts.writes.truncate(path, to: request.size, asked)
     }
@@ -138,17 +143,17 @@ extension FilesystemServiceHandler {
   package func truncate(
     request: Blocktree_V1_TruncateRequest, context: ServerContext
   ) async throws -> Blocktree_V1_TruncateResponse {
-    let info = try await self.performChangingCall(request, context, self.truncate(_:_:))
+    let info = try await self.performChangingCall(request, context, self.truncate(_:_:_:))
     return .with { $0.info = info.message }
   }
 
   func rename(
-    _ request: Blocktree_V1_RenameRequest, _ caller: CallerIdentity
+    _ request: Blocktree_V1_RenameRequest, _ caller: CallerIdentity, _ droppable: DroppableChange? = nil
   ) async throws(FilesystemError) -> FileInfo {
     guard !request.exchange || request.noReplace else { throw .invalid(field: "exchange") }
     guard !request.keepsMode || request.inheritsAccess else { throw .invalid(field: "keeps_mode") }
     guard request.replacedToTrash || !request.replacesContents else { throw .invalid(field: "replaces_contents") }
-    var asked = try OperationContext(caller, request)
+    var asked = try OperationContext(caller, request, droppable: droppable)
     asked.replacementTrashPolicy =
       request.replacesContents ? .withContents : request.replacedToTrash ? .filesAndEmptyDirectories : .nothing
     asked.defaultSecondsInTrash = request.keptSeconds
@@ -164,12 +169,12 @@ extension FilesystemServiceHandler {
   package func rename(
     request: Blocktree_V1_RenameRequest, context: ServerContext
   ) async throws -> Blocktree_V1_RenameResponse {
-    let info = try await self.performChangingCall(request, context, self.rename(_:_:))
+    let info = try await self.performChangingCall(request, context, self.rename(_:_:_:))
     return .with { $0.info = info.message }
   }
 
   func remove(
-    _ request: Blocktree_V1_RemoveRequest, _ caller: CallerIdentity
+    _ request: Blocktree_V1_RemoveRequest, _ caller: CallerIdentity, _ droppable: DroppableChange? = nil
   ) async throws(FilesystemError) -> Blocktree_V1_RemoveResponse {
     guard request.kind == .unchanged || request.expected.contentToken.isEmpty else { throw .invalid(field: "expected") }
     let kind: ExpectedFileType
@@ -185,7 +190,7 @@ extension FilesystemServiceHandler {
     let goesToTrash = request.toTrash || request.prefersTrash || request.minimumAgeSeconds > 0
     let keeping: TrashPolicy =
       request.withContents ? .withContents : goesToTrash ? .filesAndEmptyDirectories : .nothing
-    var asked = try OperationContext(caller, request)
+    var asked = try OperationContext(caller, request, droppable: droppable)
     asked.defaultSecondsInTrash = request.keptSeconds
     asked.minimumAgeForTrash = request.minimumAgeSeconds
     if request.hasOrigin { asked.origin = try RequestOrigin(request.origin) }
@@ -209,18 +214,18 @@ extension FilesystemServiceHandler {
   package func remove(
     request: Blocktree_V1_RemoveRequest, context: ServerContext
   ) async throws -> Blocktree_V1_RemoveResponse {
-    try await self.performChangingCall(request, context, self.remove(_:_:))
+    try await self.performChangingCall(request, context, self.remove(_:_:_:))
   }
 
   func setAttributes(
-    _ request: Blocktree_V1_SetAttributesRequest, _ caller: CallerIdentity
+    _ request: Blocktree_V1_SetAttributesRequest, _ caller: CallerIdentity, _ droppable: DroppableChange? = nil
   ) async throws(FilesystemError) -> FileInfo {
-    let (change, asked) = (
-      try AttributeChange(request), try OperationContext(caller, request)
-    )
+    let change: AttributeChange = try AttributeChange(request)
+    var asked: OperationContext = try OperationContext(caller, request)
     if let file = try Self.openFileAddress(request.openFile, insteadOf: request.path) {
       return try await self.openFiles.setAttributes(file, change, asked)
     }
+    asked.droppable = droppable
     let info = try await self.applyOnce(asked, at: FileReference(request)) {
       asked, path async throws(FilesystemError) in
       try await self.parts.attributes.setAttributes(path, follow: request.follow, change, asked)
@@ -233,7 +238,7 @@ extension FilesystemServiceHandler {
   package func setAttributes(
     request: Blocktree_V1_SetAttributesRequest, context: ServerContext
   ) async throws -> Blocktree_V1_SetAttributesResponse {
-    let info = try await self.performChangingCall(request, context, self.setAttributes(_:_:))
+    let info = try await self.performChangingCall(request, context, self.setAttributes(_:_:_:))
     return .with { $0.info = info.message }
   }
 
@@ -320,11 +325,11 @@ extension FilesystemServiceHandler {
 
   /// Writes in one atomic step, for session streams.
   func writeInOneMessage(
-    _ request: Blocktree_V1_WriteRequest, _ caller: CallerIdentity
+    _ request: Blocktree_V1_WriteRequest, _ caller: CallerIdentity, _ droppable: DroppableChange? = nil
   ) async throws(FilesystemError) -> FileInfo {
     let content = try WriteMessages(first: request, rest: nil).checksum
     let target: WriteTarget = try WriteTarget(request.header)
-    let asked: OperationContext = try OperationContext(caller, request.header, content: content)
+    let asked: OperationContext = try OperationContext(caller, request.header, content: content, droppable: droppable)
     do throws(FilesystemError) { return try await self.writeInOneMessage(request, to: target, asked) } catch {
       guard case .path(let path) = target else { throw error }
       return try await RepeatedOperation(

@@ -21,7 +21,8 @@ extension FilesystemServiceHandler {
     var limits = SessionLimits()
     limits.operationCountMax = SectorLimits.sessionInFlightOperationsMax
     limits.inFlightByteCountMax = SectorLimits.sessionInFlightByteCountMax
-    let session = try FilesystemSession(self, context.caller, client: context.remotePeer)
+    let session = try FilesystemSession(
+      self, context.caller, client: context.remotePeer, abandonment: context.abandonment)
     try await SessionStream(session, limits: limits).run(context.directStream) {
       try FilesystemSession.decodeRequest($0)
     } writing: {
@@ -39,10 +40,15 @@ struct FilesystemSession: SessionService {
   private let authenticatedCaller: Caller
   private let caller: CallerIdentity
   private let client: String?
+  /// Shared by all operations of the stream.
+  private let abandonment: CallAbandonment?
   /// Nil if tracing is off.
   private let traces: SessionTraces?
 
-  init(_ handler: FilesystemServiceHandler, _ connected: Caller, client: String? = nil) throws(FilesystemError) {
+  init(
+    _ handler: FilesystemServiceHandler, _ connected: Caller, client: String? = nil, abandonment: CallAbandonment? = nil
+  ) throws(FilesystemError) {
+    self.abandonment = abandonment
     self.client = client
     self.handler = handler
     self.authenticatedCaller = connected
@@ -173,10 +179,12 @@ struct FilesystemSession: SessionService {
   private func perform(_ operation: Operation, rechecksCaller: Bool, _ method: inout MethodDescriptor?)
     async throws(FilesystemError) -> Answer.OneOf_Result
   {
-    try await self.handler.filesystem.confirmingReads { () async throws(FilesystemError) in
+    let droppable: DroppableChange? =
+      operation.isChangeByPath ? DroppableChange(self.abandonment, in: self.handler.filesystem) : nil
+    return try await self.handler.filesystem.confirmingReads { () async throws(FilesystemError) in
       try await self.handler.performOperation(
         operation.operation, rechecksCaller ? self.handler.recheckedCaller(self.authenticatedCaller) : self.caller,
-        with: self.authenticatedCaller.credential, method: &method)
+        with: self.authenticatedCaller.credential, droppable: droppable, method: &method)
     }
   }
 

@@ -15,15 +15,20 @@ extension FilesystemServiceHandler {
     context: ServerContext
   ) async throws {
     try await self.performStreamedWrite(context) { caller in
-      try await self.upload(request, by: .init(caller, context), isForLeader: self.isStreamForLeader) {
-        try await response.write($0)
+      try await self.upload(
+        request, by: .init(caller, context), isForLeader: self.isStreamForLeader,
+        droppable: self.droppableChange(context)
+      ) {
+        // An error here would cancel the receiving task, which may be committing a batch for other callers. That task
+        // notices a broken stream itself.
+        try? await response.write($0)
       }
     }
   }
 
   func upload(
     _ request: RPCAsyncSequence<Blocktree_V1_UploadRequest, any Error>, by uploader: ResumeToken.Uploader,
-    isForLeader: Bool,
+    isForLeader: Bool, droppable: DroppableChange? = nil,
     respond: @escaping @Sendable (Blocktree_V1_UploadResponse) async throws -> Void
   ) async throws {
     let (calls, begun) = AsyncStream.makeStream(of: (UploadProgress, ResumeToken.Cipher).self)
@@ -31,7 +36,7 @@ extension FilesystemServiceHandler {
     let info: FileInfo? = try await withThrowingTaskGroup(of: FileInfo?.self) { group in
       group.addTask {
         defer { begun.finish() }
-        return try await self.receiveUpload(request, by: uploader, isForLeader: isForLeader) {
+        return try await self.receiveUpload(request, by: uploader, isForLeader: isForLeader, droppable) {
           begun.yield(($0.progress, $0.cipher))
         }
       }
@@ -57,7 +62,7 @@ extension FilesystemServiceHandler {
 
   private func receiveUpload(
     _ request: RPCAsyncSequence<Blocktree_V1_UploadRequest, any Error>, by uploader: ResumeToken.Uploader,
-    isForLeader: Bool,
+    isForLeader: Bool, _ droppable: DroppableChange?,
     didBegin: (UploadCall) -> Void
   ) async throws -> FileInfo {
     var messages: RPCAsyncSequence<Blocktree_V1_UploadRequest, any Error>.AsyncIterator = request.makeAsyncIterator()
@@ -67,7 +72,7 @@ extension FilesystemServiceHandler {
     let header: Blocktree_V1_WriteHeader = first.header
     try header.requireWholeFile()
     guard header.hasOperation else { throw FilesystemError.invalid(field: "operation") }
-    let asked: OperationContext = try OperationContext(uploader.caller, header, content: nil)
+    let asked: OperationContext = try OperationContext(uploader.caller, header, content: nil, droppable: droppable)
     var call: UploadCall
     do throws(FilesystemError) {
       let upload: Upload = try await self.parts.uploads.beginUpload(header, asked, isForLeader: isForLeader)
@@ -107,7 +112,8 @@ extension FilesystemServiceHandler {
     request: Blocktree_V1_CopyRequest, response: RPCWriter<Blocktree_V1_CopyResponse>, context: ServerContext
   ) async throws {
     let info: FileInfo = try await self.performStreamedWrite(context) { caller in
-      try await CopyCall(self, request, by: caller).run(isForLeader: self.isStreamForLeader) { position in
+      let call: CopyCall = try CopyCall(self, request, by: caller, droppable: self.droppableChange(context))
+      return try await call.run(isForLeader: self.isStreamForLeader) { position in
         // The deadline has passed, or this node is stopping.
         if context.cancellation.isCancelled { throw FilesystemError.sector(.notServing) }
         try await response.write(.with { $0.copiedByteCount = position })

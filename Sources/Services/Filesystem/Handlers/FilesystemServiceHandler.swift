@@ -317,7 +317,9 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
     request: RPCAsyncSequence<Blocktree_V1_WriteRequest, any Error>, context: ServerContext
   ) async throws -> Blocktree_V1_WriteResponse {
     try await self.finishingHere(context) {
-      try await self.write(request, self.caller(context), isForLeader: self.isStreamForLeader) {
+      try await self.write(
+        request, self.caller(context), isForLeader: self.isStreamForLeader, droppable: self.droppableChange(context)
+      ) {
         _ = try await self.callerRecheckedByFollower(context)
       }
     }
@@ -326,7 +328,7 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
   /// - Parameter isForLeader: whether the caller follows `NOT_LEADER`.
   func write(
     _ request: RPCAsyncSequence<Blocktree_V1_WriteRequest, any Error>, _ caller: CallerIdentity,
-    isForLeader: Bool = true, checkCaller: () async throws -> Void = {}
+    isForLeader: Bool = true, droppable: DroppableChange? = nil, checkCaller: () async throws -> Void = {}
   ) async throws -> Blocktree_V1_WriteResponse {
     var iterator = request.makeAsyncIterator()
     var messages = try await WriteMessages(first: iterator.next(), rest: iterator)
@@ -336,7 +338,7 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
     let attributes = try AttributeChange(header, of: path)
     let mode = try header.requestedMode
     _ = try header.expectedFile
-    let asked = try OperationContext(caller, header, content: nil)
+    let asked = try OperationContext(caller, header, content: nil, droppable: droppable)
     var info: FileInfo
     switch header.writeMode {
     case .replace, .create, .copy, .replaceUnchanged:
@@ -362,7 +364,7 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
         break
       }
       info = try await self.writeInPlace(
-        first, &messages, header: header, mode: mode, path: path, setting: attributes, caller)
+        first, &messages, header: header, mode: mode, path: path, setting: attributes, caller, asked.droppable)
     case .enlarge:
       try await checkCaller()
       info = try await self.enlarge(path, first, OperationContext(caller, header, content: messages.checksum))
@@ -401,7 +403,7 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
     _ first: Blocktree_V1_WriteRequest,
     _ messages: inout WriteMessages,
     header: Blocktree_V1_WriteHeader, mode: Mode, path: WriteTarget, setting attributes: AttributeChange?,
-    _ caller: CallerIdentity
+    _ caller: CallerIdentity, _ droppable: DroppableChange?
   ) async throws -> FileInfo {
     /// Nil for the end of the file: clients may send any offset with an append.
     var offset = header.writeMode == .append ? nil : header.offset
@@ -418,7 +420,8 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
         let step = buffer.prefix(FileWrites.writeByteCountMax)
         // The last step is known only when the stream has ended, so it may have no data.
         let isLast = message == nil && step.count == buffer.count
-        let request = OperationContext(caller: caller)
+        var request = OperationContext(caller: caller)
+        request.droppable = droppable
         let (setting, file) = (isLast ? attributes : nil, offset == nil ? nil : info?.fileID)
         info = try await RetryBudget.begin { () async throws(FilesystemError) -> FileInfo in
           try await self.filesystem.confirmingReads { () async throws(FilesystemError) -> FileInfo in

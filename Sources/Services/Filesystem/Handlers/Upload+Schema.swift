@@ -99,7 +99,8 @@ extension Upload {
     _ header: Blocktree_V1_WriteHeader, _ checksum: ContentChecksum, isForLeader: Bool
   ) async throws -> FileInfo {
     let protectedFile: FileID? = self.request.protectedFile
-    self.request = try OperationContext(self.request.caller, header, content: checksum)
+    self.request = try OperationContext(
+      self.request.caller, header, content: checksum, droppable: self.request.droppable)
     self.request.protectedFile = protectedFile
     // After an election, the client sends a short file to the new leader. Commits from here would keep losing against
     // the writes that the leader performs in the same directory.

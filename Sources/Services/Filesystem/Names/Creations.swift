@@ -27,9 +27,10 @@ package struct Creations: Sendable {
           if let info = try await RepeatedOperation(request, at: path, type: .directory, in: self.core).answer() {
             return info
           }
+          var step: OperationContext = OperationContext(caller: request.caller)
+          step.droppable = request.droppable
           do throws(FilesystemError) {
-            _ = try await self.makeDirectory(
-              ancestor, mode: mode, unix: unix, parents: false, OperationContext(caller: request.caller))
+            _ = try await self.makeDirectory(ancestor, mode: mode, unix: unix, parents: false, step)
           } catch {
             // Another caller may have created it meanwhile.
             guard case .alreadyExists = error else { throw error }
@@ -103,7 +104,7 @@ package struct Creations: Sendable {
         let sectorSize = volume.sectorSize
         let change = DirectoryChangeRequest(
           operation: request.identifiedOperation, estimatedByteCount: sectorSize, leaseHolder: request.leaseHolder,
-          onlyCreates: true
+          onlyCreates: true, droppable: request.droppable
         ) {
           edit throws(FilesystemError) in
           edit.caller = request.caller
@@ -135,7 +136,8 @@ package struct Creations: Sendable {
     try await self.core.retryingPathLookup { () throws(FilesystemError) -> FileInfo? in
       let (parent, name, place) = try await self.core.resolveParentAndName(path, for: request.caller, follow: false)
       let change = DirectoryChangeRequest(
-        operation: request.identifiedOperation, estimatedByteCount: byteCount, leaseHolder: request.leaseHolder
+        operation: request.identifiedOperation, estimatedByteCount: byteCount, leaseHolder: request.leaseHolder,
+        droppable: request.droppable
       ) {
         edit throws(FilesystemError) in
         edit.caller = request.caller

@@ -57,9 +57,10 @@ package struct Removals: Sendable {
       if kind != .file, try displacement.keepsContents() {
         try await RemovalRights(filesystem: self.core).requireContentsRemovable(at: place, for: request.caller)
       }
+      // The removal of a credential is one step in replacing keys, and must not be left out.
       let removal = DirectoryChangeRequest(
         operation: request.identifiedOperation, estimatedByteCount: 2 * self.core.sectors.sectorSize,
-        leaseHolder: request.leaseHolder
+        leaseHolder: request.leaseHolder, droppable: found.state.type == .credential ? nil : request.droppable
       ) {
         edit throws(FilesystemError) in
         edit.caller = request.caller

@@ -63,10 +63,13 @@ package struct Renames: Sendable {
       guard sourceParent.fileID.generation == targetParent.fileID.generation else { throw .crossGeneration }
       guard target.found != nil || !exchanges else { throw .notFound }
       try await KeptAccess(self.core, for: request.caller).requireRestorable(source, to: target)
+      try request.droppable?.dropIfAbandoned()
       underNewRule = []
       for (old, new) in exchanges ? [(source, target), (target, source)] : [(source, target)] {
         if try await protection.prepareMove(from: old, to: new, by: request.caller) { underNewRule.append(new.path) }
       }
+      // Only a completed rename releases the items that are now held in the trash.
+      if !underNewRule.isEmpty { request.droppable?.noteProposal() }
       let rename = Rename(
         from: sourceParent, fromName: sourceName, to: targetParent, toName: targetName,
         noReplace: noReplace && !restoresVersion, exchanges: exchanges && !restoresVersion,
@@ -112,7 +115,7 @@ package struct Renames: Sendable {
   ) async throws(FilesystemError) -> DirectoryChangeResult {
     let change = DirectoryChangeRequest(
       operation: request.identifiedOperation, estimatedByteCount: 2 * self.core.sectors.sectorSize,
-      leaseHolder: request.leaseHolder
+      leaseHolder: request.leaseHolder, droppable: request.droppable
     ) { edit throws(FilesystemError) in
       edit.caller = request.caller
       edit.origin = request.origin

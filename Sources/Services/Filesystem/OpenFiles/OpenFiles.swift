@@ -121,6 +121,7 @@ package final class OpenFiles: Sendable {
     var forgottenFiles: ForgottenFiles?
     var fingerprint: RequestFingerprint?
     var origin: RequestOrigin?
+    var droppable: DroppableChange?
 
     package init(
       mode: Mode, unix: UnixAttributes? = nil, isExclusive: Bool = false, operation: OperationID? = nil
@@ -206,6 +207,7 @@ package final class OpenFiles: Sendable {
     var context = OperationContext(caller: caller, operation: creation.operation)
     (context.leaseHolder, context.fingerprint) = (creation.leaseHolder, creation.fingerprint)
     (context.forgottenFiles, context.origin) = (creation.forgottenFiles, creation.origin)
+    context.droppable = creation.droppable
     let request = context
     return try await Retry.whileNil { () throws(FilesystemError) -> ClusterRegisteredFile? in
       if let made = try await self.findCreatedEarlier(path, creation, by: request) { return made }

@@ -20,7 +20,8 @@ struct Versions: Sendable {
       case let displacement = await trash.displacement(at: place, retention, request), displacement.mayKeepFile
     else { return }
     let byteCount = 2 * self.filesystem.sectors.sectorSize
-    let change = DirectoryChangeRequest(operation: nil, estimatedByteCount: byteCount) { edit throws(FilesystemError) in
+    let change = DirectoryChangeRequest(operation: nil, estimatedByteCount: byteCount, droppable: request.droppable) {
+      edit throws(FilesystemError) in
       edit.caller = request.caller
       guard let entry = try await edit.entry(found.name, in: parent), entry.fileID == found.fileID else {
         throw .keyOutdated(found.fileID)

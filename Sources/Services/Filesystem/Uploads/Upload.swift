@@ -118,6 +118,7 @@ package struct Upload: Sendable {
     try await self.filesystem.content.loadTreeNodes(
       &tree, for: content.sectorCount..<content.sectorCount + 1, of: record.fileID, version: record.version)
     self.change = FileContentIO.ChangedContent(content: content, tree: tree)
+    self.request.droppable?.noteProposal()
     self.pipeline = PiecePipeline(PieceCommits(self), after: record)
     await self.comparison()?.compare(stored: record, key: key)
   }
@@ -270,6 +271,7 @@ package struct Upload: Sendable {
   /// Passes the sealed piece to the pipeline, if there is one.
   private mutating func submitPiece() async throws(FilesystemError) {
     guard self.isSealed else { return }
+    try self.request.droppable?.willPropose()
     if self.pipeline == nil { self.pipeline = PiecePipeline(PieceCommits(self)) }
     let room = RoomRequest(self, storing: self.change.content, isLast: false)
     try await self.pipeline?.add(PieceCommits.Piece(change: self.change, room: room))
@@ -371,7 +373,8 @@ package struct Upload: Sendable {
   ) async throws(FilesystemError) -> FileInfo? {
     let request = DirectoryChangeRequest(
       operation: self.request.identifiedOperation, estimatedByteCount: self.estimatedByteCount(of: change),
-      leaseHolder: self.hasRequestedName ? self.request.leaseHolder : nil, onlyCreates: true
+      leaseHolder: self.hasRequestedName ? self.request.leaseHolder : nil, onlyCreates: true,
+      droppable: self.request.droppable
     ) {
       edit throws(FilesystemError) in
       edit.caller = self.request.caller

@@ -8,6 +8,7 @@ import Sectors
 import SwiftProtobuf
 import TestClusters
 import TestDomains
+import Transport
 import Trust
 
 @testable import Filesystem
@@ -17,6 +18,9 @@ struct RequestSender {
   let process: OpenFilesTests.Process
   let session: [UInt8]
   var caller = InProcessDomain.owner
+  var abandonment: CallAbandonment?
+
+  var droppable: DroppableChange? { DroppableChange(self.abandonment, in: self.filesystem) }
 
   var filesystem: Filesystem { self.process.filesystem }
 
@@ -44,7 +48,8 @@ struct RequestSender {
   func send(_ text: String, id: UInt64 = 1) async throws -> Blocktree_V1_FileInfo {
     let message = try Blocktree_V1_FilesystemOperation(textFormatString: self.numbered(text, id))
     var method: MethodDescriptor?
-    let result = try await self.handler.performOperation(message.operation, self.caller, with: nil, method: &method)
+    let result = try await self.handler.performOperation(
+      message.operation, self.caller, with: nil, droppable: self.droppable, method: &method)
     return if case .info(let info) = result { info } else { .init() }
   }
 
@@ -53,7 +58,8 @@ struct RequestSender {
     let (messages, writer) = AsyncThrowingStream<Blocktree_V1_WriteRequest, any Error>.makeStream()
     for text in texts { writer.yield(try .init(textFormatString: self.numbered(text, id))) }
     writer.finish()
-    return try await self.handler.write(RPCAsyncSequence(wrapping: messages), self.caller).info
+    return try await self.handler.write(RPCAsyncSequence(wrapping: messages), self.caller, droppable: self.droppable)
+      .info
   }
 
   private func numbered(_ text: String, _ sequence: UInt64) -> String {

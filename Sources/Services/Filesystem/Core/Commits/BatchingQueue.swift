@@ -34,6 +34,8 @@ final class BatchingQueue<Request: Sendable, Response: Sendable>: Sendable {
   /// - Parameter batchCountMax: the largest number of requests in a batch.
   init(batchCountMax: Int) { self.requestsPerBatchMax = batchCountMax }
 
+  var waitingCount: Int { self.state.withLock { $0.waiting.count } }
+
   /// Performs a request, in this task or in another one.
   ///
   /// - Parameter work: performs a batch and returns one response for each request, in order.
@@ -46,7 +48,7 @@ final class BatchingQueue<Request: Sendable, Response: Sendable>: Sendable {
     var (former, count): (Int, Int) = (-1, 0)
     while count > former, count < self.requestsPerBatchMax - 1 {
       await Task.yield()
-      (former, count) = (count, self.state.withLock { $0.waiting.count })
+      (former, count) = (count, self.waitingCount)
     }
     let others = self.takeBatch()
     let responses = await work([request] + others.compactMap(\.request))

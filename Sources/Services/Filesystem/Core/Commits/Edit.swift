@@ -14,6 +14,8 @@ struct DirectoryChangeRequest: Sendable {
   var leaseHolder: LeaseHolderID?
   /// Whether the request only creates a file, so that a recall for it needs no lock in the holder's kernel.
   var onlyCreates = false
+  /// Nil for a request that must be performed even if its call is abandoned.
+  var droppable: DroppableChange?
   /// The holder whose other requests alone may share a commit with this one. Otherwise the holder would get a recall
   /// for its own change, which could wait for that very change.
   var exclusiveLeaseHolder: LeaseHolderID? { self.onlyCreates ? nil : self.leaseHolder }
