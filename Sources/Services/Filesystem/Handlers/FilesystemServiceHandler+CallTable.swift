@@ -77,7 +77,8 @@ extension FilesystemServiceHandler: CallTable {
   ///   - method: receives the call that the operation stands for, even if it fails.
   func performOperation(
     _ operation: Blocktree_V1_FilesystemOperation.OneOf_Operation?, _ caller: CallerIdentity,
-    with credential: VerifiedCredential?, droppable: DroppableChange? = nil, method: inout MethodDescriptor?
+    with credential: VerifiedCredential?, droppable: DroppableChange? = nil, abandonment: CallAbandonment? = nil,
+    method: inout MethodDescriptor?
   ) async throws(FilesystemError) -> Blocktree_V1_FilesystemResult.OneOf_Result {
     switch operation {
     case .stat(let request):
@@ -85,7 +86,7 @@ extension FilesystemServiceHandler: CallTable {
       return .info(try await self.stat(request, caller).message)
     case .list(let request):
       method = Method.List.descriptor
-      return .list(try await self.list(request, caller))
+      return .list(try await self.list(request, caller, abandonment))
     case .makeDirectory(let request):
       method = Method.MakeDirectory.descriptor
       return .info(try await self.makeDirectory(request, caller, droppable).message)
@@ -100,7 +101,7 @@ extension FilesystemServiceHandler: CallTable {
       return .info(try await self.makeLink(request, caller, droppable).message)
     case .read(let request):
       method = Method.Read.descriptor
-      return .read(try await self.readInOneMessage(request, caller))
+      return .read(try await self.readInOneMessage(request, caller, abandonment))
     case .write(let request):
       method = Method.Write.descriptor
       return .info(try await self.writeInOneMessage(request, caller, droppable).message)

@@ -27,12 +27,13 @@ extension FilesystemServiceHandler {
 
   /// Lists a directory, and some below it if the request asks for that.
   func listAhead(
-    _ request: Blocktree_V1_ListRequest, _ caller: CallerIdentity
+    _ request: Blocktree_V1_ListRequest, _ caller: CallerIdentity, _ abandonment: CallAbandonment?
   ) async throws(FilesystemError) -> Blocktree_V1_ListResponse {
     guard request.hasAhead, request.hasLease, request.withInfo, request.cursor.isEmpty, !request.trash,
       let lease = try self.parts.leases.beginLeasedRead(request.lease, caller)
-    else { return try await self.list(request, caller) }
-    let (requested, ahead) = try await TreeListings(listings: self.parts.listings).list(
+    else { return try await self.list(request, caller, abandonment) }
+    let turns: ReadTurns = ReadTurns(in: self.filesystem, for: caller, abandonment)
+    let (requested, ahead) = try await TreeListings(listings: self.parts.listings, turns: turns).list(
       FileReference(request), count: request.entryCountMax, guessing: ListingGuesses(request.ahead), lease: lease,
       for: caller)
     return .with {

@@ -6,6 +6,7 @@ package import GRPCCore
 internal import Inodes
 internal import SwiftProtobuf
 internal import Sectors
+internal import Transport
 internal import Trust
 
 /// The operations of a session. Each also exists as a separate gRPC call.
@@ -32,13 +33,14 @@ extension FilesystemServiceHandler {
   }
 
   func list(
-    _ request: Blocktree_V1_ListRequest, _ caller: CallerIdentity
+    _ request: Blocktree_V1_ListRequest, _ caller: CallerIdentity, _ abandonment: CallAbandonment?
   ) async throws(FilesystemError) -> Blocktree_V1_ListResponse {
     let count: Int = try request.entryCountMax
     let lease = request.hasLease && !request.trash ? try self.parts.leases.beginLeasedRead(request.lease, caller) : nil
     let page = try await self.parts.listings.list(
       FileReference(request), after: Array(request.cursor), count: count,
-      withInfo: request.withInfo, inTrash: request.trash, lease: lease, for: caller)
+      withInfo: request.withInfo, inTrash: request.trash, lease: lease,
+      turns: ReadTurns(in: self.filesystem, for: caller, abandonment), for: caller)
     return .with {
       $0.entries = page.entries.map(\.message)
       $0.nextCursor = Data(page.next)
@@ -50,7 +52,9 @@ extension FilesystemServiceHandler {
   package func list(
     request: Blocktree_V1_ListRequest, context: ServerContext
   ) async throws -> Blocktree_V1_ListResponse {
-    try await self.performCall(request, context, self.listAhead(_:_:))
+    try await self.performCall(request, context) { request, caller async throws(FilesystemError) in
+      try await self.listAhead(request, caller, context.abandonment)
+    }
   }
 
   func makeDirectory(
@@ -277,19 +281,40 @@ extension FilesystemServiceHandler {
 
   /// Reads a range in one message, for session streams.
   func readInOneMessage(
-    _ request: Blocktree_V1_ReadRequest, _ caller: CallerIdentity
+    _ request: Blocktree_V1_ReadRequest, _ caller: CallerIdentity, _ abandonment: CallAbandonment? = nil
   ) async throws(FilesystemError) -> Blocktree_V1_ReadResponse {
     try await self.beginReading(request, caller) { (reader) async throws(FilesystemError) in
       if request.findsHoles { return try await self.findDataOrHole(request, reader) }
       let (count, limit) = (request.byteCount(in: reader.info), FileReads.readByteCountMax)
       guard count <= limit else { throw .tooLarge("length", limit: limit, found: Int(clamping: count)) }
-      let bytes = try await reader.read(offset: request.offset, count: Int(count))
+      let turns: ReadTurns? = self.turns(toRead: request, of: reader.info, for: caller, abandonment)
+      let bytes: [UInt8]
+      (reader, bytes) = try await Self.readChunk(of: reader, offset: request.offset, count: Int(count), turns)
       self.parts.noteSent(plain: bytes.count)
       return .with {
         $0.info = reader.info.message
         $0.data = Data(bytes)
       }
     }
+  }
+
+  /// Nil for a small read, and for an open file.
+  func turns(
+    toRead request: Blocktree_V1_ReadRequest, of file: FileInfo, for caller: CallerIdentity,
+    _ abandonment: @autoclosure () -> CallAbandonment?
+  ) -> ReadTurns? {
+    guard request.openFile.isEmpty, request.byteCount(in: file) > ReadTurns.smallReadByteCountMax else { return nil }
+    return ReadTurns(in: self.filesystem, for: caller, abandonment())
+  }
+
+  /// Reads a range in its turn, and returns the advanced reader.
+  static func readChunk(
+    of reader: consuming FileReader, offset: UInt64, count: Int, _ turns: ReadTurns?
+  ) async throws(FilesystemError) -> (reader: FileReader, bytes: [UInt8]) {
+    let turn: ReadStep.Turn? = try await turns?.next(
+      reading: CollectionOfOne(reader.info.fileID), computesOnEventLoop: false)
+    defer { turn?.end() }
+    return try await reader.reading(offset: offset, count: count)
   }
 
   /// Runs `body`, which reads the first piece of the file that a request names. Begins again with the newest version if

@@ -3,6 +3,7 @@
 package import BlocktreeSchema
 package import GRPCCore
 internal import Inodes
+internal import Transport
 internal import Trust
 
 extension FilesystemServiceHandler {
@@ -21,7 +22,8 @@ extension FilesystemServiceHandler {
     request: Blocktree_V1_FindEntriesRequest, context: ServerContext
   ) async throws -> Blocktree_V1_FindEntriesResponse {
     try await self.performCall(request, context) { request, caller async throws(FilesystemError) in
-      var search: EntrySearch = try await EntrySearch(request, self.parts.listings, for: caller)
+      var search: EntrySearch = try await EntrySearch(
+        request, self.parts.listings, for: caller, abandonment: context.abandonment)
       return try await search.page()
     }
   }

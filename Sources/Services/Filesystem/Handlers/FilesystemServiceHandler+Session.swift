@@ -184,7 +184,7 @@ struct FilesystemSession: SessionService {
     return try await self.handler.filesystem.confirmingReads { () async throws(FilesystemError) in
       try await self.handler.performOperation(
         operation.operation, rechecksCaller ? self.handler.recheckedCaller(self.authenticatedCaller) : self.caller,
-        with: self.authenticatedCaller.credential, droppable: droppable, method: &method)
+        with: self.authenticatedCaller.credential, droppable: droppable, abandonment: self.abandonment, method: &method)
     }
   }
 

@@ -269,14 +269,18 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
   ) async throws {
     let caller = try self.caller(context)
     if request.findsHoles {
-      let response = try await self.performCall(request, context, self.readInOneMessage(_:_:))
+      let response = try await self.performCall(request, context) { request, caller async throws(FilesystemError) in
+        try await self.readInOneMessage(request, caller)
+      }
       return try await write(.other(response))
     }
+    var turns: ReadTurns?
     var (reader, bytes) = try await self.performCall(request, context) {
       request, caller async throws(FilesystemError) in
       try await self.beginReading(request, caller) { (reader) async throws(FilesystemError) in
         let count = min(request.byteCount(in: reader.info), UInt64(Self.readByteCount))
-        return try await reader.reading(offset: request.offset, count: Int(count))
+        turns = self.turns(toRead: request, of: reader.info, for: caller, context.abandonment)
+        return try await Self.readChunk(of: reader, offset: request.offset, count: Int(count), turns)
       }
     }
     let start: Int64 = self.filesystem.now()
@@ -291,8 +295,8 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
       offset += UInt64(bytes.count)
       guard offset < end else { return try await self.send(bytes, write) }
       // Read and decrypt the next piece while this one is being sent.
-      let (present, start, wanted) = (reader, offset, count(from: offset))
-      async let next = present.reading(offset: start, count: wanted)
+      let (present, start, wanted, turns) = (reader, offset, count(from: offset), turns)
+      async let next = Self.readChunk(of: present, offset: start, count: wanted, turns)
       try await self.send(bytes, write)
       try await permission.checkIfDue(present)
       (reader, bytes) = try await next

@@ -25,6 +25,7 @@ struct EntrySearch {
 
   private let listings: Listings
   private let caller: CallerIdentity
+  private let turns: ReadTurns
   private let start: TreePath
   private let seeksTrash: Bool
   private let checksKeys: Bool
@@ -35,9 +36,13 @@ struct EntrySearch {
   private var response: Blocktree_V1_FindEntriesResponse = Blocktree_V1_FindEntriesResponse()
   private var byteCount: Int = 0
 
-  init(_ request: Blocktree_V1_FindEntriesRequest, _ listings: Listings, for caller: CallerIdentity)
+  init(
+    _ request: Blocktree_V1_FindEntriesRequest, _ listings: Listings, for caller: CallerIdentity,
+    abandonment: CallAbandonment? = nil
+  )
     async throws(FilesystemError)
   {
+    self.turns = ReadTurns(in: listings.core, for: caller, abandonment)
     (self.listings, self.caller, self.seeksTrash) = (listings, caller, request.subject == .trash)
     guard self.seeksTrash || request.subject == .credentials else { throw .invalid(field: "subject") }
     self.checksKeys = request.checksKeys && !self.seeksTrash && caller.path != nil
@@ -46,6 +51,7 @@ struct EntrySearch {
     guard self.cursor != nil || request.cursor.isEmpty else { throw .invalid(field: "cursor") }
     // Refuse or redirect the caller before any work.
     _ = try await listings.page(of: self.start, count: 1, withInfo: false, lease: nil, for: caller)
+    try await self.turns.next(reading: []).end()
     if self.seeksTrash {
       self.guide = try await SearchGuide(forTrashIn: listings.core, caller)
     } else {
@@ -61,6 +67,7 @@ struct EntrySearch {
         if isNew { self.report(.credential, visit.names, file) }
       } else if isNew || self.cursor?.starts(with: visit.names) == true {
         try await self.visitDirectory(visit.names, isNew: isNew)
+        try self.turns.requireWanted()
       }
       if isNew, !self.pending.isEmpty, end <= .now || self.byteCount >= Self.pageByteCountMax {
         self.response.nextCursor = Data(TreePath(found: visit.names).bytes)
@@ -114,9 +121,11 @@ struct EntrySearch {
   private func page(of path: TreePath, after cursor: [UInt8], inTrash: Bool) async throws(FilesystemError)
     -> Listings.Page
   {
-    try await self.listings.page(
+    // Many small directories are expensive, too.
+    try await self.turns.next(reading: []).end()
+    return try await self.listings.page(
       of: path, after: cursor, count: Listings.pageEntryCountMax, withInfo: false, inTrash: inTrash, lease: nil,
-      for: self.caller)
+      turns: self.turns, for: self.caller)
   }
 
   private mutating func reportNodeOnlyKey(of directory: InodeRecord, _ names: [PathComponent]) async {

@@ -2,6 +2,7 @@
 
 internal import Inodes
 package import Sectors
+internal import Transport
 package import Trust
 
 /// Reads directories and symbolic links.
@@ -18,13 +19,15 @@ package struct Listings: Sendable {
   ///   - inTrash: whether to list only removed entries that are still in the trash. The caller needs permission to
   ///     remove them.
   ///   - lease: asks for a lease of the directory.
+  ///   - turns: nil to take no turns.
   /// - Returns: the entries, and the cursor of the next page. Only an empty cursor means that the list has ended.
   package func list(
     _ path: some FileReferenceConvertible, after cursor: [UInt8], count: Int, withInfo: Bool, inTrash: Bool = false,
-    lease: LeaseRequest? = nil, for caller: CallerIdentity
+    lease: LeaseRequest? = nil, turns: ReadTurns? = nil, for caller: CallerIdentity
   ) async throws(FilesystemError) -> (entries: [ListedEntry], next: [UInt8], isStale: Bool, grant: LeaseGrant?) {
     let page: Page = try await self.page(
-      of: path, after: cursor, count: count, withInfo: withInfo, inTrash: inTrash, lease: lease, for: caller)
+      of: path, after: cursor, count: count, withInfo: withInfo, inTrash: inTrash, lease: lease, turns: turns,
+      for: caller)
     guard let lease, let read = page.leasedRead else { return (page.entries, page.next, page.isStale, nil) }
     return (page.entries, page.next, page.isStale, await self.leases.grant(lease, for: read))
   }
@@ -43,7 +46,8 @@ package struct Listings: Sendable {
   /// - Parameter onlyIfLast: whether to save the work for a page that others follow. It has no entries then.
   func page(
     of path: some FileReferenceConvertible, after cursor: [UInt8] = [], count: Int, withInfo: Bool = true,
-    inTrash: Bool = false, onlyIfLast: Bool = false, lease: LeaseRequest?, for caller: CallerIdentity
+    inTrash: Bool = false, onlyIfLast: Bool = false, lease: LeaseRequest?, turns: ReadTurns? = nil,
+    for caller: CallerIdentity
   ) async throws(FilesystemError) -> Page {
     var start: DirectoryCursor?
     if !cursor.isEmpty {
@@ -64,6 +68,11 @@ package struct Listings: Sendable {
         try await self.core.redirectIfServedElsewhere(
           known.record, at: place.path, then: place.path == path.fileReference.path ? nil : place.path)
       }
+      // Finding the entries is a step, too. Otherwise each waiting listing would do that, and most of them in vain.
+      let isLarge: Bool =
+        count > ReadTurns.smallListingEntryCountMax && known.record.size > Self.smallDirectoryByteCountMax
+      let turn: ReadStep.Turn? = isLarge ? try await turns?.next(reading: CollectionOfOne(state.fileID)) : nil
+      defer { turn?.end() }
       guard let found = try await self.core.newestDirectoryOrStaleHome(state) else { return nil }
       do throws(FilesystemError) {
         let page = try await self.core.page(of: state, found.known, from: start, count: count) {
@@ -88,8 +97,12 @@ package struct Listings: Sendable {
     entries.reserveCapacity(page.entries.count)
     var byteCount = 0
     var next = page.next
+    let takesTurns: Bool = (withInfo || inTrash) && page.entries.count > ReadTurns.smallListingEntryCountMax
     batches: for first in stride(from: 0, to: page.entries.count, by: EntryBatch.entryCountMax) {
-      for listed in try await describer.describe(Array(page.entries[first...].prefix(EntryBatch.entryCountMax))) {
+      let batch: [DirectoryEntry] = Array(page.entries[first...].prefix(EntryBatch.entryCountMax))
+      let turn: ReadStep.Turn? = takesTurns ? try await turns?.next(reading: batch.lazy.map(\.fileID)) : nil
+      defer { turn?.end() }
+      for listed in try await describer.describe(batch) {
         byteCount += listed.byteCount
         if byteCount > Self.listingPageByteCountMax, let last = entries.last {
           next = known.directory?.cursor(after: last.name, before: listed.name)
@@ -107,6 +120,8 @@ package struct Listings: Sendable {
       directory: (place.path, known.record))
   }
 
+  /// One sector of the smallest size.
+  private static let smallDirectoryByteCountMax: UInt64 = 4_096
   static let pageEntryCountMax: Int = 1_000
   /// Estimated size limit of a page, in bytes.
   package static let listingPageByteCountMax = 1 << 20

@@ -2,6 +2,7 @@
 
 internal import Inodes
 internal import Sectors
+internal import Transport
 internal import Trust
 
 /// Lists a directory and some below it, and leases them together. Each is read as if the caller had asked for it.
@@ -14,6 +15,7 @@ struct TreeListings: Sendable {
   }
 
   let listings: Listings
+  let turns: ReadTurns
 
   /// - Parameter count: the most entries of the requested directory.
   /// - Returns: its first page; and whole, leased listings of directories below, parents first.
@@ -21,19 +23,21 @@ struct TreeListings: Sendable {
     _ directory: FileReference, count: Int, guessing guesses: ListingGuesses, lease: LeaseRequest,
     for caller: CallerIdentity
   ) async throws(FilesystemError) -> (requested: Listing, ahead: [Listing]) {
-    let first: Listings.Page = try await self.listings.page(of: directory, count: count, lease: lease, for: caller)
+    let first: Listings.Page = try await self.listings.page(
+      of: directory, count: count, lease: lease, turns: self.turns, for: caller)
     var found: [Listing] = [Listing(names: [], page: first)]
     guard first.leasedRead != nil, let keeper = self.listings.core.member?.leases else { return (found[0], []) }
     var guesses: ListingGuesses = guesses
     guesses.begin(with: first.entries)
     while keeper.hasTimeForGuess(lease.ticket), !Task.isCancelled, let guess = guesses.next() {
-      // Heartbeats share this thread.
-      await Task.yield()
+      // Many small directories are expensive, too.
+      try await self.turns.next(reading: []).end()
       let path: TreePath = TreePath(found: directory.path.components + guess.names)
       // The caller gets the error of a directory when it asks for that one.
       let page: Listings.Page? = try? await self.listings.page(
         of: FileReference(path, .init(guess.directory)), count: min(guesses.entryCount, Listings.pageEntryCountMax),
-        onlyIfLast: true, lease: lease, for: caller)
+        onlyIfLast: true, lease: lease, turns: self.turns, for: caller)
+      try self.turns.requireWanted()
       guard let page, page.next.isEmpty, let read = page.leasedRead,
         keeper.welcomesGuess(of: read, files: page.entries.filter { $0.type != .directory }.map(\.fileID)),
         guesses.accept(page.entries, of: guess)

@@ -13,6 +13,8 @@ package struct CryptoThreadPool: Sendable {
   /// - Parameter pool: must be running. Its owner must shut it down after the last use.
   package init(pool: NIOThreadPool) { self.pool = pool }
 
+  var threadCount: Int { self.pool.numberOfThreads }
+
   /// Runs `work`, which processes this many bytes.
   func run<Result: Sendable>(byteCount: Int, _ work: @escaping @Sendable () -> Result) async -> Result {
     byteCount >= Self.offloadByteCountMin ? await self.offload(work) : work()
