@@ -22,15 +22,17 @@ final class CallOrigin: ServerContext.TransportSpecific {
   /// Whether only the leader of the cluster should perform the call; see ``LeaderOnlyHeader``.
   let requiresLeader: Bool
   let abandonment: CallAbandonment?
+  let flow: RequestFlow?
 
   init(
     connection: ConnectionIdentity, direct: DirectStream?, executor: EventLoopExecutor, requiresLeader: Bool,
-    abandonment: CallAbandonment? = nil
+    abandonment: CallAbandonment? = nil, flow: RequestFlow? = nil
   ) {
     self.abandonment = abandonment
     self.connection = connection
     self.direct = direct
     self.executor = executor
+    self.flow = flow
     self.requiresLeader = requiresLeader
   }
 }
@@ -46,6 +48,9 @@ extension ServerContext {
 
   /// Nil when another transport serves the call.
   package var abandonment: CallAbandonment? { self.origin?.abandonment }
+
+  /// Pauses the call's stream of requests; nil when another transport serves the call.
+  package var requestFlow: RequestFlow? { self.origin?.flow }
 
   /// The messages of a call to one of the transport's direct methods.
   ///

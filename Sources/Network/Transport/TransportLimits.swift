@@ -139,6 +139,14 @@ package struct TransportLimits: Hashable, Sendable {
   /// The size up to which a ``ReceiveWindow`` grows; 0 for no growth.
   var streamWindowByteCountMax: Int = 16 << 20
 
+  /// With more paused requests, a connection lowers its initial window to ``smallWindowByteCount``.
+  static let fullWindowPausedStreamsMax: Int = 8
+
+  static let smallWindowByteCount: Int = 64 << 10
+
+  /// The received bytes of all paused requests of a program. They do not count against the limits for unread bytes.
+  static let pausedByteLimit: Int = 256 << 20
+
   /// Whether the windows of a dialled connection grow within one budget for the whole program.
   package var sharesWindowGrowth: Bool = false
 

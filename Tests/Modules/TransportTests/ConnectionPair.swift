@@ -47,6 +47,8 @@ final class ConnectionPair {
   private(set) var served: [Served] = []
   /// Whether the server's streams accept messages as they arrive.
   var takesMessages = true
+  /// Whether the server's new streams can be paused, as those of streamed requests.
+  var allowsPauses = false
   /// Number of non-empty writes by each end.
   private(set) var writeCounts = (client: 0, server: 0)
   let caller: HTTP2Connection
@@ -68,6 +70,7 @@ final class ConnectionPair {
       serve: { [weak self] stream in
         guard let self else { return }
         let served = Served(stream, takesMessages: self.takesMessages)
+        if self.allowsPauses { stream.allowPause() }
         stream.owningCall = served
         self.served.append(served)
       })

@@ -154,6 +154,7 @@ final class CallDispatcher: Sendable {
     if self.callHooks.methodsWithFewFields.contains(method.descriptor) {
       stream.fieldCountMax = TransportLimits.maxEventLoopFieldCount
     }
+    if !method.isDirect { stream.allowPause() }
     let port = method.isDirect ? StreamPort(stream, on: eventLoop) : nil
     let call = ServedCall(stream, method.descriptor, port: port, observer: self.callHooks.observer, on: eventLoop)
     call.learnsOfDraining = self.callHooks.announcesDraining
@@ -181,7 +182,7 @@ final class CallDispatcher: Sendable {
       access: ThreadSafeStream(call.stream, on: eventLoop), head: self.answerHead)
     let origin: CallOrigin = CallOrigin(
       connection: identity, direct: direct, executor: workers.executor, requiresLeader: call.stream.head.requiresLeader,
-      abandonment: call.abandonment)
+      abandonment: call.abandonment, flow: RequestFlow(answers.access))
     workers.run {
       await withServerContextRPCCancellationHandle { cancellation in
         bound.value.handlerBegan(cancellation)

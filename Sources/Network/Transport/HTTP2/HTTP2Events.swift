@@ -39,6 +39,8 @@ final class HTTP2Events {
   var hasPingAnswer = false
   /// Whether the peer has answered a ``RoundTripProbe`` since the connection last looked.
   var hasProbeAnswer: Bool = false
+  /// The SETTINGS frames that the peer has acknowledged.
+  private(set) var settingsAnswerCount: Int = 0
   /// The capabilities that the peer has announced.
   private(set) var peerCapabilities: Capabilities = []
   private var lastHeadersStreamID: Int32?
@@ -155,7 +157,11 @@ final class HTTP2Events {
   }
 
   fileprivate func receivedSettings(_ frame: nghttp2_settings) {
-    if frame.hd.flags & UInt8(NGHTTP2_FLAG_ACK.rawValue) != 0 { self.hasProbeAnswer = true }
+    if frame.hd.flags & UInt8(NGHTTP2_FLAG_ACK.rawValue) != 0 {
+      // Only the first SETTINGS frame is a probe.
+      if self.settingsAnswerCount == 0 { self.hasProbeAnswer = true }
+      self.settingsAnswerCount += 1
+    }
     for entry in UnsafeBufferPointer(start: frame.iv, count: frame.niv)
     where entry.settings_id == Capabilities.settingID {
       self.peerCapabilities = Capabilities(rawValue: entry.value)

@@ -16,6 +16,9 @@ final class HTTP2Session {
   private let events: HTTP2Events
   let session: OpaquePointer
   private var fieldFilter: LargeFieldFilter?
+  /// The initial window of streams in our last SETTINGS frame. The peer may not have applied it yet.
+  private(set) var streamWindowByteCount: Int
+  private var sentSettingsCount: Int = 1
 
   init(
     _ record: HTTP2Events, _ limits: TransportLimits, announcing capabilities: Capabilities
@@ -48,6 +51,7 @@ final class HTTP2Session {
     guard let session else { throw .closed }
     self.events = record
     self.session = session
+    self.streamWindowByteCount = limits.streamWindowByteCount
     self.fieldFilter = limits.skipsLargeAnswerFields && !record.isServer ? LargeFieldFilter() : nil
     self.sendSettings(limits, capabilities)
   }
@@ -150,14 +154,28 @@ final class HTTP2Session {
     nghttp2_submit_window_update(self.session, Self.noFlags, stream.id, Int32(clamping: byteCount))
   }
 
-  /// The bytes that the peer may still send on the stream, once it has applied our settings.
+  /// The bytes that the peer may still send on the stream, once it has applied our settings. Negative if it has sent
+  /// more than a lowered window allows.
   func credit(of stream: HTTP2Stream) -> Int {
     let applied: Int = Int(nghttp2_session_get_local_settings(self.session, NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE))
-    return Int(nghttp2_session_get_stream_local_window_size(self.session, stream.id))
-      + stream.connection.limits.streamWindowByteCount - applied
+    // `nghttp2_session_get_stream_local_window_size` would report a negative window as zero.
+    let window: Int = Int(nghttp2_session_get_stream_effective_local_window_size(self.session, stream.id))
+    let received: Int = Int(nghttp2_session_get_stream_effective_recv_data_length(self.session, stream.id))
+    return window - received + self.streamWindowByteCount - applied
   }
 
   // MARK: The connection
+
+  var areSettingsAcknowledged: Bool { self.events.settingsAnswerCount >= self.sentSettingsCount }
+
+  /// Sets the initial window of streams. The credit of all open streams changes by the difference (RFC 9113, 6.9.2).
+  func setStreamWindow(_ byteCount: Int) {
+    var setting: nghttp2_settings_entry = nghttp2_settings_entry(
+      settings_id: Int32(NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE.rawValue), value: UInt32(clamping: byteCount))
+    guard nghttp2_submit_settings(self.session, Self.noFlags, &setting, 1) == 0 else { return }
+    self.streamWindowByteCount = byteCount
+    self.sentSettingsCount += 1
+  }
 
   func ping() { nghttp2_submit_ping(self.session, Self.noFlags, nil) }
 

@@ -37,6 +37,15 @@ final class HTTP2Stream {
     case abandoned
   }
 
+  /// Decides how much credit the peer gets.
+  enum ReceivePhase {
+    /// The handler may still pause the request. With small windows, only its first message gets further credit.
+    case firstMessage
+    /// The peer gets no credit.
+    case paused
+    case reading
+  }
+
   let connection: HTTP2Connection
   /// 0 before the request is sent.
   fileprivate(set) var id: Int32 = 0
@@ -76,9 +85,14 @@ final class HTTP2Stream {
   private var unchargedByteCount = 0
   /// Counted bytes of messages that the owner has not taken yet. They are part of the connection's budget.
   private var chargedByteCount = 0
-  /// The part of `chargedByteCount` that the window's reservation does not cover.
+  /// The part of `chargedByteCount` that neither the window's reservation nor `pauseBudget` covers.
   private var unreservedByteCount: Int = 0
   var window: ReceiveWindow
+  private(set) var phase: ReceivePhase = .reading
+  /// Nil if the request was never paused.
+  private var pauseBudget: ReceiveBudget?
+  /// The part of `chargedByteCount` that counts in `pauseBudget` instead of the connection's budget.
+  private var pausedByteCount: Int = 0
 
   // MARK: The sending side
   private var outgoing = OutgoingMessages()
@@ -127,6 +141,7 @@ final class HTTP2Stream {
 
   /// Takes the next message, and lets the peer send more. Nil if there is none, or it is still being decompressed.
   func popMessage() -> [UInt8]? {
+    if self.phase == .firstMessage, self.window.hasReader { self.resumeReceiving() }
     guard self.refusal == nil || !self.connection.isServer, self.prepareNextMessage(),
       let received = self.messages.popFirst()
     else { return nil }
@@ -270,6 +285,45 @@ final class HTTP2Stream {
     self.connection.session.resumeSending(self)
   }
 
+  // MARK: Pausing a request
+
+  /// Lets the handler pause the request until it asks for the second message. Call this when serving begins.
+  func allowPause() { self.phase = .firstMessage }
+
+  /// Gives the peer no more credit. Does nothing after ``resumeReceiving()``.
+  ///
+  /// - Parameter budget: counts the unread bytes. If they do not fit, the request resumes.
+  func pauseReceiving(within budget: ReceiveBudget) {
+    guard self.phase == .firstMessage else { return }
+    (self.phase, self.pauseBudget) = (.paused, budget)
+    guard self.chargePauseBudget() else { return self.resumeReceiving() }
+    self.settleReceiveBudget()
+    self.connection.lowerWindowsIfNeeded()
+  }
+
+  func resumeReceiving() {
+    if exchange(&self.phase, with: .reading) == .paused { self.waiters.wakeReader() }
+    self.openWindow()
+    if self.connection.hasSmallWindows { self.makeUpForSmallWindow() }
+  }
+
+  /// Gives the peer the credit that the stream's phase allows, and that a lowered initial window has withheld.
+  func makeUpForSmallWindow() {
+    guard !self.hasReceivedEnd, self.isOpen else { return }
+    if self.phase == .reading { return self.updateWindow() }
+    guard self.phase == .firstMessage, !self.window.hasReader, self.messages.isEmpty else { return }
+    self.grantCredit(self.reader.missingByteCount - self.connection.session.credit(of: self))
+  }
+
+  /// Returns false if the request is paused, and its new bytes do not fit.
+  private func chargePauseBudget() -> Bool {
+    guard self.phase == .paused, let pauseBudget else { return true }
+    let byteCount: Int = self.chargedByteCount - self.pausedByteCount
+    let fits: Bool = pauseBudget.charge(byteCount)
+    if fits { self.pausedByteCount += byteCount } else { pauseBudget.release(byteCount) }
+    return fits
+  }
+
   // MARK: For an owner that passes the call on
 
   /// Whether the peer has provably not processed the request: it was never sent, was refused before any answer, or is
@@ -291,10 +345,18 @@ final class HTTP2Stream {
     guard byteCount > 0, !self.hasReceivedEnd, self.isOpen,
       self.window.consume(byteCount, at: self.connection.now, distance: self.connection.probe.distance)
     else { return }
+    self.updateWindow()
+  }
+
+  private func updateWindow() {
     let increment: Int = self.window.update(
       credit: self.connection.session.credit(of: self) + self.unchargedByteCount,
       missingByteCount: self.messages.isEmpty ? self.reader.missingByteCount : 0)
     self.settleReceiveBudget()
+    self.grantCredit(increment)
+  }
+
+  private func grantCredit(_ increment: Int) {
     guard increment > 0 else { return }
     self.connection.session.openWindow(self, increment)
     self.connection.scheduleFlush()
@@ -406,7 +468,12 @@ final class HTTP2Stream {
   /// Brings the budget up to date. Returns false if additional bytes exceed it.
   @discardableResult
   private func settleReceiveBudget() -> Bool {
-    let change: Int = max(self.chargedByteCount - self.window.growth, 0) - self.unreservedByteCount
+    if self.pausedByteCount > self.chargedByteCount {
+      self.pauseBudget?.release(self.pausedByteCount - self.chargedByteCount)
+      self.pausedByteCount = self.chargedByteCount
+    }
+    let coveredByteCount: Int = self.window.growth + self.pausedByteCount
+    let change: Int = max(self.chargedByteCount - coveredByteCount, 0) - self.unreservedByteCount
     self.unreservedByteCount += change
     if change < 0 { self.connection.budget?.release(-change) }
     return change <= 0 || self.connection.budget?.charge(change) ?? true
@@ -423,13 +490,17 @@ final class HTTP2Stream {
     self.window.receive(byteCount, at: self.connection.now, distance: self.connection.probe.distance)
     guard self.isOpen, self.refusal == nil else { return true }
     self.chargedByteCount += byteCount
-    return self.settleReceiveBudget()
+    let mustResume: Bool = !self.chargePauseBudget()
+    let isWithinBudget: Bool = self.settleReceiveBudget()
+    if mustResume { self.resumeReceiving() }
+    return isWithinBudget
   }
 
   /// Lets the peer send more, unless complete messages wait for the owner and the stream holds many bytes. An
   /// incomplete message must continue: the owner cannot take it before it is complete.
   func openWindow() {
-    guard !self.isUnparsed else { return }
+    guard !self.isUnparsed, self.phase != .paused else { return }
+    if self.phase == .firstMessage, self.connection.hasSmallWindows { return self.makeUpForSmallWindow() }
     let excess: Int = self.messages.isEmpty ? 0 : self.chargedByteCount - self.connection.limits.readAheadByteCount
     self.openWindow(by: self.window.heldByteCount - max(excess, 0))
   }
