@@ -43,6 +43,7 @@ package struct FilesystemParts: Sendable {
     FileHandles(core: self.core, keys: self.keys, hardLinks: self.hardLinks, collector: self.collector)
   }
   package var uploads: Uploads { Uploads(core: self.core, trash: self.trash) }
+  var uploadStarts: UploadStarts { UploadStarts(counts: self.core.overload, state: self.state.uploadStarts) }
   package var reads: FileReads { FileReads(core: self.core, handles: self.handles) }
   package var writes: FileWrites { FileWrites(core: self.core, handles: self.handles, versions: self.versions) }
   package var attributes: AttributeOperations {
@@ -109,6 +110,7 @@ final class FeatureState: FilesystemHooks {
   fileprivate let drains: SequentialDrains = SequentialDrains()
   fileprivate let trash: TrashKeeper.State = TrashKeeper.State()
   fileprivate let nameHints: HardLinkKeys.NameHints = HardLinkKeys.NameHints()
+  fileprivate let uploadStarts: UploadStarts.State = UploadStarts.State()
   fileprivate let contentBytesSent: Atomic<UInt64> = Atomic(0)
 
   func requireAccess(at place: ResolvedPath, for caller: CallerIdentity, in core: Filesystem)

@@ -14,9 +14,11 @@ extension FilesystemServiceHandler {
     request: RPCAsyncSequence<Blocktree_V1_UploadRequest, any Error>, response: RPCWriter<Blocktree_V1_UploadResponse>,
     context: ServerContext
   ) async throws {
+    let paced: PacedUpload<Blocktree_V1_UploadRequest> = PacedUpload(request, context, self.parts.uploadStarts)
+    defer { paced.end() }
     try await self.performStreamedWrite(context) { caller in
       try await self.upload(
-        request, by: .init(caller, context), isForLeader: self.isStreamForLeader,
+        paced.messages, by: .init(caller, context), isForLeader: self.isStreamForLeader,
         droppable: self.droppableChange(context)
       ) {
         // An error here would cancel the receiving task, which may be committing a batch for other callers. That task

@@ -320,9 +320,12 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
   package func write(
     request: RPCAsyncSequence<Blocktree_V1_WriteRequest, any Error>, context: ServerContext
   ) async throws -> Blocktree_V1_WriteResponse {
-    try await self.finishingHere(context) {
+    let paced: PacedUpload<Blocktree_V1_WriteRequest> = PacedUpload(request, context, self.parts.uploadStarts)
+    defer { paced.end() }
+    return try await self.finishingHere(context) {
       try await self.write(
-        request, self.caller(context), isForLeader: self.isStreamForLeader, droppable: self.droppableChange(context)
+        paced.messages, self.caller(context), isForLeader: self.isStreamForLeader,
+        droppable: self.droppableChange(context)
       ) {
         _ = try await self.callerRecheckedByFollower(context)
       }

@@ -84,11 +84,16 @@ extension Uploads {
   }
 }
 
+extension ContentMessage {
+  /// Whether this first message begins a new upload of a whole file, and further messages may follow.
+  var beginsLongUpload: Bool { !self.hasTotalByteCount && !self.resumesUpload && self.header.writesWholeFile }
+}
+
 extension Blocktree_V1_WriteHeader {
+  fileprivate var writesWholeFile: Bool { [.replace, .create, .copy, .replaceUnchanged].contains(self.writeMode) }
+
   func requireWholeFile() throws(FilesystemError) {
-    guard [.replace, .create, .copy, .replaceUnchanged].contains(self.writeMode) else {
-      throw .invalid(field: "write_mode")
-    }
+    guard self.writesWholeFile else { throw .invalid(field: "write_mode") }
     guard !self.hasAttributes else { throw .invalid(field: "attributes") }
   }
 }

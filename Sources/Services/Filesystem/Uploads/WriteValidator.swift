@@ -6,14 +6,22 @@ internal import Foundation
 /// A request message of `Write` or `Upload`.
 protocol ContentMessage {
   var hasHeader: Bool { get }
+  var header: Blocktree_V1_WriteHeader { get }
+  /// Whether the call continues an interrupted upload.
+  var resumesUpload: Bool { get }
   var data: Data { get }
   var zeros: UInt64 { get }
   var hasTotalByteCount: Bool { get }
   var totalByteCount: UInt64 { get }
 }
 
-extension Blocktree_V1_WriteRequest: ContentMessage {}
-extension Blocktree_V1_UploadRequest: ContentMessage {}
+extension Blocktree_V1_WriteRequest: ContentMessage {
+  var resumesUpload: Bool { false }
+}
+
+extension Blocktree_V1_UploadRequest: ContentMessage {
+  var resumesUpload: Bool { !self.resumeToken.isEmpty }
+}
 
 /// Checks the messages of one call in order, and sums up their content.
 struct WriteValidator {
