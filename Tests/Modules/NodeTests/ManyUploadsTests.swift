@@ -5,6 +5,7 @@ import DaemonClusters
 import EmbeddedClusters
 import Foundation
 import GRPCCore
+import SwiftProtobuf
 import TestSupport
 import Testing
 import Transport

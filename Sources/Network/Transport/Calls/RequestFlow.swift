@@ -15,6 +15,11 @@ package struct RequestFlow: Hashable, Sendable {
     get async throws { try await self.access.perform { $0.hasReceivedAll } }
   }
 
+  /// The bytes that have arrived so far, including those of an incomplete message.
+  package var receivedByteCount: Int {
+    get async throws { try await self.access.perform { $0.window.receivedByteCount } }
+  }
+
   /// Waits for ``resume()``, even if that was called earlier. Call this before reading the second message.
   ///
   /// It returns early if the whole request has arrived, or if paused requests hold too much memory.

@@ -28,6 +28,7 @@ struct ReceiveWindow {
   private var consumption: Peak = Peak()
   /// Bytes that were consumed since the last update.
   private var consumedByteCount: Int = 0
+  private(set) var receivedByteCount: Int = 0
   /// Received bytes that are not consumed yet.
   private(set) var heldByteCount: Int = 0
   /// The bytes beyond the initial size. They are reserved in the budget.
@@ -49,6 +50,7 @@ struct ReceiveWindow {
 
   /// - Parameter distance: see ``RoundTripProbe/distance``.
   mutating func receive(_ byteCount: Int, at now: @autoclosure () -> NIODeadline, distance: TimeAmount?) {
+    self.receivedByteCount += byteCount
     self.heldByteCount += byteCount
     if let distance { self.arrivals.add(byteCount, at: now(), roundTrip: distance) }
   }

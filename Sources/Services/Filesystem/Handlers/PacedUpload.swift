@@ -20,9 +20,9 @@ struct PacedUpload<Message: ContentMessage & Sendable>: AsyncSequence, Sendable 
     mutating func next() async throws -> Message? { try await self.next(isolation: nil) }
 
     mutating func next(isolation actor: isolated (any Actor)?) async throws(any Error) -> Message? {
-      if let flow { self.upload.starts.noteIdle(flow, since: .now) }
+      if let flow { self.upload.starts.note(flow, isIdle: true) }
       let message: Message? = try await self.messages.next(isolation: actor)
-      if let flow { self.upload.starts.noteIdle(flow, since: nil) }
+      if let flow { self.upload.starts.note(flow, isIdle: false) }
       if exchange(&self.isFirst, with: false), let message, message.beginsLongUpload, let flow = self.upload.flow,
         let principal = self.upload.principal, try await !flow.isComplete
       {

@@ -17,7 +17,7 @@ struct UploadStarts: Sendable {
     var hasTimer: Bool = false
   }
 
-  /// How often to look for expired slots while uploads wait.
+  /// How often to look for expired and stalled slots while uploads wait.
   private static let checkInterval: Duration = .milliseconds(50)
 
   let counts: OverloadCounts
@@ -35,9 +35,9 @@ struct UploadStarts: Sendable {
     self.update { $0.queue.stopWaiting(upload) }
   }
 
-  /// See ``UploadStartQueue/noteIdle(_:since:)``.
-  func noteIdle(_ upload: RequestFlow, since start: ContinuousClock.Instant?) {
-    self.state.schedule.withLock { $0.queue.noteIdle(upload, since: start) }
+  /// - Parameter isIdle: whether the upload waits for its client's next message.
+  func note(_ upload: RequestFlow, isIdle: Bool) {
+    self.state.schedule.withLock { $0.queue.note(upload, isIdle: isIdle) }
   }
 
   func end(_ upload: RequestFlow) { self.update { $0.queue.remove(upload) } }
@@ -53,12 +53,19 @@ struct UploadStarts: Sendable {
       return (starts, waitingCount > 0 && !exchange(&schedule.hasTimer, with: true))
     }
     for upload in starts { upload.resume() }
-    if needsTimer {
-      Task.detached {
-        try? await Task.sleep(for: Self.checkInterval)
-        self.update { $0.hasTimer = false }
-      }
-    }
+    if needsTimer { Task.detached { await self.checkSlotsLater() } }
     return starts
+  }
+
+  private func checkSlotsLater() async {
+    try? await Task.sleep(for: Self.checkInterval)
+    var byteCounts: [RequestFlow: Int] = [:]
+    for upload in self.state.schedule.withLock({ $0.queue.uploadsWithSlots }) {
+      byteCounts[upload] = try? await upload.receivedByteCount
+    }
+    self.update {
+      $0.queue.noteReceived(byteCounts, at: .now)
+      $0.hasTimer = false
+    }
   }
 }

@@ -2,6 +2,7 @@
 
 import BlocktreeSchema
 import Foundation
+import SwiftProtobuf
 import Testing
 import Trust
 
@@ -22,8 +23,10 @@ struct UploadStartQueueTests {
   }
 
   private mutating func expectStarts(
-    _ expected: [Int], after milliseconds: Int = 0, sourceLocation: SourceLocation = #_sourceLocation
+    _ expected: [Int], after milliseconds: Int = 0, received: [Int: Int] = [:],
+    sourceLocation: SourceLocation = #_sourceLocation
   ) {
+    self.queue.noteReceived(received, at: self.start + .milliseconds(milliseconds))
     let starts = self.queue.takeStarts(at: self.start + .milliseconds(milliseconds))
     #expect(starts == expected, sourceLocation: sourceLocation)
   }
@@ -49,13 +52,25 @@ struct UploadStartQueueTests {
 
   @Test("A slot expires after 250 ms without the client's data, and otherwise after five seconds")
   mutating func expiry() {
-    for upload in 0..<2 { self.queue.noteIdle(upload, since: self.start) }
-    self.queue.noteIdle(1, since: nil)
+    for upload in 0..<2 { self.queue.note(upload, isIdle: true) }
+    self.queue.note(1, isIdle: false)
     self.expectStarts([], after: 249)
     self.expectStarts([16], after: 250)
     self.queue.remove(0)
     self.expectStarts([], after: 4_999)
     self.expectStarts(Array(17..<32), after: 5_000)
+  }
+
+  @Test("No more uploads start while the client sends data for any of them")
+  mutating func slowClient() {
+    for upload in 0..<16 { self.queue.note(upload, isIdle: true) }
+    for step in 1...10 { self.expectStarts([], after: 200 * step, received: [0: step]) }
+    self.expectStarts(Array(16..<32), after: 2_250, received: [0: 10])
+    // The slot of a stalled upload counts again when its data arrives, but the other stalled ones do not.
+    self.queue.remove(16)
+    self.expectStarts([], after: 2_300, received: [1: 1])
+    self.queue.remove(17)
+    self.expectStarts([32], after: 2_300)
   }
 
   @Test("Complete writes, resumed uploads and writes in place take no turn")
