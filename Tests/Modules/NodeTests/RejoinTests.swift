@@ -56,12 +56,21 @@ struct RejoinTests {
       let (files, directory) = (FileManager.default, cluster.directory(1).path)
       await cluster.stop(1)
       try files.copyItem(atPath: directory, toPath: directory + ".copy")
-      try await cluster.start(1)
-      await cluster.stop(2)
-      try await write("/lost", at: 0)
-      // A read makes the member apply the write.
-      _ = try await withClient(cluster.profile(startingFrom: 0)) { try await $0.stat("/lost") }
-      for member in [0, 1] { await cluster.stop(member) }
+      // The rolled-back member forgets its votes. If it elects a second leader for one of member 0's terms, Raft cannot
+      // tell the two leaders' entries apart. So member 2 must know member 0's last term.
+      try await eventually("a write misses member 2, and no election does") {
+        for member in [1, 2] where !cluster.canAnswer(member) { try await cluster.start(member) }
+        try await cluster.transferLeadership(to: 0)
+        try await cluster.settle()
+        let term = try await cluster.status(of: 2).term
+        await cluster.stop(2)
+        try await write("/lost", at: 0)
+        // A read makes the member apply the write.
+        _ = try await withClient(cluster.profile(startingFrom: 0)) { try await $0.stat("/lost") }
+        await cluster.stop(1)
+        return try await cluster.status(of: 0).term == term
+      }
+      await cluster.stop(0)
       try files.removeItem(atPath: directory)
       try files.moveItem(atPath: directory + ".copy", toPath: directory)
       for member in [1, 2] { try await cluster.start(member) }
