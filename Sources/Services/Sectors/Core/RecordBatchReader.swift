@@ -61,11 +61,13 @@ struct RecordBatchReader: Sendable {
     var parsed: [(record: InodeRecord, bytes: [UInt8])] = []
     for (row, item) in zip(rows, items) {
       var record: InodeRecord? = row.flatMap { item.known(as: $0) }
-      if record == nil, let row, let new = InodeRecord(row, of: item.file),
-        !self.query.verifies || loaded.verifier.accepts(new)
-      {
-        record = new
-        if self.query.caches { parsed.append((new, row.bytes)) }
+      if record == nil, let row {
+        // A cached record need not be parsed again, but may never have been verified.
+        let cached: InodeRecord? = self.cluster.log.cachedRecord(item.file, bytes: row.bytes)
+        if let new = cached ?? InodeRecord(row, of: item.file), !self.query.verifies || loaded.verifier.accepts(new) {
+          record = new
+          if self.query.caches, cached == nil { parsed.append((new, row.bytes)) }
+        }
       }
       loaded.records.append(record)
     }
