@@ -31,6 +31,18 @@ struct SchemaDescriptorsTests {
     #expect(before.isSuperset(of: try PackageFolder.schemaPaths()))
     #expect(files.count == before.count)
   }
+
+  /// Without the option, Java's class is renamed as soon as the file declares a type of the same name.
+  @Test("Each schema file names its Go package and its Java class")
+  func languageOptions() throws {
+    let paths = try PackageFolder.schemaPaths()
+    for file in SchemaDescriptors.fileSet.file where paths.contains(file.name) {
+      #expect(file.options.hasGoPackage && file.options.hasJavaOuterClassname, "\(file.name)")
+      if file.package == "blocktree.v1" {
+        #expect(file.options.goPackage == "example.org/blocktree/blocktreev1", "\(file.name)")
+      }
+    }
+  }
 }
 
 @Suite("Generated messages")

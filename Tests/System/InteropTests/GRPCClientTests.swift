@@ -97,10 +97,7 @@ struct GRPCClientTests {
           .write(toFile: "\(schema)/\(Self.package)/\(name)", atomically: true, encoding: .utf8)
       }
       let files = try Self.schemas.map { "\(Self.package)/\($0)" }
-      let options = ["plugins=grpc", "paths=source_relative"] + files.map { "M\($0)=\(Self.package)" }
-      try await Program.succeed(
-        "protoc",
-        ["--proto_path=\(schema)", "--go_out=\(options.joined(separator: ",")):\(sources)"] + files)
+      try await Program.succeed("protoc", ["--proto_path=\(schema)", "--go_out=plugins=grpc:\(sources)"] + files)
       // Debian installs the sources of packages as a GOPATH, so nothing is downloaded.
       try await Program.succeed(
         "go", ["build", "-o", "\(directory)/client", "\(Installed.clients)/go/client.go"],

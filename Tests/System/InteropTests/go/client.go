@@ -32,7 +32,7 @@ import (
 	"syscall"
 	"time"
 
-	blocktree "blocktree/v1"
+	blocktree "example.org/blocktree/blocktreev1"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
