@@ -127,7 +127,11 @@ package struct QueryResponder<View: ClusterView> {
   }
 
   private func matching(_ service: Service?, in directory: TreePath) -> MatchingProcesses {
-    let matching = self.view.processes(in: directory).filter { $0.hosts(service) }
+    // Every node serves these two, although its credential does not name them.
+    let isOfEveryNode: Bool = service == .relay || service == .discovery
+    let matching = self.view.processes(in: directory).filter {
+      $0.hosts(service) || isOfEveryNode && ($0.hosts(.sector) || $0.hosts(.filesystem))
+    }
     guard !matching.isEmpty else { return .empty(for: AnswerLifetime.negative) }
     return MatchingProcesses(
       directory: directory, processes: Array(matching.sorted { $0.path < $1.path }.prefix(Route.processCountMax)),

@@ -48,10 +48,11 @@ struct ProcessFinderTests {
   func nearestAbove() async throws {
     try await TwoClusters.with { tree in
       try await self.fill(tree)
-      try await tree.add(.process, "/r1", [.relay])
+      let mail = try Service("mail")
+      try await tree.add(.process, "/r1", [mail])
       let scope = path("/site/empty")
-      #expect(self.found(try await tree.root.routes.find(.nearest, .relay, scope)) == ["/r1"])
-      #expect(self.found(try await tree.site.routes.find(.nearest, .relay, scope)) == ["/r1"])
+      #expect(self.found(try await tree.root.routes.find(.nearest, mail, scope)) == ["/r1"])
+      #expect(self.found(try await tree.site.routes.find(.nearest, mail, scope)) == ["/r1"])
       #expect(
         self.found(try await tree.site.routes.find(.nearest, .relay, path("/site/deep"))) == ["/site/deep/q"])
       #expect(self.found(try await tree.site.routes.find(.nearest, .sector, scope)) == ["/site/nas1"])

@@ -22,6 +22,7 @@ private final class CountingView: ClusterView {
   }
 }
 
+private let mail = try? Service("mail")
 private let all = QueryAnswerRights(mayRead: true, mayFollow: true)
 private let principal = QueryAnswerRights(mayRead: false, mayFollow: true)
 private let stranger = QueryAnswerRights(mayRead: false, mayFollow: false)
@@ -33,7 +34,7 @@ struct QueryResponderTests {
   private let root = CountingView(
     home: "/",
     [
-      "/": [process("/n1"), process("/n2", [.sector, .filesystem, .relay])],
+      "/": [process("/n1"), process("/n2", [.sector, .filesystem] + [mail].compactMap(\.self))],
       "/a": [process("/a/n1"), process("/a/n2", [.sector])],
       "/vault": [process("/vault/n1", [.sector])],
       "/apps": [process("/apps/thumbs", [.relay])],
@@ -62,12 +63,26 @@ struct QueryResponderTests {
   @Test("A cluster answers for the directories that it stores")
   func own() {
     #expect(self.found(self.outcome(.contained, .filesystem, "/", at: root)) == ["/n1", "/n2"])
-    #expect(self.found(self.outcome(.contained, .relay, "/", at: root)) == ["/n2"])
+    #expect(self.found(self.outcome(.contained, mail, "/", at: root)) == ["/n2"])
     #expect(self.found(self.outcome(.contained, nil, "/apps", at: root)) == ["/apps/thumbs"])
     #expect(self.found(self.outcome(.contained, .filesystem, "/nothing/here", at: root)) == [])
     #expect(self.found(self.outcome(.nearest, .filesystem, "/nothing/here", at: root)) == ["/n1", "/n2"])
     #expect(self.found(self.outcome(.nearest, .relay, "/apps/x", at: root)) == ["/apps/thumbs"])
-    #expect(self.found(self.outcome(.nearest, .discovery, "/apps/x", at: root)) == ["/n1"])
+  }
+
+  @Test("Every node hosts relay and discovery, but a program only if its credential says so")
+  func servicesOfEveryNode() throws {
+    let view = CountingView(
+      home: "/",
+      [
+        "/": [process("/gateway", [.filesystem]), process("/storage", [.sector])],
+        "/apps": [process("/apps/thumbs", [try Service("thumbs")])],
+      ])
+    for service in [Service.relay, .discovery] {
+      #expect(self.found(self.outcome(.contained, service, "/", at: view)) == ["/gateway", "/storage"])
+      #expect(self.found(self.outcome(.nearest, service, "/apps/x", at: view)) == ["/gateway", "/storage"])
+    }
+    #expect(self.found(self.outcome(.contained, .filesystem, "/", at: view)) == ["/gateway"])
   }
 
   @Test("Both the cluster above and its own cluster answer for a delegated directory itself")
@@ -80,7 +95,7 @@ struct QueryResponderTests {
 
   @Test("Below a delegated directory, the answer redirects to those of its processes that can answer")
   func below() {
-    let redirect = self.redirect(self.outcome(.nearest, .relay, "/a/b/c", at: root))
+    let redirect = self.redirect(self.outcome(.nearest, mail, "/a/b/c", at: root))
     #expect(redirect?.directory == path("/a"))
     #expect(redirect?.processes.map(\.path.description) == ["/a/n1"])
     #expect(redirect?.nearestAboveIfReported?.processes.map(\.path.description) == ["/n2"])
@@ -94,7 +109,7 @@ struct QueryResponderTests {
   func nearestAbove() {
     let inA = self.redirect(self.outcome(.nearest, .filesystem, "/a/x", at: root))
     #expect(inA?.nearestAboveIfReported?.directory == path("/a"))
-    let nobody = self.redirect(self.outcome(.nearest, .relay, "/a/b/x", at: site))
+    let nobody = self.redirect(self.outcome(.nearest, mail, "/a/b/x", at: site))
     #expect(nobody?.nearestAboveIfReported == .empty(for: .seconds(2)))
     let untold = self.redirect(self.outcome(.nearest, .relay, "/a/x", at: root, principal))
     #expect(untold != nil && untold?.nearestAboveIfReported == nil)

@@ -330,7 +330,7 @@ package struct DomainSimulation: Sendable {
     let service: Service? =
       switch self.random.next() % 8 {
       case 0: nil
-      case 1: .relay
+      case 1: SimulatedDomain.mail
       case 2: SimulatedDomain.thumbnails
       case 3: .sector
       default: .filesystem

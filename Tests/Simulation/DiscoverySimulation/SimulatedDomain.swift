@@ -7,7 +7,7 @@ package import Trust
 package struct DomainShape: Hashable, Sendable {
   /// Approximate number of processes in the domain.
   package var processCount: Int
-  /// Members of each cluster. Each member has all system services except relay.
+  /// Members of each cluster. Each member has all system services.
   package var memberCount: Int
   /// Number of directories that each cluster delegates to other clusters.
   package var fanOut: Int
@@ -48,6 +48,8 @@ package struct SimulatedDomain: Sendable {
   private var everywhere: [TreePath: [KnownProcess]] = [:]
 
   package static let thumbnails: Service? = try? Service("thumbnails")
+  /// A service of the members of some clusters.
+  static let mail: Service? = try? Service("mail")
 
   package init(_ shape: DomainShape, seed: UInt64) {
     var random = SeededGenerator(seed: seed)
@@ -71,10 +73,10 @@ package struct SimulatedDomain: Sendable {
   /// Adds processes to a new cluster: its members and, sometimes, a program's process in a directory of its own.
   private mutating func populate(_ cluster: Int, _ shape: DomainShape, _ random: inout SeededGenerator) {
     let home = self.clusters[cluster].home
-    let hasRelay = cluster == 0 || random.next().isMultiple(of: 8)
+    let hasMail = cluster == 0 || random.next().isMultiple(of: 8)
     for number in 0..<shape.memberCount {
       var services: [Service] = [.sector, .filesystem]
-      if hasRelay { services.append(.relay) }
+      if hasMail, let mail = Self.mail { services.append(mail) }
       self.add("node-\(number)", to: home, services, cluster, isServing: true)
     }
     guard cluster == 0 || random.next().isMultiple(of: 4), let directory = home.appending(["apps"]) else { return }
