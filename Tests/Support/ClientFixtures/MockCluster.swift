@@ -75,6 +75,8 @@ final class MockCluster: Sendable {
     /// All requested paths, redirected or not.
     var askedPaths: [String] = []
     var findings: (@Sendable (Blocktree_V1_FindRequest) -> Blocktree_V1_FindResponse)?
+    /// Number of further calls of ``TestLostAnswers`` that fail. Nil if the members do not know these calls.
+    var lostCallCount: Int?
     var credentials: [[UInt8]] = []
     /// Refuses credentials up to this serial, for this reason.
     var refusedCredentials: (detail: String, serial: UInt64)?
@@ -309,7 +311,7 @@ final class MockCluster: Sendable {
       transport: transport,
       services: [
         TestFilesystem(cluster: self, index: index), TestDiscovery(cluster: self),
-        TestSectors(cluster: self, index: index), TestMember(cluster: self),
+        TestSectors(cluster: self, index: index), TestMember(cluster: self), TestLostAnswers(cluster: self),
       ])
     let task = Task<Void, Never> { try? await server.serve() }
     let address = try #require(try await transport.listeningAddresses.first)

@@ -6,7 +6,8 @@ internal import SwiftProtobuf
 internal import Transport
 internal import Trust
 
-/// Passes a call to one node unchanged. It is never sent again once a node may have begun it.
+/// Passes a call to one node unchanged. Once a node may have begun the call, only a read with one request is sent
+/// again, and only before its first response.
 struct NodeCall: Sendable {
   let client: Client
   let method: MethodDescriptor
@@ -24,10 +25,18 @@ struct NodeCall: Sendable {
     }
     let watched: ByteCall = call
     try await self.client.core.callFollowingRedirects(while: { followsRedirects && !hasAnswered.isSet }) { cluster in
-      try await cluster.call(timeout: watched.timeout, isRepeatable: { false }, isReplayable: { !hasAnswered.isSet }) {
+      try await cluster.call(
+        timeout: watched.timeout, isRepeatable: { self.isRepeatable }, isReplayable: { !hasAnswered.isSet }
+      ) {
         try await self.send(watched.sending(only: request), over: $0, $1)
       }
     }
+  }
+
+  /// Whether any node can answer the call a second time. Only its own node knows a handle or an actor.
+  private var isRepeatable: Bool {
+    guard let call = SchemaCall.named(self.method.fullyQualifiedMethod) else { return false }
+    return !call.changesState && call.endpointRoute != "by handle"
   }
 
   /// Passes a stream of requests to the profile's cluster.

@@ -39,6 +39,7 @@ package struct RoutedAPI: ByteCallee {
       case Blocktree_V1_FilesystemService.descriptor: try await Self.routeFileCall(request)
       case Blocktree_V1_DiscoveryService.descriptor: try await Self.routeDiscoveryCall(request)
       case Blocktree_V1_RelayService.descriptor: try await Self.routeRelayCall(request)
+      case Grpc_Health_V1_Health.descriptor: try await request.reportHealth()
       default: try await request.pass()
       }
     } catch let error as BlocktreeError where error.isUnroutable {
@@ -109,9 +110,7 @@ package struct RoutedAPI: ByteCallee {
       let message: Blocktree_V1_SendRequest = try request.decoded()
       let timeout: Duration? = message.timeoutMs == 0 ? nil : .milliseconds(message.timeoutMs)
       try await request.relay(to: message.service, in: message.scope, actor: message.actor, timeout: timeout)
-    case "ListHosts":
-      let message: Blocktree_V1_ListHostsRequest = try request.decoded()
-      try await request.relay(to: message.service, in: message.scope, actor: "", timeout: request.node.client.timeout)
+    case "ListHosts": try await request.listHosts()
     case "WatchActors": try await request.watchActors()
     default: try await request.pass()
     }

@@ -65,6 +65,15 @@ struct RoutedRequest: Sendable {
     try await self.pass(toNodeOf: actors.first)
   }
 
+  /// Answers for `LockService`, which nodes do not have, and asks a node about any other service.
+  func reportHealth() async throws {
+    let service: String = try self.decoded(Grpc_Health_V1_HealthCheckRequest.self).service
+    guard service == Blocktree_V1_LockService.descriptor.fullyQualifiedService else { return try await self.pass() }
+    try await self.answer(Grpc_Health_V1_HealthCheckResponse.with { $0.status = .serving })
+    // A watch lasts until its caller cancels it.
+    while self.node.method.type == .serverStreaming { try await Task.sleep(for: .seconds(3_600)) }
+  }
+
   private static let nodeCountMax: Int = 1_024
 
   private static func indicesByNode(_ addresses: [String]) -> [[Int]] {
@@ -197,6 +206,19 @@ struct RoutedRequest: Sendable {
         connection, _, options in
         try await self.node.call.exchange(self.bytes, self.node.method, over: connection.client, options)
       })
+  }
+
+  func listHosts() async throws {
+    let scope: String = try self.decoded(Blocktree_V1_ListHostsRequest.self).scope
+    try Self.requireRoutable(scope)
+    let answers: [[UInt8]]? = try await self.client.askAnyNode(of: scope) { connection, _, options in
+      try await self.node.call.exchange(self.bytes, self.node.method, over: connection.client, options)
+    }
+    guard let answers else {
+      throw BlocktreeError(
+        code: .notFound, reason: .noSuchService, message: "The directory has no nodes.", metadata: ["scope": scope])
+    }
+    try await self.answer(answers)
   }
 
   // MARK: Steps

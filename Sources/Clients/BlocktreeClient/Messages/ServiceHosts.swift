@@ -3,6 +3,7 @@
 package import BlocktreeSchema
 internal import GRPCCore
 internal import SwiftProtobuf
+internal import Transport
 
 /// The programs that host services in a directory.
 public struct ServiceHosts: Hashable, Sendable {
@@ -45,12 +46,21 @@ extension Client {
   package func listHosts(
     of service: String?, in scope: String, withServers: Bool
   ) async throws -> Blocktree_V1_ListHostsResponse {
+    try await self.askAnyNode(of: scope) { connection, directory, options in
+      let request = Blocktree_V1_ListHostsRequest.with {
+        $0.scope = directory
+        $0.service = service ?? ""
+        $0.withExposedServers = withServers
+      }
+      return try await connection.messaging.listHosts(request, options: options)
+    } ?? Blocktree_V1_ListHostsResponse()
+  }
+
+  /// Sends a short read to the nodes of a directory in turn, until one answers. Returns nil if there are no nodes.
+  func askAnyNode<Answer>(
+    of scope: String, _ ask: (NodeConnection, _ directory: String, CallOptions) async throws -> Answer
+  ) async throws -> Answer? {
     let found = try await self.nodes(of: scope)
-    let request = Blocktree_V1_ListHostsRequest.with {
-      $0.scope = found.directory ?? ""
-      $0.service = service ?? ""
-      $0.withExposedServers = withServers
-    }
     var options = CallOptions.defaults
     // A process waits two seconds for the other ones. Leave time to ask the next if it hangs itself.
     options.timeout = min(self.timeout ?? .seconds(5), .seconds(5))
@@ -58,9 +68,7 @@ extension Client {
     var candidates: NodeCandidates = NodeCandidates(found.processes, self)
     while let connection = try await candidates.next(until: nil) {
       do {
-        return try await self.core.shared.waiting(at: connection) {
-          try await $0.messaging.listHosts(request, options: options)
-        }
+        return try await self.core.shared.waiting(at: connection) { try await ask($0, found.directory ?? "", options) }
       } catch {
         try Task.checkCancellation()
         let error = try BlocktreeError(thrown: error)
@@ -70,7 +78,7 @@ extension Client {
     }
     self.forgetAddresses(of: candidates.missed)
     if let failure = failure ?? candidates.missed.last.map({ .unreachable(node: $0.path) }) { throw failure }
-    return Blocktree_V1_ListHostsResponse()
+    return nil
   }
 }
 
