@@ -17,8 +17,8 @@ struct Btrpc: AsyncParsableCommand {
     discussion: """
       EXAMPLES:
         btrpc ls -l /
-        btrpc put -r photos /home/ann
         btrpc mount /home/ann ~/domain
+        btrpc rpc Stat '{"path": "/home/ann"}'
 
       A domain is one tree that holds files, users and nodes. Paths such as /home/ann are in your own domain, and \
       bt://DOMAIN/home/ann names the domain explicitly. Run 'btrpc help COMMAND' for examples of each command.
@@ -45,6 +45,7 @@ struct Btrpc: AsyncParsableCommand {
           LockCommand.self, WatchCommand.self, MountCommand.self, UmountCommand.self,
           WebCommand.self,
         ]),
+      CommandGroup(name: "API", subcommands: [Rpc.self, ConnectCommand.self, ExposeCommand.self, MessageCommand.self]),
       CommandGroup(
         name: "Keys and permissions",
         subcommands: [ShareCommand.self, AccessCommand.self, Grant.self, Revoke.self, Rekey.self]),
@@ -54,14 +55,13 @@ struct Btrpc: AsyncParsableCommand {
           JoinDomainCommand.self, DoctorCommand.self, BackupCommand.self, ProcessCommand.self, ClusterCommand.self,
           UserCommand.self, LoginCommand.self, ProfileCommand.self, TasksCommand.self,
         ]),
-      CommandGroup(name: "Messages", subcommands: [MessageCommand.self, ExposeCommand.self, ConnectCommand.self]),
       CommandGroup(
         name: "Inside",
         subcommands: [
           ProcessStatusCommand.self, FindProcessesCommand.self, ServicesCommand.self, RoutesCommand.self,
           ConnectionsCommand.self,
           ForwardCommand.self,
-          SectorCommand.self, Rpc.self,
+          SectorCommand.self,
         ]),
     ])
 

@@ -60,7 +60,8 @@ package enum CommandSuggestion {
     return nil
   }
 
-  private static func nearest(to word: String, among names: [String]) -> [String] {
+  /// The names that a mistyped word most likely stands for. All must be in lower case.
+  package static func nearest(to word: String, among names: [String]) -> [String] {
     let equivalent: [String] = names.filter { self.synonyms[word]?.contains($0) == true }
     guard equivalent.isEmpty else { return equivalent }
     let typed: [UInt8] = Array(word.utf8)

@@ -41,6 +41,9 @@ package struct DescriptorPool: Sendable {
   var messages: [String: MessageType] = [Google_Protobuf_Empty.protoMessageName: MessageType()]
   var enums: [String: EnumType] = [:]
 
+  /// The full names of all messages and enums.
+  package var typeNames: [String] { Array(self.messages.keys) + self.enums.keys }
+
   init() {}
 
   /// - Parameter files: in any order. They override the built-in ``StatusTypes``.

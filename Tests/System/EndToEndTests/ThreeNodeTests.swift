@@ -17,7 +17,7 @@ struct ThreeNodeTests {
     let steps = end.output.components(separatedBy: "\n$ ").map { $0.split(separator: "\n", maxSplits: 1) }
     for (command, response) in [
       "sed ": "message blocktree.v1.StatRequest",
-      "rpc blocktree.v1.FilesystemService/Stat": #""size":"\#(size)""#, "SectorService/Status": #""generation":"1""#,
+      "rpc FilesystemService/Stat": #""size":"\#(size)""#, "SectorService/Status": #""generation":"1""#,
       "DiscoveryService/Find": #""/node3""#, "RelayService/Call": Data("HELLO".utf8).base64EncodedString(),
       "btrpc cat /plan.txt": "Meet at noon.",
     ] {

@@ -400,6 +400,9 @@ struct CommandTests {
       printf '%s\\n' '{"header": {"path": "/called", "writeMode": "WRITE_MODE_CREATE"}}' '{"data": "Y2FsbGVk"}' \\
         | btrpc rpc blocktree.v1.FilesystemService/Write -
       test "$(btrpc cat /called)" = called
+      btrpc rpc -d '{"header": {"path": "/short", "writeMode": "WRITE_MODE_CREATE"}} {"data": "Y2FsbGVk"}' Write
+      echo '{"path": "/short"}' | btrpc rpc -d @ blocktree.v1.FilesystemService.Stat | grep '"size":"6"'
+      btrpc rpc --describe StatRequest | grep 'string path = 1'
       """)
   }
 

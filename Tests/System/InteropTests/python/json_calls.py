@@ -108,6 +108,16 @@ def check_unary_calls(stock: Stock) -> None:
     assert stock.gets == [1, 2, 3, 0]
 
 
+def check_short_names(stock: Stock) -> None:
+    stock.gets.clear()
+    for name in ["Get", "Stock/Get", "shop.Stock.Get"]:
+        assert rpc("-d", '{"id": 4}', name) == '{"id":"4"}\n'
+    assert rpc("Get", "-H", "reflection: none", "--descriptors", "shop.pb") == "{}\n"
+    assert "did you mean shop.Stock/Get?" in rpc("Gte", status=1)
+    assert stock.gets == [4, 4, 4, 0]
+    assert "message shop.Item {" in rpc("--describe", "Item")
+
+
 def check_streams() -> None:
     assert rpc("shop.Stock/Count", '{"id": 2}') == '{}\n{"id":"1"}\n'
     assert rpc("shop.Stock/Sum", "-", lines='{"id": 9007199254740992}\n\n{"id": 1}') == '{"id":"9007199254740993"}\n'
@@ -133,6 +143,7 @@ def main() -> None:
             assert expose.stdout.readline().startswith(b"exposing")
             check_descriptors()
             check_unary_calls(stock)
+            check_short_names(stock)
             check_streams()
         finally:
             expose.kill()

@@ -32,7 +32,7 @@ actor JSONCall {
     let method = self.method
     if !method.takesStream || !self.requests.readsInput {
       self.firstRequest = try await self.nextRequest()
-      guard self.firstRequest != nil else { throw CommandFailure("standard input has no request") }
+      guard self.firstRequest != nil else { throw CommandFailure("the input has no request") }
     }
     let showsMetadata = options.showMetadata
     let untyped: MethodDescriptor = MethodDescriptor(fullyQualifiedService: method.service, method: method.name)

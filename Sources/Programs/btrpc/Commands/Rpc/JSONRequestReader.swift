@@ -4,11 +4,10 @@ internal import BlocktreeClient
 internal import JSONSyntax
 internal import Trees
 
-/// The requests of one call, as JSON: the argument, all of standard input, or its values one by one.
+/// The requests of one call, as JSON: all of the argument or of standard input, or its values one by one.
 actor JSONRequestReader {
   private let isStream: Bool
   let readsInput: Bool
-  private var argument: String?
   private var buffer: [UInt8] = []
   private var splitter: JSONSplitter = JSONSplitter()
   private var isInputAtEnd = false
@@ -19,14 +18,10 @@ actor JSONRequestReader {
   init(_ argument: String, isStream: Bool) {
     self.isStream = isStream
     self.readsInput = argument == "-"
-    self.argument = self.readsInput ? nil : argument
+    if !self.readsInput { (self.buffer, self.isInputAtEnd) = (Array(argument.utf8), true) }
   }
 
   func next() async throws -> String? {
-    guard self.readsInput else {
-      defer { self.argument = nil }
-      return self.argument
-    }
     while true {
       if self.isStream, let end = self.splitter.end(ofValueIn: self.buffer) {
         let line = String(decoding: self.buffer[..<end], as: UTF8.self)

@@ -50,6 +50,8 @@ actor ReflectionClient {
         self.methods = [method]
         return answer.withLock { $0 }
       } catch let error as RPCError {
+        // Some servers report an unknown symbol in the call's status.
+        if error.code == .notFound { return [] }
         guard error.code == .unimplemented else { throw Self.failure(try JSONCall.statusText(error)) }
       }
     }

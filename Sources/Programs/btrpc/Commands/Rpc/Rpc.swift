@@ -16,22 +16,25 @@ struct Rpc: ClientCommand {
     discussion: """
       EXAMPLES:
         btrpc rpc --list
-        btrpc rpc --describe blocktree.v1.FilesystemService/Stat
-        btrpc rpc blocktree.v1.FilesystemService/Stat '{"path": "/"}'
+        btrpc rpc --describe Stat
+        btrpc rpc Stat '{"path": "/"}'
 
       --list shows all methods. --describe shows one method with its comments, its types, and a request to start from. \
       Requests and responses use protobuf's JSON form: bytes are base64, and 64-bit numbers may be strings. Each \
       response is printed on one line.
 
+      A name can be short, as long as it is unambiguous: Stat, FilesystemService/Stat and \
+      blocktree.v1.FilesystemService.Stat are the same method.
+
       To call a server from 'btrpc expose', add its scope and name:
 
-        btrpc rpc --scope /site --service stock shop.Stock/Get '{"id": 7}'
+        btrpc rpc --scope /site --service stock Get '{"id": 7}'
 
       DETAILS:
       For a method that takes a stream, give the requests on standard input, one after the other. They can be on one \
       line each, or pretty-printed.
 
-        btrpc rpc blocktree.v1.FilesystemService/Write - < messages.jsonl
+        btrpc rpc Write - < messages.jsonl
 
       Blocktree's own calls are routed by their path or scope, as with 'btrpc connect', and a change is applied once.
 
@@ -48,12 +51,19 @@ struct Rpc: ClientCommand {
   var list = false
 
   @Argument(
-    help: ArgumentHelp("The call, as SERVICE/METHOD.", valueName: "service/method"),
-    completion: .list(SchemaCall.all.map(\.descriptor.fullyQualifiedMethod)))
+    help: ArgumentHelp("The call, as METHOD or SERVICE/METHOD.", valueName: "method"),
+    completion: .list(Self.ownMethods + Set(SchemaCall.all.map(\.descriptor.method)).sorted()))
   var method: String?
 
-  @Argument(help: ArgumentHelp("The request, or - for standard input.", valueName: "json"))
-  var request: String = "{}"
+  @Argument(help: ArgumentHelp("The request, or - for standard input. (default: {})", valueName: "json"))
+  var request: String?
+
+  @Option(
+    name: [.customShort("d"), .long],
+    help: ArgumentHelp("The request, or @ for standard input, as with grpcurl.", valueName: "json"))
+  var data: String?
+
+  private static var ownMethods: [String] { SchemaCall.all.map(\.descriptor.fullyQualifiedMethod) }
 
   func validate() throws {
     let taskCount: Int = [self.list, self.method != nil, self.call.describe != nil].count { $0 }
@@ -61,8 +71,27 @@ struct Rpc: ClientCommand {
     guard taskCount == 1 || self.list && self.call.service == nil else {
       throw ValidationError("Name a call, or use either --list or --describe.")
     }
-    guard self.call.service == nil, !self.list, let method, SchemaCall.named(method) == nil else { return }
-    throw ValidationError("The call \(Terminal.escaped(method)) does not exist; see btrpc rpc --list.")
+    guard self.request == nil || self.data == nil else {
+      throw ValidationError("Give the request either as an argument or with -d.")
+    }
+    guard self.call.service == nil, !self.list else { return }
+    do { _ = try self.ownMethod() } catch { throw ValidationError(Terminal.escaped("The call \(error.message)")) }
+  }
+
+  /// The full name of the call, among Blocktree's own.
+  private func ownMethod() throws(CommandFailure) -> String? {
+    guard let method else { return nil }
+    return try SchemaName(method).resolve(among: [Self.ownMethods])
+  }
+
+  /// JSON, or `-` for standard input.
+  private var requestText: String {
+    switch self.data {
+    case nil: self.request ?? "{}"
+    case "@": "-"
+    case "": "{}"
+    case let data?: data
+    }
   }
 
   private struct Description: Encodable {
@@ -105,7 +134,7 @@ struct Rpc: ClientCommand {
         try await self.run(at: RoutedAPI(client), ServerSchema(SchemaDescriptors.fileSet.file))
       }
       // Other calls can wait for standard input, which would delay the end.
-      return try await self.method?.hasSuffix("/HoldLock") == true ? Interruption.cancellingCalls(call) : call()
+      return try await self.ownMethod()?.hasSuffix("/HoldLock") == true ? Interruption.cancellingCalls(call) : call()
     }
     try await withErrorPath(scope) {
       do {
@@ -124,11 +153,9 @@ struct Rpc: ClientCommand {
   }
 
   private func run(at server: some ByteCallee, _ schema: ServerSchema) async throws {
-    guard let name = self.method else { return try await self.show(schema) }
-    guard name.dropFirst().contains("/"), let method = try await schema.methods(named: name).first else {
-      throw CommandFailure("the call \(name) does not exist; see --list")
-    }
-    try await JSONCall(method, request: LocalNameEncoding.decodeArgument(self.request), schema: schema)
+    guard let typed = self.method else { return try await self.show(schema) }
+    let method: DescriptorPool.Method = try await schema.method(SchemaName(typed))
+    try await JSONCall(method, request: LocalNameEncoding.decodeArgument(self.requestText), schema: schema)
       .run(at: server, options: self.call, timeout: self.timeout)
   }
 
@@ -139,12 +166,12 @@ struct Rpc: ClientCommand {
     for method in methods { try CommandOutput.printLine(method.signature) }
   }
 
-  private func describe(_ name: String, _ schema: ServerSchema) async throws {
+  private func describe(_ typed: String, _ schema: ServerSchema) async throws {
+    let name: String = try await schema.fullName(of: SchemaName(typed), onlyMethods: false)
     var methods: [Method] = try await schema.methods(named: name).map(Method.init)
     let (pool, comments): (DescriptorPool, [String: [String]]) = await (schema.pool, schema.comments)
     let types: [TypeDescription] = TypeDescription.all(
       from: [name] + methods.flatMap { [$0.request, $0.response] }, in: pool, comments: comments)
-    if methods.isEmpty, types.isEmpty { throw CommandFailure("\(name) does not exist; see --list") }
     for index in methods.indices {
       methods[index].comment = comments[methods[index].name]?.joined(separator: "\n")
       methods[index].requestTemplate = RequestTemplate(pool).json(of: methods[index].request)

@@ -58,9 +58,24 @@ actor ServerSchema {
     return methods
   }
 
+  /// The full name of a method, or else of a service or type. Only a short name needs the server's list of services.
+  func fullName(of name: SchemaName, onlyMethods: Bool) async throws -> String {
+    func groups(_ methods: [DescriptorPool.Method]) -> [[String]] {
+      [methods.map(\.fullName), onlyMethods ? [] : methods.map(\.service) + self.pool.typeNames]
+    }
+    try await self.load(name.symbol)
+    if let full = groups(self.pool.methods).joined().first(where: name.isFullName) { return full }
+    return try name.resolve(among: groups(await self.allMethods()))
+  }
+
+  func method(_ name: SchemaName) async throws -> DescriptorPool.Method {
+    let full: String = try await self.fullName(of: name, onlyMethods: true)
+    guard let method = try await self.methods(named: full).first else { throw CommandFailure("\(full) does not exist") }
+    return method
+  }
+
   /// The method `SERVICE/METHOD`, or all methods of `SERVICE`. Also loads a type of that name.
   func methods(named name: String) async throws -> [DescriptorPool.Method] {
-    let name = String(name.trimmingPrefix("/"))
     try await self.load(String(name.prefix { $0 != "/" }))
     return self.pool.methods.filter { $0.fullName == name || $0.service == name }
   }
