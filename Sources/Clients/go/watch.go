@@ -118,6 +118,8 @@ type Watch struct {
 	// Ends when the client is closed.
 	background context.Context
 	pause      time.Duration
+	// Whether a process has answered since the last redirect that led nowhere.
+	mayRetryRedirect bool
 
 	events   []*WatchEvent
 	position []byte
@@ -138,7 +140,7 @@ func (w *Watch) Next() bool {
 		}
 		if err == nil {
 			w.events, w.position = w.eventsOf(report), report.Position
-			w.pause = watchPauseMin
+			w.pause, w.mayRetryRedirect = watchPauseMin, true
 			return true
 		}
 		w.disconnect()
@@ -206,6 +208,10 @@ func (w *Watch) disconnect() {
 func (w *Watch) wait(failure *Error, wasConnected bool) *Error {
 	isTemporary := failure.Code == codes.Unavailable || failure.Code == codes.DeadlineExceeded ||
 		failure.Reason == reasonBusy || wasConnected && (failure.isTransient() || failure.isUndone())
+	if failure.Reason == reasonRedirected && !wasConnected {
+		// A drain can end during the search, which then looks like a loop. A real loop fails again.
+		isTemporary, w.mayRetryRedirect = w.mayRetryRedirect, false
+	}
 	// Before the first report, the caller must learn that no process answers.
 	if !isTemporary || w.background == nil {
 		return failure

@@ -99,6 +99,10 @@ func TestErrorsThatEndAWatch(t *testing.T) {
 			t.Errorf("after %v: %v", expected.failure, err)
 		}
 	}
+	answered := &Watch{ctx: context.Background(), background: background, mayRetryRedirect: true}
+	if first, second := answered.wait(moved, false), answered.wait(moved, false); first != nil || second != moved {
+		t.Errorf("two loops of redirects after a report: %v, %v", first, second)
+	}
 	if err := (&Watch{ctx: context.Background()}).wait(busy, false); err != busy {
 		t.Errorf("before the first report: %v", err)
 	}

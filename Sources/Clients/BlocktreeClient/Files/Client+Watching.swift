@@ -24,8 +24,8 @@ extension Client {
   /// twice.
   ///
   /// Returns when a watched directory was removed or renamed. If that happened without a connection, throws an error
-  /// with the reason ``BlocktreeError/Reason/notFound``. A watch of a file continues after its removal, and reports
-  /// when a file gets the path again. To end a watch, cancel the task.
+  /// with the reason ``BlocktreeError/Reason/notFound``, or reports ``WatchEvent/Kind/lost`` if the path exists again.
+  /// A watch of a file continues after its removal, and reports the next file there. To end a watch, cancel the task.
   ///
   /// - Parameters:
   ///   - path: the caller must be permitted to list the directory, or to know about the file.
@@ -55,7 +55,7 @@ extension Client {
     var backoff = Self.watchBackoff
     while true {
       do {
-        return try await self.watchOnce(request, progress, body)
+        if try await self.watchOnce(request, progress, body) { return }
       } catch {
         // Errors of `body` belong to the caller.
         if let bodyError = progress.state.withLock({ $0.bodyError }) { throw bodyError }
@@ -71,7 +71,7 @@ extension Client {
           return (state.hasBegun, state.hasAdvanced)
         }
         // After a drain, the site sends the watch back to the cluster that once sent it there. That is not a loop.
-        if hasAdvanced, failure.reason == .redirected { continue }
+        if failure.reason == .redirected, progress.takeRedirectRetry() { continue }
         guard hasBegun, failure.isTransient || failure.code == .deadlineExceeded else { throw failure }
         if hasAdvanced { backoff.reset() }
         try await backoff.sleep()
@@ -80,14 +80,20 @@ extension Client {
   }
 
   /// Watches until the connection breaks.
+  ///
+  /// - Returns: true at the end of the watch; false if the path must be resolved again.
   private func watchOnce(
     _ original: Blocktree_V1_WatchRequest, _ progress: WatchProgress,
     _ body: @Sendable @escaping (Blocktree_V1_WatchResponse) async throws -> Void
-  ) async throws {
+  ) async throws -> Bool {
     let path: String = original.path
-    try await self.core.performRouted(path, timeout: nil, isMutation: false) { attempt in
+    let hasReported: Flag = Flag()
+    return try await self.core.performRouted(path, timeout: nil, isMutation: false) { attempt in
       let (asked, cluster) = (attempt.path, attempt.cluster)
-      try await attempt.call(isReplayable: { progress.state.withLock { $0.bodyError == nil } }) { connection, options in
+      let isReplayable: () -> Bool = { progress.state.withLock { $0.bodyError == nil } }
+      return try await attempt.call(isReplayable: isReplayable) { connection, options in
+        // A symbolic link in another cluster has led here, and may have changed during the break.
+        if asked != path, hasReported.isSet { return false }
         let request = progress.state.withLock { state in
           var request: Blocktree_V1_WatchRequest = original
           (request.path, request.position) = (asked, state.position)
@@ -99,6 +105,7 @@ extension Client {
             var messages = response.messages.makeAsyncIterator()
             guard let first = try await messages.next(isolation: #isolation) else { return }
             try await progress.handle(first, at: asked, insteadOf: path, body)
+            hasReported.set()
             // From now on, the process answers only when something changes.
             try await cluster.withPeriodicHealthChecks(over: connection) {
               while let message = try await messages.next(isolation: #isolation) {
@@ -107,6 +114,7 @@ extension Client {
             }
           }
         }
+        return true
       }
     }
   }
@@ -120,6 +128,8 @@ private final class WatchProgress: Sendable {
     var hasBegun = false
     /// Whether a process has answered since the last break.
     var hasAdvanced = false
+    /// Whether a process has answered since the last redirect that led nowhere.
+    var mayRetryRedirect: Bool = false
     var acceptsAnyMember = false
     /// The error of the caller's own code.
     var bodyError: (any Error)?
@@ -128,6 +138,14 @@ private final class WatchProgress: Sendable {
   let state: Mutex<State>
 
   init(_ position: Data) { self.state = Mutex(State(position: position)) }
+
+  /// Allows one retry after each answer, so that a real loop of redirects still ends the watch.
+  func takeRedirectRetry() -> Bool {
+    self.state.withLock { state in
+      defer { state.mayRetryRedirect = false }
+      return state.mayRetryRedirect
+    }
+  }
 
   /// Calls `body` with the changes, and stores their position.
   ///
@@ -146,7 +164,7 @@ private final class WatchProgress: Sendable {
     }
     self.state.withLock { state in
       state.position = report.position
-      (state.hasBegun, state.hasAdvanced) = (true, true)
+      (state.hasBegun, state.hasAdvanced, state.mayRetryRedirect) = (true, true, true)
     }
   }
 }

@@ -273,6 +273,42 @@ struct RoutedClientTests {
     }
   }
 
+  @Test("After a break, a watch follows a symbolic link to another cluster again")
+  func watchedLink() async throws {
+    try await self.withTwoClusters { root, site in
+      let processes = site.processes
+      @Sendable func link(to target: String) {
+        let redirect = MockCluster.Redirect(directory: "/site-b", processes: processes, path: target)
+        root.state.withLock { state in state.redirect = { _ in redirect } }
+      }
+      link(to: "/site-b/old")
+      let report = Blocktree_V1_WatchResponse.with { $0.position = Data([1]) }
+      site.state.withLock { $0.watchAnswers = [[report], [report]] }
+      try await root.withClient(knowing: [0]) { client in
+        try await client.watch("/link") { _ in link(to: "/site-b/new") }
+      }
+      let requests = site.state.withLock { $0.watchRequests }
+      #expect(requests.map(\.path) == ["/site-b/old", "/site-b/new"])
+      #expect(requests.last?.position == Data([1]))
+    }
+  }
+
+  @Test("A watch retries one loop of redirects after a report, but a lasting loop ends it")
+  func watchedLoop() async throws {
+    try await self.withTwoClusters { root, site in
+      let report = Blocktree_V1_WatchResponse.with { $0.position = Data([1]) }
+      site.state.withLock { $0.watchAnswers = [[report], [report]] }
+      try await root.withClient(knowing: [0]) { client in
+        let error = await #expect(throws: BlocktreeError.self) {
+          try await client.watch("/site-b/work") { _ in site.redirect(to: root) { _ in true } }
+        }
+        #expect(error?.reason == .redirected)
+      }
+      // The report, the first loop, and its retry.
+      #expect(self.asked(site).count >= 3)
+    }
+  }
+
   @Test("Links out of a directory can be read through, but not changed through")
   func linksOut() async throws {
     try await self.withTwoClusters { root, site in

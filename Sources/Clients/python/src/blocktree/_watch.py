@@ -152,6 +152,7 @@ def follow(
 ) -> Generator[fs.WatchResponse, None, None]:
     """Yields the reports of processes, and continues after the last one that the caller has handled."""
     has_begun = False
+    may_retry_redirect: bool = False
     pause = PAUSE_MIN
     call: Any = None
 
@@ -168,8 +169,11 @@ def follow(
             except Error as failure:
                 error = failure
                 can_continue = is_transient(error)
+                if error.reason == "REDIRECTED":
+                    # A drain can end during the search, which then looks like a loop. A real loop fails again.
+                    can_continue, may_retry_redirect = may_retry_redirect, False
             else:
-                has_begun = True
+                has_begun = may_retry_redirect = True
                 pause = PAUSE_MIN
                 while report is not None:
                     if asked != path:

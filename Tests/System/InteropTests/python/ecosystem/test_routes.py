@@ -5,8 +5,9 @@ from types import SimpleNamespace
 
 import grpc
 import pytest
-from blocktree._errors import make_error
+from blocktree._errors import Error, make_error
 from blocktree._router import Router
+from blocktree._watch import watch
 
 
 @pytest.mark.parametrize(
@@ -24,3 +25,20 @@ def test_a_site_is_left_only_if_the_parent_serves_its_path(reason, directory):
     }
     assert router._check_route(site, "/site/file", 60) == (directory == "/")
     assert router.cluster("/site/file").directory == directory
+
+
+def test_a_watch_retries_one_loop_of_redirects_after_each_report():
+    def freeze():
+        raise make_error("", grpc.StatusCode.UNAVAILABLE, "GENERATION_FROZEN")
+
+    def call(path, *_):
+        if (position := positions.pop(0)) is None:
+            raise make_error("", grpc.StatusCode.FAILED_PRECONDITION, "REDIRECTED")
+        return SimpleNamespace(next=freeze, cancel=lambda: None), SimpleNamespace(position=position), path
+
+    positions = [b"1", None, b"2", None, None]
+    reports = watch(SimpleNamespace(call=call), 60, "/site/work", False, b"")
+    assert [next(reports).position, next(reports).position] == [b"1", b"2"]
+    with pytest.raises(Error) as failure:
+        next(reports)
+    assert failure.value.reason == "REDIRECTED" and not positions
