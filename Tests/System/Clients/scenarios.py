@@ -535,6 +535,21 @@ def watch_reports_changes_of_an_outage(scene: Scene, client: Driver) -> None:
     expect(watch.events("changed")[0] in (scene.file, scene.directory), "the watch reports another path")
 
 
+@scenario()
+def watch_reports_a_directory_swapped_in_an_outage(scene: Scene, client: Driver) -> None:
+    live, staged = f"{scene.directory}/live", f"{scene.directory}/staged"
+    for directory in (live, staged):
+        scene.domain.btrpc("mkdir", directory)
+        scene.put(f"{directory}/settings", directory.encode())
+    watch = client.start("watch", f"{live}/settings")
+    watch.events("watching")
+    scene.domain.proxy.cut(refuse=True)
+    scene.domain.btrpc("mv", live, f"{scene.directory}/former")
+    scene.domain.btrpc("mv", staged, live)
+    scene.domain.proxy.cut()
+    expect(watch.events("changed")[0] == f"{live}/settings", "the watch reports another path")
+
+
 @scenario(ReplicatedDomain, needs_library=True)
 def watch_lock_and_service_survive_the_leader(scene: Scene, client: Driver) -> None:
     scene.put(scene.file, FORMER)

@@ -9,7 +9,7 @@ struct FileWatch: Sendable {
   private let filesystem: Filesystem
   private let path: TreePath
   private let caller: CallerIdentity
-  /// The file that was reported last; nil after it was removed.
+  /// The file that was reported last; nil while the path leads to no file.
   private var known: (file: FileID, type: FileType, version: Version)?
   /// The directory that contains the file's name.
   private var parent: FileID?
@@ -25,29 +25,52 @@ struct FileWatch: Sendable {
   /// The type of the file that was reported last.
   var type: FileType { self.known?.type ?? .file }
 
-  /// Finds the file, and returns its id.
-  @discardableResult
-  mutating func load() async throws(FilesystemError) -> FileID {
-    let (place, _, known, _) = try await self.filesystem.resolveExistingFile(self.path, for: self.caller, follow: true)
-    try self.filesystem.requirePermission([], of: known.record, at: place, for: self.caller)
-    self.parent = place.parentWithinHome?.fileID
-    self.known = (known.record.fileID, known.record.attributes.part.type, known.record.version)
-    return known.record.fileID
+  /// The id of the file that was reported last. Released clients need an id in each event, so an absent file gets the
+  /// superblock's, which no file has.
+  var fileID: FileID { self.known?.file ?? FileID(generation: .root, inode: .superblock) }
+
+  var target: WatchTarget {
+    guard let known else { return .absent }
+    let isInOwnLog: Bool = known.file.generation == self.filesystem.sectors.generation
+    return .file(known.file, version: isInOwnLog ? .absent : known.version)
+  }
+
+  /// Whether an error of a lookup means that the path leads to no file.
+  static func meansAbsence(_ error: FilesystemError) -> Bool { [.notFound, .notDirectory, .loop].contains(error) }
+
+  /// Finds the file.
+  mutating func load(allowsAbsence: Bool) async throws(FilesystemError) {
+    do throws(FilesystemError) {
+      let (place, _, known, _) = try await self.filesystem.resolveExistingFile(
+        self.path, for: self.caller, follow: true, needsMember: true)
+      try self.filesystem.requirePermission([], of: known.record, at: place, for: self.caller)
+      self.parent = place.parentWithinHome?.fileID
+      self.known = (known.record.fileID, known.record.attributes.part.type, known.record.version)
+    } catch {
+      guard allowsAbsence, Self.meansAbsence(error) else { throw error }
+      self.known = nil
+      // Without the parent, only the periodic check of the path finds a new file.
+      let place: ResolvedPath? = try? await self.filesystem.resolvedPath(
+        of: self.path, for: self.caller, follow: true, needsMember: true)
+      self.parent = place?.parentWithinHome?.fileID ?? self.parent
+    }
+  }
+
+  /// The event for a caller that knows another target of a file's watch.
+  func event(replacing former: WatchTarget) -> WatchEvent {
+    let kind: WatchEvent.Kind = self.known == nil ? .removed : former == .absent ? .created : .changed
+    return WatchEvent(kind, self.path, self.fileID, self.type, self.known?.version)
   }
 
   /// Reads the file again, and reports how it has changed.
   ///
   /// - Parameter changes: when a caller continues an earlier watch: the changes since then, which were made before
-  ///   ``load()``.
+  ///   ``load(allowsAbsence:)``.
   /// - Throws: `permissionDenied` when the caller may no longer know about the file.
   mutating func events(resuming changes: [ChangedInode] = []) async throws(FilesystemError) -> [WatchEvent] {
     let former = self.known
-    do throws(FilesystemError) { try await self.load() } catch {
-      guard case .notFound = error else { throw error }
-      self.known = nil
-      return former.map { [WatchEvent(.removed, self.path, $0.file, $0.type)] } ?? []
-    }
-    guard let known else { return [] }
+    try await self.load(allowsAbsence: true)
+    guard let known else { return former.map { [WatchEvent(.removed, self.path, $0.file, $0.type)] } ?? [] }
     func event(_ kind: WatchEvent.Kind) -> WatchEvent {
       WatchEvent(kind, self.path, known.file, known.type, known.version)
     }

@@ -65,8 +65,10 @@ struct OtherClusterChanges: Sendable {
   private func change(of record: InodeRecord, since known: Version?) -> ChangedInode? {
     let isNew = known.map { $0 < record.version } ?? ((record.acceptance?.accepted ?? 0) > self.start)
     guard isNew else { return nil }
-    return ChangedInode(
-      fileID: record.fileID, firstVersion: known?.next ?? record.version, lastVersion: record.version)
+    // The time of acceptance covers only the last change, which may have followed a write.
+    let content: ContentPart = record.content.part
+    let first: Version = content.modified.nanoseconds > self.start ? content.version : record.version
+    return ChangedInode(fileID: record.fileID, firstVersion: known?.next ?? first, lastVersion: record.version)
   }
 
   /// The newest record; nil if the file was removed. Also nil if the other cluster cannot be reached: its changes are

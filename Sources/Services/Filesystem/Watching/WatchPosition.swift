@@ -8,19 +8,22 @@ struct WatchPosition: Hashable, Sendable {
   private static let byteCount = 33
 
   /// A position in no log. A watch that continues after it reports `changesLost`.
-  static let unknown = WatchPosition(generation: .root, incarnation: .max, logIndex: 0, time: 0)
+  static let unknown = WatchPosition(
+    generation: .root, target: WatchTarget(rawValue: .max), incarnation: .max, logIndex: 0, time: 0)
 
   /// The cluster whose log has the index.
   let generation: UInt64
+  let target: WatchTarget
   /// The cluster's incarnation. A recovery begins a new one, in which a log index can mean another entry.
-  let incarnation: UInt64
+  let incarnation: UInt32
   let logIndex: UInt64
   /// Nanoseconds since 1970 UTC. Used to find changes of files that another cluster stores.
   let time: UInt64
 
-  init(generation: Generation, incarnation: UInt64, logIndex: UInt64, time: Int64) {
+  init(generation: Generation, target: WatchTarget, incarnation: UInt64, logIndex: UInt64, time: Int64) {
     self.generation = generation.rawValue
-    self.incarnation = incarnation
+    self.target = target
+    self.incarnation = UInt32(truncatingIfNeeded: incarnation)
     self.logIndex = logIndex
     self.time = UInt64(clamping: time)
   }
@@ -31,12 +34,16 @@ struct WatchPosition: Hashable, Sendable {
     func number(_ position: Int) -> UInt64 {
       bytes[1 + 8 * position..<9 + 8 * position].reduce(0) { $0 << 8 | UInt64($1) }
     }
-    (self.generation, self.incarnation, self.logIndex, self.time) = (number(0), number(1), number(2), number(3))
+    (self.generation, self.logIndex, self.time) = (number(0), number(2), number(3))
+    self.target = WatchTarget(rawValue: UInt32(number(1) >> 32))
+    self.incarnation = UInt32(truncatingIfNeeded: number(1))
   }
 
-  /// The format, and four numbers of 8 bytes, big-endian.
+  /// The format, and four numbers of 8 bytes, big-endian. Target and incarnation share the second number. Release 1.4
+  /// refuses any other length, and reads both as an unknown incarnation, so it reports `changesLost`.
   var bytes: [UInt8] {
-    [self.generation, self.incarnation, self.logIndex, self.time].reduce(into: [Self.format]) { bytes, number in
+    let shared: UInt64 = UInt64(self.target.rawValue) << 32 | UInt64(self.incarnation)
+    return [self.generation, shared, self.logIndex, self.time].reduce(into: [Self.format]) { bytes, number in
       withUnsafeBytes(of: number.bigEndian) { bytes += $0 }
     }
   }

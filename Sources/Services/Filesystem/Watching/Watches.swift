@@ -120,7 +120,8 @@ private struct Watch {
   private var directory: DirectoryWatch?
   /// Nil if the path leads to a directory.
   private var file: FileWatch?
-  private var watchedFile = FileID.rootDirectory
+  private var watchedDirectory: FileID = .rootDirectory
+  private var watchedFile: FileID { self.file?.fileID ?? self.watchedDirectory }
   /// The content id of the watched directory. Its copy has the same one after a drain.
   private var watchedContentID: [UInt8] = []
   /// The last log entry whose changes were processed.
@@ -152,10 +153,14 @@ private struct Watch {
     self.otherClusterChanges = OtherClusterChanges(since: watches.core.now())
   }
 
+  private var target: WatchTarget {
+    self.file?.target ?? (self.hasEnded ? .removedDirectory : .directory(self.watchedDirectory))
+  }
+
   private var position: WatchPosition {
     WatchPosition(
-      generation: self.member.generation, incarnation: self.member.changeFeed.incarnation, logIndex: self.logIndex,
-      time: self.filesystem.now())
+      generation: self.member.generation, target: self.target, incarnation: self.member.changeFeed.incarnation,
+      logIndex: self.logIndex, time: self.filesystem.now())
   }
 
   private mutating func report(_ events: [WatchEvent]) -> WatchReport {
@@ -167,7 +172,7 @@ private struct Watch {
 
   /// Reads the present state. With a position, also returns the changes since then.
   mutating func begin(after position: WatchPosition?) async throws -> WatchReport? {
-    var events = try await self.load()
+    var events = try await self.load(allowsAbsence: position?.target.isOfFileWatch == true)
     guard let position else {
       let changes = try await self.changesInOtherClusters(
         countMax: WatchLimits.otherClusterInodesPerCheckMax, isFirst: true)
@@ -177,6 +182,11 @@ private struct Watch {
     else {
       events.append(self.lossEvent)
       return self.report(events)
+    }
+    // If the path leads elsewhere now, the changes of the present file say nothing about what the caller knows.
+    if position.target != .unrecorded, position.target != self.target {
+      guard let file, position.target.isOfFileWatch else { return self.report(events + [self.lossEvent]) }
+      return self.report([file.event(replacing: position.target)])
     }
     self.logIndex = batch.lastIndex
     self.otherClusterChanges = OtherClusterChanges(since: Int64(clamping: position.time))
@@ -218,7 +228,9 @@ private struct Watch {
   }
 
   /// Reads the watched file, or all watched names.
-  private mutating func load() async throws(FilesystemError) -> [WatchEvent] {
+  ///
+  /// - Parameter allowsAbsence: whether to wait for a file if the path leads nowhere.
+  private mutating func load(allowsAbsence: Bool) async throws(FilesystemError) -> [WatchEvent] {
     let path = self.request.path
     return try await self.withConfirmedReads { () async throws(FilesystemError) -> [WatchEvent] in
       // Wait until this member has applied all changes that were acknowledged before this call.
@@ -229,9 +241,11 @@ private struct Watch {
         directory = try await self.watches.listableDirectory(FileReference(path), for: self.caller).known
       } catch {
         // The path may lead to a file. To watch a file, a caller needs no permission to read it.
-        guard try await self.isFile(error) else { throw error }
+        guard error == .notDirectory || error == .permissionDenied || allowsAbsence && FileWatch.meansAbsence(error)
+        else { throw error }
         var watch = FileWatch(path, for: self.caller, in: self.filesystem)
-        self.watchedFile = try await watch.load()
+        try await watch.load(allowsAbsence: allowsAbsence)
+        if error == .permissionDenied, watch.type == .directory { throw error }
         (self.directory, self.file) = (nil, watch)
         return []
       }
@@ -239,20 +253,10 @@ private struct Watch {
         directory.record.fileID, at: path, recursive: self.request.isRecursive, for: self.caller, self.id,
         in: self.watches)
       let events = try await watch.load()
-      self.watchedFile = directory.record.fileID
+      self.watchedDirectory = directory.record.fileID
       self.watchedContentID = directory.record.content.part.stableContentID
       (self.directory, self.file) = (watch, nil)
       return events
-    }
-  }
-
-  /// Whether listing has failed only because the path leads to a file.
-  private func isFile(_ error: FilesystemError) async throws(FilesystemError) -> Bool {
-    switch error {
-    case .notDirectory: return true
-    case .permissionDenied:
-      return try await self.filesystem.stat(self.request.path, follow: true, for: self.caller).type != .directory
-    default: return false
     }
   }
 
@@ -269,7 +273,7 @@ private struct Watch {
   mutating func next() async throws -> WatchReport? {
     guard let batch = self.member.changeFeed.changes(after: self.logIndex) else {
       // The caller was too slow to receive the changes, and they are no longer known.
-      return self.report(try await self.load() + [self.lossEvent])
+      return self.report(try await self.load(allowsAbsence: self.file != nil) + [self.lossEvent])
     }
     self.logIndex = batch.lastIndex
     var changes = self.changedInodes(batch)
@@ -395,7 +399,7 @@ private struct Watch {
     case .notFound, .notDirectory: break
     default: throw error
     }
-    if try await self.leadsToCopy() { return try await self.load() + [self.lossEvent] }
+    if try await self.leadsToCopy() { return try await self.load(allowsAbsence: false) + [self.lossEvent] }
     self.hasEnded = true
     return [WatchEvent(.removed, self.request.path, self.watchedFile, .directory)]
   }

@@ -67,7 +67,7 @@ private final class RunningWatch: Sendable {
 }
 
 extension WatchEvent {
-  fileprivate var text: String {
+  var text: String {
     switch self.kind {
     case .created: "created \(self.path)"
     case .changed: "changed \(self.path)"
@@ -153,6 +153,7 @@ struct WatchTests {
   func file() async throws {
     try await InProcessDomain.withFilesystem { _, filesystem in
       try await filesystem.put("/file", [1])
+      var position: [UInt8] = []
       try await RunningWatch.with(filesystem, .init(path("/file"))) { watch in
         _ = try await filesystem.write([2], to: path("/file"), at: 0, filesystem.asOwner)
         try await watch.expect("changed /file")
@@ -162,6 +163,13 @@ struct WatchTests {
         try await filesystem.remove("/file")
         try await watch.expect("removed /file")
         try await filesystem.put("/file", [4])
+        try await watch.expect("created /file")
+        position = watch.position
+      }
+      try await filesystem.remove("/file")
+      try await RunningWatch.with(filesystem, .init(path("/file"), after: position)) { watch in
+        try await watch.expect("removed /file")
+        try await filesystem.put("/file", [5])
         try await watch.expect("created /file")
       }
     }
@@ -177,6 +185,11 @@ struct WatchTests {
           try await watch.expect("removed /a")
           try await eventually("The watch ends.") { watch.result != nil }
           #expect(throws: Never.self) { try watch.result?.get() }
+          guard isRenamed else { return }
+          try await filesystem.move("/b", to: "/a")
+          try await RunningWatch.with(filesystem, .init(path("/a"), after: watch.position)) {
+            try await $0.expect("lost /a")
+          }
         }
       }
     }
@@ -381,7 +394,7 @@ struct WatchTests {
 
   @Test("Malformed positions are refused")
   func positions() async throws {
-    let position = WatchPosition(generation: 1, incarnation: 2, logIndex: 3, time: 4)
+    let position = WatchPosition(generation: 1, target: .absent, incarnation: 2, logIndex: 3, time: 4)
     #expect(try WatchPosition(bytes: position.bytes) == position)
     try await InProcessDomain.withFilesystem { _, filesystem in
       for bytes in [[1], position.bytes + [0], [2] + position.bytes.dropFirst()] as [[UInt8]] {

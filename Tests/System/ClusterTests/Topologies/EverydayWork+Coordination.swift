@@ -77,6 +77,25 @@ extension EverydayWork {
     }
   }
 
+  func resumedWatches() async throws {
+    struct FirstReport: Error { let report: WatchEvents }
+    func resume(after position: WatchPosition?) async throws -> WatchEvents {
+      do {
+        try await self.bob.watch(self.path("settings"), after: position) { throw FirstReport(report: $0) }
+      } catch let first as FirstReport { return first.report }
+      throw TestError("the watch has ended")
+    }
+    try await self.put("old", "settings")
+    try await self.put("new", "staged-settings")
+    let first = try await resume(after: nil)
+    _ = try await self.ann.rename(self.path("staged-settings"), to: self.path("settings"))
+    let second = try await resume(after: first.position)
+    #expect(second.events.contains { $0.kind == .changed || $0.kind == .lost })
+    try await self.ann.discard(self.path("settings"))
+    let third = try await resume(after: second.position)
+    #expect(third.events.contains { $0.kind == .removed || $0.kind == .lost })
+  }
+
   /// A mount gets the lease that it needs to cache the folder. A node does not say that it will never grant one.
   func leases(attemptCount: Int) async throws {
     try await self.put("text", "cached")

@@ -6,7 +6,7 @@ enum TopologyCheck: CaseIterable {
   case quotaInFreeSpace, quotaList, quotaRefuses, savesAtQuota, quotaMakesRoom
   case route, plainClient, clusterOfPath, webDAV
   case writes, renames, renameIntoSubfolder, hardLinks, symbolicLinks, trash, versions
-  case removedOpenFile, replacedOpenFile, locks, watches, leases
+  case removedOpenFile, replacedOpenFile, locks, watches, resumedWatches, leases
   case permissions, sealedReads, revokedKey, shares, publicLinks, newUser
   case restarts
 
@@ -33,6 +33,7 @@ enum TopologyCheck: CaseIterable {
     case .replacedOpenFile: try await work.replacedOpenFile()
     case .locks: try await work.locks()
     case .watches: try await work.watches()
+    case .resumedWatches: try await work.resumedWatches()
     case .leases: try await work.leases(attemptCount: mustFail ? 10 : 6_000)
     case .permissions: try await work.permissions()
     case .sealedReads: try await work.sealedReads()
