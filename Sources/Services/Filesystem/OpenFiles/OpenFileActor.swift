@@ -33,6 +33,9 @@ struct OpenFileActor: ActorBehaviour {
   let file: OpenFile
   let parts: FilesystemParts
   let now: @Sendable () -> ContinuousClock.Instant
+  let lockWaiters: LockWaiters
+  /// Whether the opening may have a position in the leader's queue for a lock.
+  var mayBeQueued: Bool = false
   /// Set when space is short, or the leader does not accept large commits.
   var needsSingleWrites: Bool = false
   var headroom: DiskHeadroom = DiskHeadroom()
@@ -45,11 +48,11 @@ struct OpenFileActor: ActorBehaviour {
       ask.reply(await Self.runForwardingToLeader { () throws(FilesystemError) in try await self.write(ask.request) })
     case .lock(let ask):
       if ask.isAnsweredOrAbandoned { return }
-      ask.reply(
-        await Self.runForwardingToLeader { () throws(FilesystemError) in
-          try await self.changeLockReturningLoss(ask.request)
-        }
-      )
+      let answer: Result<Bool, FilesystemError> = await Self.runForwardingToLeader { () throws(FilesystemError) in
+        try await self.changeLockReturningLoss(ask.request)
+      }
+      if ask.request.queues { self.mayBeQueued = (try? answer.get()) == nil }
+      ask.reply(answer)
     case .releaseUnconfirmedLocks:
       await WriteForwardingVolume.$forwardsToLeader.withValue(true) { await self.releaseUnconfirmedLocks() }
     case .close(let ask):
@@ -161,6 +164,8 @@ struct OpenFileActor: ActorBehaviour {
       let answer = try await Retry.whileBusy { () async throws(FilesystemError) in
         try await self.parts.handles.changeLock(request, on: self.file.fileID)
       }
+      // A shared lock may have replaced an exclusive one.
+      if lock.kind != .exclusive { self.lockWaiters.wake(self.file.fileID) }
       // The leader runs an earlier release that cannot transfer locks. Another client may have had the lock meanwhile.
       if lock.formerHolder != nil, !answer.tookOver {
         await self.release(holder)
@@ -197,13 +202,14 @@ struct OpenFileActor: ActorBehaviour {
 
   private func release(_ holder: LockHolder) async {
     await self.parts.handles.release(holder, on: self.file)
+    self.lockWaiters.wake(self.file.fileID)
   }
 
   private func releaseLocksAndHandle() async {
     let closing = self.file.closeReason
     if closing == .shutdown { return }
-    if closing != .revoked, let keeping = self.file.renewableLocks(at: self.now()) {
-      await self.release(keeping.holder)
+    if closing != .revoked, self.mayBeQueued || self.file.renewableLocks(at: self.now()) != nil {
+      await self.release(self.file.holder)
     }
     await self.parts.handles.releaseHandle(of: self.file)
   }

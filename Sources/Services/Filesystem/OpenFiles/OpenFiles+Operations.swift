@@ -187,12 +187,12 @@ extension OpenFiles {
     _ address: String, _ kind: LockKind?, _ range: Range<UInt64>, within patience: Duration,
     after former: LockHolder? = nil, for caller: CallerIdentity
   ) async throws(FilesystemError) -> Locked {
-    let pauses = RetryPauses.whileLocked(timeout: min(patience, OpenFileLimits.lockWaitMax))
-    var isFirst = true
-    return try await Retry.waiting(with: pauses, now: self.now) { () async throws(FilesystemError) in
-      // The caller may have gone while this waits, so only the first round extends the lease.
-      let entry = try self.findOpenFile(address, for: caller, renewsLease: isFirst)
-      isFirst = false
+    let file: FileID = try self.findOpenFile(address, for: caller).file.fileID
+    let timeout: Duration = min(patience, OpenFileLimits.lockWaitMax)
+    return try await self.lockWaiters.whileLocked(file, timeout: timeout, now: self.now) {
+      () async throws(FilesystemError) in
+      // The caller may have gone while this waits, so the attempts do not extend the lease.
+      let entry = try self.findOpenFile(address, for: caller, renewsLease: false)
       let lock = OpenFileLockRequest(kind: kind, range: range, queues: patience > .zero, formerHolder: former)
       let wereLost = try await Self.ask(entry.actor, lock, as: OpenFileActorMessage.lock)
       let now = self.now()
@@ -200,8 +200,6 @@ extension OpenFiles {
       let token = kind == nil ? 0 : (try entry.file.heldLock(at: now))?.token ?? 0
       return Locked(
         token: token, lease: entry.file.lease(at: now)?.lease ?? .zero, wereLost: wereLost, holder: entry.file.holder)
-    } while: { error in
-      if case .sector(.locked) = error { true } else { false }
     }
   }
 

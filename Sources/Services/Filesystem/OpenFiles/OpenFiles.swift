@@ -69,6 +69,7 @@ package final class OpenFiles: Sendable {
   let isCredentialRemoved: CredentialRemovalCheck
   private let slots = SharedLimit(OpenFileLimits.countMax, ownMax: OpenFileLimits.countPerPrincipalMax)
   let now: @Sendable () -> Instant
+  let lockWaiters: LockWaiters
   let state = Mutex(State())
 
   /// Time limit for closing all files at shutdown.
@@ -78,17 +79,21 @@ package final class OpenFiles: Sendable {
   private static let options = ActorOptions(
     mailboxCountMax: OpenFileLimits.pendingChangesMax, waitingSenderCountMax: OpenFileLimits.pendingChangesMax)
 
-  /// - Parameter now: the present time on a clock that never goes back.
+  /// - Parameters:
+  ///   - now: the present time on a clock that never goes back.
+  ///   - sleep: pauses between two polls for a lock.
   package init(
     _ parts: FilesystemParts, in runtime: ActorRuntime, findEnded: @escaping EndedActorsQuery = { _, _ in nil },
     isRemoved: @escaping CredentialRemovalCheck = { _ in false },
-    now: @escaping @Sendable () -> Instant = { .now }
+    now: @escaping @Sendable () -> Instant = { .now },
+    sleep: @escaping @Sendable (Duration) async throws -> Void = { try await Task.sleep(for: $0) }
   ) {
     self.parts = parts
     self.runtime = runtime
     self.findEndedActors = findEnded
     self.isCredentialRemoved = isRemoved
     self.now = now
+    self.lockWaiters = LockWaiters(sleep: sleep)
   }
 
   // MARK: Opening and closing
@@ -164,10 +169,12 @@ package final class OpenFiles: Sendable {
       held.open, held.found,
       of: OpenFileCaller(identity: caller, principal: principal, credential: credential, slot: place),
       owner: owner, openedAt: held.found.openedAt ?? time, now: asked)
-    let (parts, now) = (self.parts, self.now)
+    let (parts, now, waiters) = (self.parts, self.now, self.lockWaiters)
     let actor: ActorRef<OpenFileActorMessage>
     do {
-      actor = try self.runtime.spawn(Self.options) { OpenFileActor(file: file, parts: parts, now: now) }
+      actor = try self.runtime.spawn(Self.options) {
+        OpenFileActor(file: file, parts: parts, now: now, lockWaiters: waiters)
+      }
     } catch {
       await self.releaseHandle(of: held.open)
       throw .sector(.notServing)

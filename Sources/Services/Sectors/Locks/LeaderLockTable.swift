@@ -125,6 +125,8 @@ struct LeaderLockTable: Sendable {
       self.lastToken += 1
       locks.set(request, token: self.lastToken)
     } else {
+      // A holder that releases the whole file also leaves the queue, so that later requests need not wait for it.
+      if request.range == 0..<UInt64.max { self.waiting[inode]?.removeAll { $0.request.holder == request.holder } }
       let before = locks
       locks.set(request, token: 0)
       if locks == before, ended.isEmpty { return .unchanged(token: locks.holdings[request.holder]?.token ?? 0) }

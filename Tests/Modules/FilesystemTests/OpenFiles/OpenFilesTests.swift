@@ -8,6 +8,7 @@ import Sectors
 import Synchronization
 import TestClusters
 import TestDomains
+import TestSupport
 import Testing
 import Trust
 
@@ -34,13 +35,14 @@ struct OpenFilesTests {
     init(
       _ filesystem: Filesystem, path: String = "/node1", clock: Clock = Clock(),
       ended: @escaping OpenFiles.EndedActorsQuery = { _, _ in nil },
-      isRemoved: @escaping OpenFiles.CredentialRemovalCheck = { _ in false }
+      isRemoved: @escaping OpenFiles.CredentialRemovalCheck = { _ in false },
+      sleep: @escaping @Sendable (Duration) async throws -> Void = { try await Task.sleep(for: $0) }
     ) {
       self.filesystem = filesystem
       self.runtime = ActorRuntime(process: path)
       self.offset = clock
       self.files = OpenFiles(
-        filesystem.parts, in: self.runtime, findEnded: ended, isRemoved: isRemoved, now: { clock.now })
+        filesystem.parts, in: self.runtime, findEnded: ended, isRemoved: isRemoved, now: { clock.now }, sleep: sleep)
     }
 
     func wait(_ duration: Duration) { self.offset.offset.withLock { $0 += duration } }
@@ -604,6 +606,62 @@ struct OpenFilesTests {
       let token = try await process.lock(one, .exclusive)
       try await process.lock(one, nil)
       #expect(try await waiting > token)
+    }
+  }
+
+  private final class HandoverCounts: Sendable {
+    let pauses = Atomic(0)
+    let grants = Atomic(0)
+  }
+
+  @Test("A release wakes all waiters once, without a poll", arguments: ["unlock", "downgrade", "close"])
+  func handover(release: String) async throws {
+    try await InProcessDomain.withFilesystem { _, filesystem in
+      let counts = HandoverCounts()
+      // No pause ends by itself.
+      let process = Process(
+        filesystem,
+        sleep: { _ in
+          counts.pauses.add(1, ordering: .relaxed)
+          try await Task.sleep(for: .seconds(3_600))
+        })
+      try await filesystem.put("/file", [1])
+      var waiters: [String] = []
+      for _ in 0..<3 { waiters.append(try await process.open("/file")) }
+      let holder = try await process.open("/file")
+      try await process.lock(holder, .exclusive)
+      try await withThrowingTaskGroup(of: Void.self) { group in
+        for waiter in waiters {
+          group.addTask {
+            try await process.lock(waiter, .shared, within: .seconds(10))
+            counts.grants.add(1, ordering: .relaxed)
+          }
+        }
+        try await eventually("all requests wait") { counts.pauses.load(ordering: .relaxed) == 3 }
+        if release == "close" {
+          try await process.files.close([holder], for: InProcessDomain.owner)
+        } else {
+          try await process.lock(holder, release == "unlock" ? nil : .shared)
+        }
+        try await eventually("all requests are granted") { counts.grants.load(ordering: .relaxed) == 3 }
+      }
+      #expect(counts.pauses.load(ordering: .relaxed) == 3)
+      await process.end()
+    }
+  }
+
+  @Test("A waiter that closes its file leaves the queue")
+  func closedWaiter() async throws {
+    try await Self.with { process in
+      try await process.filesystem.put("/file", [1])
+      let (holder, waiter) = (try await process.open("/file"), try await process.open("/file"))
+      let token = try await process.lock(holder, .exclusive)
+      await #expect(throws: FilesystemError.sector(.locked(by: path("/owner")))) {
+        try await process.lock(waiter, .exclusive, within: .milliseconds(1))
+      }
+      try await process.files.close([waiter], for: InProcessDomain.owner)
+      try await process.lock(holder, nil)
+      #expect(try await process.lock(holder, .exclusive) > token)
     }
   }
 

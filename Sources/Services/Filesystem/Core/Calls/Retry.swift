@@ -118,16 +118,20 @@ enum Retry {
   ///
   /// This takes nothing from the budget: the caller has asked to wait for a certain time.
   ///
-  /// - Parameter now: the clock for the timeout of `pauses`.
+  /// - Parameters:
+  ///   - now: the clock for the timeout of `pauses`.
+  ///   - sleep: makes one pause, and may end it early.
   static func waiting<Value, Failure: Error>(
-    with pauses: RetryPauses, now: () -> ContinuousClock.Instant = { .now }, _ body: () async throws(Failure) -> Value,
+    with pauses: RetryPauses, now: () -> ContinuousClock.Instant = { .now },
+    sleep: (Duration) async throws -> Void = { try await Task.sleep(for: $0) },
+    _ body: () async throws(Failure) -> Value,
     while isBlocked: (Failure) -> Bool
   ) async throws(Failure) -> Value {
     var pauses = pauses
     let start = now()
     return try await Self.repeating(body) { error in
       guard isBlocked(error), let pause = pauses.next(elapsed: now() - start) else { return false }
-      return (try? await Task.sleep(for: pause)) != nil
+      return (try? await sleep(pause)) != nil
     }
   }
 
