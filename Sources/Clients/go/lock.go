@@ -97,8 +97,8 @@ func (c *Client) lockFile(ctx context.Context, path string, options *LockOptions
 	return lock, nil
 }
 
-// Token returns the fencing token, which is larger than that of every earlier lock of the file. A service that the
-// holder writes to can refuse requests with a smaller token than it has seen.
+// Token returns the fencing token, which is larger than that of every earlier lock in the same cluster. A service that
+// the holder writes to can refuse requests with a smaller token than it has seen.
 func (l *Lock) Token() uint64 { return l.token }
 
 // Context returns a context that ends when the lock is lost or released. Use it for the work that needs the lock. If no

@@ -22,14 +22,16 @@ final class CallOrigin: ServerContext.TransportSpecific {
   /// Whether only the leader of the cluster should perform the call; see ``LeaderOnlyHeader``.
   let requiresLeader: Bool
   let abandonment: CallAbandonment?
+  let deadline: ContinuousClock.Instant?
   let flow: RequestFlow?
 
   init(
     connection: ConnectionIdentity, direct: DirectStream?, executor: EventLoopExecutor, requiresLeader: Bool,
-    abandonment: CallAbandonment? = nil, flow: RequestFlow? = nil
+    abandonment: CallAbandonment? = nil, deadline: ContinuousClock.Instant? = nil, flow: RequestFlow? = nil
   ) {
     self.abandonment = abandonment
     self.connection = connection
+    self.deadline = deadline
     self.direct = direct
     self.executor = executor
     self.flow = flow
@@ -48,6 +50,9 @@ extension ServerContext {
 
   /// Nil when another transport serves the call.
   package var abandonment: CallAbandonment? { self.origin?.abandonment }
+
+  /// When the call is cancelled, by the caller's `grpc-timeout`; nil without one.
+  package var deadline: ContinuousClock.Instant? { self.origin?.deadline }
 
   /// Pauses the call's stream of requests; nil when another transport serves the call.
   package var requestFlow: RequestFlow? { self.origin?.flow }

@@ -48,8 +48,8 @@ package struct APIEndpoint: Sendable {
     }
     let started: Result<Void, any Error> = Result { try listening() }
     if case .success = started { await stop() }
-    // Closing a connection releases its locks, so their holders need time for the warning.
-    let lockGrace: Duration = self.api.locks.stop() ? Client.lockSafetyMargin * 2 : .zero
+    // The calls that have held locks still need to send their status.
+    let lockGrace: Duration = await self.api.locks.stop() ? Client.lockSafetyMargin : .zero
     await listener.close(within: Task.isCancelled ? .zero : max(gracePeriod, lockGrace))
     await server.end()
     try started.get()
@@ -66,7 +66,9 @@ package struct APIEndpoint: Sendable {
         throw BlocktreeError(code: .resourceExhausted, reason: .busy, message: "Too many calls are running.")
       }
       try await race {
-        try await self.perform(method, effects.observing(call.begin()))
+        var begun: ByteCall = try await call.begin()
+        begun.deadline = context.deadline
+        try await self.perform(method, effects.observing(begun))
       } against: {
         try await context.cancellation.cancelled
         throw CancellationError()

@@ -12,6 +12,8 @@ package protocol ByteCallee: Sendable {
 package struct ByteCall: Sendable {
   var metadata: Metadata
   var timeout: Duration?
+  /// When the endpoint will cancel the call, because its caller has set a deadline.
+  var deadline: ContinuousClock.Instant?
   let received: @Sendable (Metadata) -> Void
   var next: @Sendable () async throws -> [UInt8]?
   var answered: @Sendable ([UInt8]) async throws -> Void

@@ -23,32 +23,30 @@ extension Client {
     _ path: String, _ kind: FileLockKind, creating mode: FileMode? = nil, patience: Duration? = nil,
     _ body: @escaping @Sendable (UInt64) async throws -> Result
   ) async throws -> Result {
-    try await self.withRenewedLock(path, kind, creating: mode, until: patience.map { .now + $0 }) { token, _ in
-      try await body(token)
+    try await self.withRenewedLock(path, kind, creating: mode, until: patience.map { .now + $0 }) { lock in
+      try await body(lock.token)
     }
   }
 
   /// Locks a file while `body` runs, and tells it the end of the lease after each renewal.
   func withRenewedLock<Result: Sendable>(
     _ path: String, _ kind: FileLockKind, creating mode: FileMode?, until deadline: ContinuousClock.Instant?,
-    _ body: @escaping @Sendable (UInt64, AsyncStream<ContinuousClock.Instant>) async throws -> Result
+    _ body: @escaping @Sendable (RenewedLock) async throws -> Result
   ) async throws -> Result {
     while true {
-      let (leaseEnds, renewals) = AsyncStream.makeStream(
-        of: ContinuousClock.Instant.self, bufferingPolicy: .bufferingNewest(1))
-      let result: Result? = try await self.withHeldLock(path, kind, creating: mode, until: deadline, renewals) {
-        (file: FileInfo, token: UInt64) async throws -> Result? in
-        guard try await self.isStill(file, at: path) else { return .none }
+      let result: Result? = try await self.withHeldLock(path, kind, creating: mode, until: deadline) {
+        (lock: RenewedLock) async throws -> Result? in
+        guard try await self.isStill(lock.file, at: path) else { return .none }
         try Task.checkCancellation()
-        return .some(try await body(token, leaseEnds))
+        return .some(try await body(lock))
       }
       if let result { return result }
     }
   }
 
   /// The former holder may have removed or replaced the file. Its lock would then exclude no later client.
-  private func isStill(_ file: FileInfo, at path: String) async throws -> Bool {
-    do { return try await self.stat(path).id == file.id } catch let error as BlocktreeError {
+  private func isStill(_ file: FileID, at path: String) async throws -> Bool {
+    do { return try await self.stat(path).id == file } catch let error as BlocktreeError {
       if error.reason == .notFound { return false }
       // A caller may be permitted only to write the file.
       guard error.reason == .permissionDenied else { throw error }
@@ -58,18 +56,20 @@ extension Client {
 
   private func withHeldLock<Result: Sendable>(
     _ path: String, _ kind: FileLockKind, creating mode: FileMode?, until deadline: ContinuousClock.Instant?,
-    _ renewals: AsyncStream<ContinuousClock.Instant>.Continuation,
-    _ body: @escaping @Sendable (FileInfo, UInt64) async throws -> Result
+    _ body: @escaping @Sendable (RenewedLock) async throws -> Result
   ) async throws -> Result {
     var client = self
     client.reopensFiles = true
     let path = try TreePath(parsing: self.treePath(path))
     let (lock, token) = try await HeldLock.acquire(kind, on: path, creating: mode, until: deadline, client)
+    let (leaseEnds, renewals) = AsyncStream.makeStream(
+      of: ContinuousClock.Instant.self, bufferingPolicy: .bufferingNewest(1))
+    let renewed: RenewedLock = RenewedLock(file: lock.info.id, token: token, leaseEnds: leaseEnds)
     let result: Swift.Result<Result, any Error>
     do {
       result = .success(
         try await withThrowingTaskGroup(of: Result?.self) { group in
-          group.addTask { try await body(lock.info, token) }
+          group.addTask { try await body(renewed) }
           group.addTask {
             await lock.holdUntilLost { renewals.yield($0) }
             return nil
@@ -88,9 +88,19 @@ extension Client {
     } catch {
       result = .failure(error)
     }
-    await lock.release()
+    if renewed.isAbandoned.isSet { lock.abandon() } else { await lock.release() }
     return try result.get()
   }
+}
+
+/// A granted lock, as the code that runs under it sees it.
+struct RenewedLock: Sendable {
+  let file: FileID
+  let token: UInt64
+  /// The end of the lease after each renewal.
+  let leaseEnds: AsyncStream<ContinuousClock.Instant>
+  /// If set, the lock is not released afterwards, but expires with its lease.
+  let isAbandoned: Flag = Flag()
 }
 
 /// A lock on a whole file that survives the loss of the process that has the file open.
@@ -127,13 +137,8 @@ private final class HeldLock: Sendable {
     /// The last open file that may have got the lock.
     var former: OpenFile?
     while true {
-      let file: OpenFile
-      if let former {
-        file = try await client.open(
-          Self.fileReference(of: former, at: path), writes: kind == .exclusive, after: former)
-      } else {
-        file = try await client.open(PathAndFileID(path), writes: kind == .exclusive, creating: mode)
-      }
+      // A waiter needs the file that has the path now. The former file's id may be gone, as after a drain.
+      let file: OpenFile = try await client.open(PathAndFileID(path), writes: kind == .exclusive, creating: mode)
       do {
         // The process of the former open file may have granted the lock, and stopped before its answer arrived.
         if let former, let token = try await Self.takeOverLock(kind, by: file, after: former) {
@@ -165,11 +170,6 @@ private final class HeldLock: Sendable {
     }
   }
 
-  /// Names the file by its id, because its path may belong to another file by now.
-  private static func fileReference(of file: OpenFile, at path: TreePath) -> PathAndFileID {
-    PathAndFileID(path, .init(file.info.id))
-  }
-
   /// Closes the file in the background: its process may be gone, and the answer would take long.
   private static func closeInBackground(_ file: OpenFile) { Task { await file.close() } }
 
@@ -179,9 +179,9 @@ private final class HeldLock: Sendable {
     while !Task.isCancelled {
       let file = self.file.withLock { $0 }
       let hasLocks: Bool? = try? await file.confirmLocks(within: Self.answerTimeout)
-      if hasLocks == false { return }
+      if hasLocks == false || Task.isCancelled { return }
       // The client's health check would take longer than the rest of the lease.
-      if hasLocks == nil, !Task.isCancelled { file.cluster.avoid(file.state.withLock { $0.connection }) }
+      if hasLocks == nil { file.cluster.avoid(file.state.withLock { $0.connection }) }
       // A process without contact to the leader still answers, but its lease runs out.
       if hasLocks == nil || file.isLeaseHalfOver {
         guard await self.takeOver(from: file, until: file.leaseEnd - Client.lockSafetyMargin) else { return }
@@ -216,7 +216,8 @@ private final class HeldLock: Sendable {
 
   /// Retries until the lock is taken over or refused, or the task is cancelled.
   private func takeOver(from former: OpenFile) async -> OpenFile? {
-    let place = Self.fileReference(of: former, at: self.path)
+    // Name the file by its id, because its path may belong to another file by now.
+    let place = PathAndFileID(self.path, .init(former.info.id))
     while !Task.isCancelled {
       do {
         let file = try await self.client.reopen(place, writes: self.kind == .exclusive, after: former)
@@ -238,6 +239,12 @@ private final class HeldLock: Sendable {
 
   private func closeDoubtfulFiles() {
     for file in self.doubtfulFiles.withLock({ exchange(&$0, with: []) }) { Self.closeInBackground(file) }
+  }
+
+  /// Stops renewing the lock. It expires with its lease.
+  func abandon() {
+    let files: [OpenFile] = self.doubtfulFiles.withLock { $0 } + [self.file.withLock { $0 }]
+    for file in files { self.client.core.shared.leaseRenewer.remove(file) }
   }
 
   /// Releases the lock, even if the task is cancelled.

@@ -34,8 +34,8 @@ extension OpenFile {
   /// - Parameters:
   ///   - range: nil for the whole file, even as it grows.
   ///   - patience: how long to wait for conflicting locks; nil for no limit.
-  /// - Returns: the fencing token, which is larger than that of every earlier lock. Other systems that are changed
-  ///   under the lock can refuse requests with a smaller token than they have seen.
+  /// - Returns: the fencing token, which is larger than that of every earlier lock in the same cluster. Other systems
+  ///   that are changed under the lock can refuse requests with a smaller token than they have seen.
   /// - Throws: with the reason ``BlocktreeError/Reason/locked`` if another client has a conflicting lock; metadata:
   ///   `owner`. After any other error, or if the task was cancelled, the file may have the lock: unlock it.
   public func lock(

@@ -182,7 +182,8 @@ final class CallDispatcher: Sendable {
       access: ThreadSafeStream(call.stream, on: eventLoop), head: self.answerHead)
     let origin: CallOrigin = CallOrigin(
       connection: identity, direct: direct, executor: workers.executor, requiresLeader: call.stream.head.requiresLeader,
-      abandonment: call.abandonment, flow: RequestFlow(answers.access))
+      abandonment: call.abandonment, deadline: call.stream.head.timeout.map { call.start + $0 },
+      flow: RequestFlow(answers.access))
     workers.run {
       await withServerContextRPCCancellationHandle { cancellation in
         bound.value.handlerBegan(cancellation)

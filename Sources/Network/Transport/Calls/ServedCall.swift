@@ -20,7 +20,7 @@ final class ServedCall: HTTP2Call {
   let abandonment: CallAbandonment = CallAbandonment()
   /// Serves a call that takes one message, once the whole request has arrived.
   private var serveCompleteRequest: (() -> Void)?
-  private let start = ContinuousClock.now
+  let start = ContinuousClock.now
   /// False for a handler that cannot tell a shutdown from its caller's cancellation.
   var learnsOfDraining: Bool = true
 

@@ -90,12 +90,13 @@ class LockLease:
     def acquire(self, wait: float, timeout: float) -> int:
         """Waits for the lock, and returns its token. `timeout` limits the time without an answer."""
         deadline = now() + wait
-        self._openings = [self._open_first(timeout)]
+        self._openings = [self._open_by_path(timeout)]
         last_answer = now()
         while True:
             try:
                 if self._must_move:
-                    self._move(timeout)
+                    # A waiter needs the file that has the path now. The former id may be gone, as after a drain.
+                    self._move_to(self._open_by_path(timeout, self._openings[-1].connection), timeout)
                 token = self._lock(min(max(deadline - now(), 0), WAIT_MAX), timeout)
                 if now() + RENEWAL_INTERVAL < self.end:
                     self._cancellation = None
@@ -150,10 +151,12 @@ class LockLease:
     def _move(self, timeout: float) -> bool:
         """Opens the file again, and returns whether the new opening has taken the lock over."""
         former = self._openings[-1]
-        holders = [opening.holder for opening in reversed(self._openings) if opening.holder]
         known = fs.KnownFile(file_id=former.file_id)
         request = fs.OpenFileRequest(writes=not self._shared, known=known, proof=former.proof)
-        opening = self._open(request, timeout, avoided=former.connection)
+        return self._move_to(self._open(request, timeout, avoided=former.connection), timeout)
+
+    def _move_to(self, opening: Opening, timeout: float) -> bool:
+        holders = [former.holder for former in reversed(self._openings) if former.holder]
         # Never close an opening here: it may have the lock.
         self._openings.append(opening)
         del self._openings[1 : 1 - OPENING_COUNT_MAX]
@@ -171,11 +174,11 @@ class LockLease:
         # An earlier release names no holder. It has ignored the former one, and granted a new lock.
         return bool(self._openings[-1].holder)
 
-    def _open_first(self, timeout: float) -> Opening:
+    def _open_by_path(self, timeout: float, avoided: Connection | None = None) -> Opening:
         if self._shared:
             with contextlib.suppress(FileNotFoundError):
-                return self._open(fs.OpenFileRequest(), timeout)
-        return self._open(fs.OpenFileRequest(writes=True, creates=True), timeout)
+                return self._open(fs.OpenFileRequest(), timeout, avoided)
+        return self._open(fs.OpenFileRequest(writes=True, creates=True), timeout, avoided)
 
     def _open(self, request: fs.OpenFileRequest, timeout: float, avoided: Connection | None = None) -> Opening:
         def send(connection: Connection, path: str, operation: types.OperationId | None, left: float) -> Opening:
