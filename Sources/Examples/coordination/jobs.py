@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """python jobs.py unix:SOCKET QUEUE COMMAND...: passes each file in QUEUE/ready to a command, at least once.
 
-A worker exits if its command fails or its lock is lost. Another worker, or its own next run, then gets the job.
+A job that fails moves to QUEUE/failed. If a worker dies or loses its lock, another worker gets its job.
 """
 
 import contextlib
@@ -9,30 +9,23 @@ import subprocess
 import sys
 import time
 import uuid
-from collections.abc import Iterator
 
 import grpc
 from blocktree.v1.filesystem_pb2 import ListRequest, MakeDirectoryRequest, ReadRequest, RemoveRequest, RenameRequest
 from blocktree.v1.filesystem_pb2_grpc import FilesystemServiceStub
-from leader import Lock
+from leader import Lock, ignoring
 
 address, queue, *command = sys.argv[1:]
 channel: grpc.Channel = grpc.insecure_channel(address)
 files: FilesystemServiceStub = FilesystemServiceStub(channel)
-
-
-@contextlib.contextmanager
-def ignoring(*codes: grpc.StatusCode) -> Iterator[None]:
-    try:
-        yield
-    except grpc.RpcError as error:
-        if error.code() not in codes:
-            raise
+me: str = uuid.uuid4().hex
 
 
 def names(directory: str) -> list[str]:
-    """The first page is enough, because each round lists again."""
-    return [entry.name for entry in files.List(ListRequest(path=f"{queue}/{directory}")).entries]
+    """Skips unfinished jobs, which begin with a dot. The first page is enough, because each round lists again."""
+    return [
+        entry.name for entry in files.List(ListRequest(path=f"{queue}/{directory}")).entries if entry.name[0] != "."
+    ]
 
 
 def move(source: str, target: str) -> None:
@@ -44,29 +37,43 @@ def move(source: str, target: str) -> None:
 def redeliver() -> None:
     """Returns the jobs of each worker whose lock is free."""
     claims: list[list[str]] = [name.split(".", 1) for name in names("claimed")]
-    for worker in {worker for worker, _ in claims}.union(names("workers")):
+    for worker in {worker for worker, _ in claims}.union(names("workers")) - {me}:
         with (
             ignoring(grpc.StatusCode.FAILED_PRECONDITION, grpc.StatusCode.NOT_FOUND, grpc.StatusCode.ALREADY_EXISTS),
-            contextlib.closing(Lock(channel, f"{queue}/workers/{worker}", wait_ms=0)),
+            contextlib.ExitStack() as locks,
         ):
+            # A shared lock needs no permission to write another user's file. A missing file has no holder.
+            with ignoring(grpc.StatusCode.NOT_FOUND):
+                locks.callback(Lock(channel, f"{queue}/workers/{worker}", wait_ms=0, shared=True).close)
             for job in (job for owner, job in claims if owner == worker):
                 move(f"claimed/{worker}.{job}", f"ready/{job}")
             files.Remove(RemoveRequest(path=f"{queue}/workers/{worker}"))
 
 
-for directory in ("ready", "claimed", "workers"):
-    files.MakeDirectory(MakeDirectoryRequest(path=f"{queue}/{directory}", parents=True))
-me: str = uuid.uuid4().hex
+def succeeds(path: str) -> bool:
+    """Runs a job. A directory, or a file that this user may not read, counts as a failed job."""
+    with ignoring(grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.FAILED_PRECONDITION, grpc.StatusCode.NOT_FOUND):
+        content: bytes = b"".join(part.data for part in files.Read(ReadRequest(path=path)))
+        return subprocess.run(command, input=content, check=False).returncode == 0
+    return False
+
+
+# Each user who may write the queue can be a worker.
+mode: int = files.MakeDirectory(MakeDirectoryRequest(path=queue, parents=True)).info.mode
+for directory in ("ready", "claimed", "failed", "workers"):
+    files.MakeDirectory(MakeDirectoryRequest(path=f"{queue}/{directory}", mode=mode, parents=True))
 with contextlib.closing(Lock(channel, f"{queue}/workers/{me}")) as lock:
     while lock.is_valid():
         redeliver()
         for job in names("ready"):
             with ignoring(grpc.StatusCode.NOT_FOUND):  # Another worker has taken the job.
-                move(f"ready/{job}", f"claimed/{me}.{job}")
-                claimed: str = f"{queue}/claimed/{me}.{job}"
-                content: bytes = b"".join(part.data for part in files.Read(ReadRequest(path=claimed)))
-                subprocess.run(command, input=content, check=True)
-                files.Remove(RemoveRequest(path=claimed))
+                claimed: str = f"claimed/{me}.{job}"
+                move(f"ready/{job}", claimed)
+                if succeeds(f"{queue}/{claimed}"):
+                    files.Remove(RemoveRequest(path=f"{queue}/{claimed}"))
+                else:
+                    move(claimed, f"failed/{job}.{uuid.uuid4().hex}")
+                    print("failed:", job, file=sys.stderr)
             if not lock.is_valid():
                 break
         time.sleep(1)

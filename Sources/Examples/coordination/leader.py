@@ -5,6 +5,7 @@ import contextlib
 import sys
 import threading
 import time
+from collections.abc import Iterator
 
 import grpc
 from blocktree.v1.lock_pb2 import HoldLockRequest
@@ -15,12 +16,21 @@ def now() -> float:
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
+@contextlib.contextmanager
+def ignoring(*codes: grpc.StatusCode) -> Iterator[None]:
+    try:
+        yield
+    except grpc.RpcError as error:
+        if error.code() not in codes:
+            raise
+
+
 class Lock:
     """Waits for a lock, and holds it until it is closed or lost."""
 
-    def __init__(self, channel: grpc.Channel, path: str, wait_ms: int | None = None) -> None:
+    def __init__(self, channel: grpc.Channel, path: str, wait_ms: int | None = None, shared: bool = False) -> None:
         self._start: float = now()
-        self._call = LockServiceStub(channel).HoldLock(HoldLockRequest(path=path, wait_ms=wait_ms))
+        self._call = LockServiceStub(channel).HoldLock(HoldLockRequest(path=path, wait_ms=wait_ms, shared=shared))
         grant = next(self._call)
         self.token: int = grant.token
         self._valid_until_ms: int = grant.valid_until_ms

@@ -5,6 +5,7 @@ The long variant drops packets, so it moves into a network namespace of its own,
 """
 
 import contextlib
+import itertools
 import json
 import os
 import queue
@@ -13,7 +14,10 @@ import signal
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator
+import threading
+import time
+import uuid
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -30,6 +34,10 @@ from expectations import HANG_SECONDS, eventually, expect, expect_equal
 
 EXAMPLES = ROOT / "Sources/Examples/coordination"
 IS_LONG = sys.argv[2] != "short"
+
+sys.path.append(str(EXAMPLES))
+from fence import DeposedError, Fence  # noqa: E402
+from leader import Lock, now  # noqa: E402
 
 
 class Programs(contextlib.ExitStack):
@@ -173,17 +181,154 @@ def contended_lock(domain: ReplicatedDomain, programs: Programs) -> None:
 
 
 def lock_warning(domain: ReplicatedDomain, programs: Programs) -> None:
+    def releases_after_warning() -> bool:
+        name = uuid.uuid4().hex
+        endpoint, channel = programs.endpoint(name)
+        lock = LockServiceStub(channel).HoldLock(HoldLockRequest(path=f"/{name}"))
+        grant, renewal = next(lock), next(lock)
+        expect(grant.token == renewal.token and 0 < renewal.valid_ms <= 8000, f"{grant} {renewal}")
+        refused = LockServiceStub(channel).HoldLock(HoldLockRequest(path=f"/{name}", shared=True, wait_ms=0))
+        expect_equal(refused.code(), grpc.StatusCode.FAILED_PRECONDITION)
+        endpoint.terminate()
+        expect(any(response.valid_ms == 0 for response in lock), "no warning")
+        lock.cancel()
+        endpoint.wait()
+        domain.btrpc("lock", "--wait", 0, f"/{name}", "--", "true")
+        return True
+
+    # On a busy machine, the cancellation can come too late.
+    eventually("a holder that cancels after the warning releases its lock", releases_after_warning)
+
+
+def lock_promises(domain: ReplicatedDomain, programs: Programs) -> None:
     endpoint, channel = programs.endpoint()
-    locks = LockServiceStub(channel)
-    lock = locks.HoldLock(HoldLockRequest(path="/warned"))
-    grant, renewal = next(lock), next(lock)
-    expect(grant.token == renewal.token and 0 < renewal.valid_ms <= 8000, f"{grant} {renewal}")
-    refused = locks.HoldLock(HoldLockRequest(path="/warned", shared=True, wait_ms=0))
-    expect_equal(refused.code(), grpc.StatusCode.FAILED_PRECONDITION)
-    endpoint.terminate()
-    expect(any(response.valid_ms == 0 for response in lock), "no warning")
-    expect(b"FENCED" in dict(lock.trailing_metadata())["grpc-status-details-bin"], lock.details())
-    domain.btrpc("lock", "--wait", 0, "/warned", "--", "true")
+    other = programs.endpoint("other")[1]
+
+    def hold_to_the_end(timeout: float | None, event: Callable[[], None] = lambda: None) -> Any:
+        """Returns the ended call, if it had the lock. The next holder must begin after all of its promises."""
+        start, ends = now(), []
+        call = LockServiceStub(channel).HoldLock(HoldLockRequest(path="/promised"), timeout=timeout)
+        with contextlib.suppress(grpc.RpcError):
+            for response in call:
+                ends.append(start + response.valid_until_ms / 1000)
+                if len(ends) == 1:
+                    event()
+        Lock(other, "/promised").close()
+        if ends and now() < max(ends):
+            raise AssertionError(f"the lock was passed on {max(ends) - now():.1f} s before the promised time")
+        return call if ends else None
+
+    for timeout in (1, 3):
+        call = eventually("a call with a deadline gets the lock", lambda timeout=timeout: hold_to_the_end(timeout))
+        expect_equal(call.code(), grpc.StatusCode.DEADLINE_EXCEEDED)
+    call = hold_to_the_end(None, endpoint.terminate)
+    expect(b"FENCED" in dict(call.trailing_metadata())["grpc-status-details-bin"], call.details())
+
+
+def replaced_lock_file(domain: ReplicatedDomain, programs: Programs) -> None:
+    channel = programs.endpoint()[1]
+    removed = programs.enter_context(contextlib.closing(Lock(channel, "/removed")))
+    domain.btrpc("rm", "/removed")
+    replaced = LockServiceStub(channel).HoldLock(HoldLockRequest(path="/replaced"), timeout=HANG_SECONDS)
+    next(replaced)
+    domain.btrpc("put", "-", "/replaced", data=b"address")
+    expect(any(response.valid_ms == 0 for response in replaced), "no warning")
+    expect("its file was replaced" in replaced.details(), replaced.details())
+    expect(removed.is_valid(), "the lock on a removed file was withdrawn")
+
+
+def site_endpoint(domain: ReplicatedDomain, programs: Programs) -> grpc.Channel:
+    """Starts an endpoint, and waits until the single node of /site stores new files."""
+    channel = programs.endpoint()[1]
+
+    def is_delegated() -> bool:
+        domain.btrpc("put", "-", path := f"/site/{uuid.uuid4().hex}")
+        return FilesystemServiceStub(channel).Stat(fs.StatRequest(path=path)).info.file_id.generation > 1
+
+    eventually("the site stores its files", is_delegated)
+    return channel
+
+
+def own_release(domain: ReplicatedDomain, programs: Programs) -> None:
+    channel = site_endpoint(domain, programs)
+    locks, refusals = LockServiceStub(channel), []
+    for _ in range(20):
+        next(held := locks.HoldLock(HoldLockRequest(path="/site/again")))
+        # The new call overtakes the cancellation.
+        again = locks.HoldLock(HoldLockRequest(path="/site/again", wait_ms=0))
+        time.sleep(0.02)
+        held.cancel()
+        try:
+            next(again)
+        except grpc.RpcError as error:
+            refusals.append(error.details())
+        again.cancel()
+    # The endpoint waits only briefly for the cancellation, which a busy machine can delay.
+    expect(len(refusals) < 10, f"{refusals}")
+
+
+def fencing(domain: ReplicatedDomain, programs: Programs) -> None:
+    channel = programs.endpoint()[1]
+    domain.btrpc("mkdir", "/fenced")
+    expect_equal(programs.python(EXAMPLES / "fence.py", "unix:api", "/fenced", "first").wait(), 0)
+    with contextlib.closing(Lock(channel, "/fenced/lock")) as first:
+        deposed = Fence(channel, "/fenced/staging", first.token)
+    # The holder has staged a file, and is paused before the rename.
+    domain.btrpc("put", "-", f"/fenced/staging/{first.token}/late")
+
+    def write_until_refused() -> None:
+        for number in itertools.count():
+            try:
+                deposed.replace("/fenced/state", str(number).encode())
+            except grpc.RpcError as error:
+                if error.code() == grpc.StatusCode.NOT_FOUND:
+                    return
+
+    writer = threading.Thread(target=write_until_refused, daemon=True)
+    writer.start()
+    eventually("the first holder writes", lambda: domain.btrpc("cat", "/fenced/state").isdigit())
+    domain.kill_leader()
+    with contextlib.closing(Lock(channel, "/fenced/lock")) as second:
+        fence = Fence(channel, "/fenced/staging", second.token)
+        state = domain.btrpc("cat", "/fenced/state")
+        eventually("the deposed writer is refused", lambda: not writer.is_alive())
+        with contextlib.suppress(DeposedError):
+            Fence(channel, "/fenced/staging", first.token - 1)
+            expect(False, "an earlier holder has created its fence late")
+        expect_equal(domain.btrpc("cat", "/fenced/state"), state)
+        fence.replace("/fenced/state", b"second")
+    expect_equal(domain.btrpc("cat", "/fenced/state"), b"second")
+    domain.repair()
+
+
+def job_failures(domain: ReplicatedDomain, programs: Programs) -> None:
+    programs.endpoint()
+    domain.btrpc("user", "add", "/bob", "--create-profile", "./bob")
+    programs.enter_context(running("btrpc", "--profile", "./bob", "connect", "--grace", 0, "unix:bob-api"))
+    domain.btrpc("mkdir", "-m", "0777", "/jobs")
+    dying = programs.python(EXAMPLES / "jobs.py", "unix:api", "/jobs", "sh", "-c", "kill -9 $PPID")
+    eventually("the queue exists", lambda: domain.btrpc("ls", "/jobs/workers"))
+    domain.btrpc("put", "-", "/jobs/ready/abandoned", data=b"good 1\n")
+    dying.wait()
+    domain.btrpc("put", "-", "/jobs/ready/bad", data=b"bad\n")
+    domain.btrpc("mkdir", "/jobs/ready/directory")
+    domain.btrpc("put", "-", "/jobs/ready/.unfinished", data=b"good 2\n")
+    worker = programs.python(EXAMPLES / "jobs.py", "unix:bob-api", "/jobs", "grep", "good")
+    expect_equal(worker.stdout.readline(), "good 1\n")
+    eventually("the failed jobs are set aside", lambda: len(domain.btrpc("ls", "/jobs/failed").split()) == 2)
+    domain.btrpc("mv", "/jobs/ready/.unfinished", "/jobs/ready/finished")
+    expect_equal(worker.stdout.readline(), "good 2\n")
+
+
+def drained_lock(domain: ReplicatedDomain, programs: Programs) -> None:
+    channel = site_endpoint(domain, programs)
+    programs.enter_context(contextlib.closing(Lock(channel, "/site/lock")))
+    command = programs.enter_context(subprocess.Popen(["btrpc", "lock", "/site/lock", "--", "true"]))
+    programs.callback(command.kill)
+    library = programs.python("-c", "import blocktree; blocktree.connect().lock('/site/lock').release()")
+    drain = subprocess.run(["btrpc", "node", "drain", "/site", "--wait"], capture_output=True, text=True, check=True)
+    expect_equal([command.wait(HANG_SECONDS), library.wait(HANG_SECONDS)], [0, 0])
+    expect("fencing tokens" in drain.stderr and "fencing" not in drain.stdout, f"{drain}")
 
 
 def examples(domain: ReplicatedDomain, programs: Programs) -> None:
@@ -226,6 +371,12 @@ def errors_in_json(domain: ReplicatedDomain, programs: Programs) -> None:
     expect_equal(failure("message", "call", *service, "text")[1], True)
 
 
+CHECKS = (
+    *(errors_in_json, examples, job_failures, lock_warning, lock_promises, replaced_lock_file, own_release),
+    *(waiting_calls, silent_node, contended_lock, fencing, drained_lock),
+)
+
+
 def main() -> None:
     if sys.argv[2] == "long":
         command = [sys.executable, *sys.argv[:2], "isolated", *sys.argv[3:]]
@@ -240,7 +391,7 @@ def main() -> None:
         os.environ.update(PATH=f"{folder}:{os.environ['PATH']}", PYTHONPATH=str(EXAMPLES), BLOCKTREE_PROFILE="./me")
         domain.create()
         domain.copy_profile(Path("me"))
-        for check in (errors_in_json, examples, lock_warning, waiting_calls, silent_node, contended_lock):
+        for check in CHECKS:
             if re.search("".join(sys.argv[3:]), check.__name__):
                 with Programs() as programs:
                     check(domain, programs)
