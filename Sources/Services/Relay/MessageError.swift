@@ -17,6 +17,8 @@ package enum MessageError: Error, Hashable, Sendable {
   case noReachableHost(TreePath)
   /// The message cannot be forwarded to this process, and was not delivered.
   case unreachable(TreePath)
+  /// A watched actor belongs to this other node, which alone knows its state.
+  case foreignActor(node: String)
   /// The address has no living actor.
   case noSuchActor
   /// Too many messages are waiting for the program, or are in flight from this sender. A retry may succeed.
@@ -51,6 +53,10 @@ extension MessageError: StatusConvertible {
       .init(
         .unavailable, "The message cannot be forwarded to the program's node.", reason: "PEER_UNREACHABLE",
         ["path": "\(process)"])
+    case .foreignActor(let node):
+      .init(
+        .invalidArgument, "The actor belongs to another node; ask that node.", reason: "INVALID_REQUEST",
+        ["field": "actors", "path": node])
     case .noSuchActor:
       .init(.notFound, "The actor does not exist any more.", reason: "NO_SUCH_ACTOR")
     case .mailboxFull:

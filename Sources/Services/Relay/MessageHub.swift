@@ -170,14 +170,26 @@ package final class MessageHub: Sendable {
       }
       return group.membersInOfferOrder
     case .actor(let address):
+      try self.requireLocal(address)
       guard let actor = self.runtime.actor(at: address) else { throw .noSuchActor }
       // Only programs accept these messages.
       guard let program = actor.taking(MailboxMessage.self) else { throw .refused("") }
       return [program]
     case .host(let address, let service, let scope):
       guard scope == self.processDirectory else { throw .noSuchService }
+      try self.requireLocal(address)
       return self.programs(hosting: service).filter { $0.address == address }
     }
+  }
+
+  private func isLocal(_ address: ActorAddress) -> Bool {
+    address.processPath.utf8.elementsEqual(self.runtime.processPath.utf8)
+  }
+
+  /// Another node's actor is unreachable from this hub, but it may be alive.
+  private func requireLocal(_ address: ActorAddress) throws(MessageError) {
+    if self.isLocal(address) { return }
+    throw (try? TreePath(parsing: address.processPath)).map { .unreachable($0) } ?? .noSuchActor
   }
 
   /// The program that gets a message.
@@ -287,10 +299,11 @@ package final class MessageHub: Sendable {
   ///   - patience: the timeout; zero to return at once.
   ///   - sender: the principal that asks.
   /// - Returns: the actors that have ended; none after a timeout.
-  /// - Throws: `limitReached` when too many actors are awaited already.
+  /// - Throws: `foreignActor`; `limitReached` when too many actors are awaited already.
   package func waitUntilAnyEnded(
     _ addresses: [ActorAddress], within patience: Duration, for sender: MessageSenderIdentity
   ) async throws(MessageError) -> [ActorAddress] {
+    if let foreign = addresses.first(where: { !self.isLocal($0) }) { throw .foreignActor(node: foreign.processPath) }
     func endedActors() -> [ActorAddress] { addresses.filter { self.runtime.actor(at: $0) == nil } }
     let actors = addresses.compactMap { self.runtime.actor(at: $0) }
     if patience <= .zero || actors.count < addresses.count { return endedActors() }

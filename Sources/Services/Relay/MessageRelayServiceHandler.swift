@@ -15,6 +15,8 @@ package struct MessageRelayServiceHandler: Blocktree_V1_RelayService.SimpleServi
   package struct MessagePermissions: Sendable {
     /// Whether the tree has this credential with this key, as far as this process knows.
     package let confirms: @Sendable (VerifiedCredential) -> Bool
+    /// Whether a credential was removed or replaced. Unlike the opposite of `confirms`, false while that is unknown.
+    let isRemoved: @Sendable (VerifiedCredential) async -> Bool
     /// Whether a principal may host a service here. Throws if this cannot be determined now.
     package let mayHost: @Sendable (VerifiedCredential, Service) async throws -> Bool
     /// Whether a principal may use the capacity reserved for operators of the domain.
@@ -22,21 +24,24 @@ package struct MessageRelayServiceHandler: Blocktree_V1_RelayService.SimpleServi
 
     package init(
       confirms: @escaping @Sendable (VerifiedCredential) -> Bool,
+      isRemoved: @escaping @Sendable (VerifiedCredential) async -> Bool = { _ in false },
       mayHost: @escaping @Sendable (VerifiedCredential, Service) async throws -> Bool,
       mayUseReserve: @escaping @Sendable (VerifiedCredential) -> Bool = { _ in false }
     ) {
       self.confirms = confirms
+      self.isRemoved = isRemoved
       self.mayHost = mayHost
       self.mayUseReserve = mayUseReserve
     }
 
-    /// Returns when a principal may no longer host one of the services, or the task is cancelled. While this cannot be
-    /// determined, the permission remains.
+    /// Returns when a principal was removed or may no longer host one of the services, or the task is cancelled. While
+    /// this cannot be determined, the permission remains.
     func waitForLostPermission(
       _ services: [Service], by host: VerifiedCredential,
       lookingEvery interval: Duration = MessageLimits.permissionCheckInterval
     ) async {
       while (try? await Task.sleep(for: interval)) != nil {
+        if await self.isRemoved(host) { return }
         for service in services {
           if let mayHost = try? await self.mayHost(host, service), !mayHost { return }
         }
@@ -120,9 +125,12 @@ package struct MessageRelayServiceHandler: Blocktree_V1_RelayService.SimpleServi
   private func deliverOrForward(_ message: AddressedMessage) async throws -> MessagePayload {
     do {
       return try await message.deliver(at: self.hub)
-    } catch let error as MessageError where error == message.destination.notFoundError {
+    } catch let error as MessageError {
       guard let router else { throw error }
-      return try await router.forward(message)
+      switch error {
+      case message.destination.notFoundError, .unreachable: return try await router.forward(message)
+      default: throw error
+      }
     }
   }
 
@@ -237,7 +245,7 @@ package struct MessageRelayServiceHandler: Blocktree_V1_RelayService.SimpleServi
   private func requirePermittedServices(
     _ registration: Blocktree_V1_Registration, of caller: VerifiedCredential
   ) async throws -> [Service] {
-    guard (1...MessageLimits.servicesPerProgramMax).contains(registration.services.count) else {
+    guard registration.services.count <= MessageLimits.servicesPerProgramMax else {
       throw MessageError.invalid(field: "services")
     }
     var services: [Service] = []

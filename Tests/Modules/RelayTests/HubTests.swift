@@ -358,13 +358,16 @@ struct HubTests {
         try hub.send(.actor(former), from: MessageSenderIdentity(self.sender), Self.payload("x"), lifetime: nil)
       }
       // The same number at another process, or after a restart, is another program.
-      let others = [
-        try ActorAddress(process: "/site/nas2", incarnation: former.runID, number: former.number),
-        try ActorAddress(process: former.processPath, incarnation: former.runID ^ 1, number: former.number),
+      let elsewhere = try TreePath(parsing: "/site/nas2")
+      let others: [ActorAddress: MessageError] = [
+        try ActorAddress(process: "\(elsewhere)", incarnation: former.runID, number: former.number):
+          .unreachable(elsewhere),
+        try ActorAddress(process: former.processPath, incarnation: former.runID ^ 1, number: former.number):
+          .noSuchActor,
       ]
       try await hub.withAttachedProgram([self.echo], of: self.sender, concurrency: 1, hand: { _, _ in }) { _ in
-        for address in others {
-          await #expect(throws: MessageError.noSuchActor) {
+        for (address, error) in others {
+          await #expect(throws: error) {
             try await hub.call(
               .actor(address), from: MessageSenderIdentity(self.sender), Self.payload("x"), within: .seconds(1))
           }
@@ -388,6 +391,10 @@ struct HubTests {
       let watched = try #require(await addresses.first { _ in true })
       #expect(try await hub.waitUntilAnyEnded([watched], within: .zero, for: watcher).isEmpty)
       #expect(try await hub.waitUntilAnyEnded([watched], within: .milliseconds(20), for: watcher).isEmpty)
+      let foreign = try ActorAddress(process: "/site/nas2", incarnation: watched.runID, number: watched.number)
+      await #expect(throws: MessageError.foreignActor(node: "/site/nas2")) {
+        try await hub.waitUntilAnyEnded([watched, foreign], within: .zero, for: watcher)
+      }
       async let ended = hub.waitUntilAnyEnded([watched], within: .seconds(60), for: watcher)
       leave.yield()
       #expect(try await ended == [watched])

@@ -76,6 +76,21 @@ struct MessagePermissionsTests {
     #expect(hasLostInTheEnd)
   }
 
+  @Test("A program without services is detached when its credential is removed", .timeLimit(.minutes(5)))
+  func removed() async {
+    let count = Mutex(0)
+    let permissions = MessageRelayServiceHandler.MessagePermissions(
+      confirms: { _ in false },
+      isRemoved: { _ in
+        count.withLock { count in
+          count += 1
+          return count == 3
+        }
+      }, mayHost: { _, _ in false })
+    await permissions.waitForLostPermission([], by: self.host, lookingEvery: .milliseconds(1))
+    #expect(count.withLock { $0 } == 3)
+  }
+
   @Test("Checks stop when the program is gone")
   func cancelled() async throws {
     for service in self.services { self.rights.set(service, true) }

@@ -26,15 +26,15 @@ struct HostedServiceTests {
     var actor: String { self.state.withLock { $0.actor } }
     var messages: [Blocktree_V1_Message] { self.state.withLock { $0.messages } }
 
-    func run(_ service: String, at member: Int, _ cluster: EmbeddedCluster) async throws {
+    func run(_ service: String?, at member: Int, as caller: Profile? = nil, _ cluster: EmbeddedCluster) async throws {
       let (requests, request) = AsyncStream.makeStream(of: Blocktree_V1_AttachRequest.self)
       request.yield(
         .with {
-          $0.registration.services = [service]
+          $0.registration.services = service.map { [$0] } ?? []
           $0.registration.concurrency = 256
           $0.registration.confirms = true
         })
-      try await cluster.withConnection(to: member) { connection in
+      try await cluster.withConnection(to: member, as: caller) { connection in
         try await Relay(wrapping: connection.client).attach { writer in
           for await request in requests { try await writer.write(request) }
         } onResponse: { responses in
@@ -103,6 +103,7 @@ struct HostedServiceTests {
         try await self.eachHostIsReached(echo, cluster)
         try await self.statedSendersReachOnlyLocalPrograms(cluster)
         try await self.slowProgramDelaysNoOther(cluster)
+        try await self.programWithoutServicesIsAnActor(cluster)
         try await self.discoveryCrossesClusters(cluster)
         try await self.closedDirectoryHidesNames(from: ann, cluster)
         try await self.stoppedMemberIsReported(echo, cluster)
@@ -203,7 +204,33 @@ struct HostedServiceTests {
       try await expect(.contained, "/a", [sites[0]])
       try await expect(.nearest, "/a/b/file", [sites[0]])
     }
-    try await Self.hosting("echo", at: gateway, cluster) { _ in try await expect(.contained, "/", [2, gateway]) }
+    try await Self.hosting("echo", at: gateway, cluster) { echo in
+      try await expect(.contained, "/", [2, gateway])
+      for other in [1] + sites {
+        let called = await Self.failure(at: other, cluster) { try await $0.call(Self.request("", actor: echo.actor)) }
+        let watched = await Self.failure(at: other, cluster) {
+          try await $0.watchActors(.with { $0.actors = [echo.actor] })
+        }
+        #expect(called == "PEER_UNREACHABLE" && watched == "INVALID_REQUEST")
+      }
+    }
+  }
+
+  private func programWithoutServicesIsAnActor(_ cluster: EmbeddedCluster) async throws {
+    let bob = try await cluster.addUser("/bob")
+    let program = Host()
+    async let _ = program.run(nil, at: 1, as: bob, cluster)
+    try await eventually("the program is attached") { !program.actor.isEmpty }
+    #expect(await Self.failure(at: 0, cluster) { try await $0.call(Self.request("", actor: program.actor)) } == nil)
+    try await withClient(cluster.profile(startingFrom: 0)) { owner in
+      _ = try await owner.write([1], to: "/owned")
+      try await owner.withOpenFile("/owned", owner: program.actor) { file in
+        _ = try await file.read(count: 1)
+        try await owner.removeCredential("/bob")
+        try await owner.waitForEnd(ofActor: program.actor)
+        try await eventually("the file is closed") { (try? await file.read(count: 1)) == nil }
+      }
+    }
   }
 
   private func closedDirectoryHidesNames(from ann: Profile, _ cluster: EmbeddedCluster) async throws {

@@ -12,11 +12,12 @@ extension MessageRelayServiceHandler.MessagePermissions {
   ///   - marks: returns the services that a principal's credential file names; nil when they are not known.
   init(
     _ principals: any PrincipalValidator, home: TreePath, operators: Operators,
+    isRemoved: @escaping @Sendable (VerifiedCredential) async -> Bool = { _ in false },
     marks: @escaping @Sendable (TreePath) -> [Trust.Service]?
   ) {
     self.init(
       // Calls of exposed servers with a known route do not pass `LoginPolicy`.
-      confirms: { !$0.isLogin && principals.confirms($0) },
+      confirms: { !$0.isLogin && principals.confirms($0) }, isRemoved: isRemoved,
       mayHost: { credential, service in
         let (path, isNextToProcess) = (credential.path, credential.path.parent == home)
         let named = isNextToProcess ? marks(path) : nil

@@ -45,7 +45,8 @@ extension Node {
         watch: self.makeSessionOperationObserver(context.metrics))
     }
     let judge = MessageRelayServiceHandler.MessagePermissions(
-      discovery.principals, home: hub.processDirectory, operators: discovery.operators, marks: marks)
+      discovery.principals, home: hub.processDirectory, operators: discovery.operators,
+      isRemoved: { [revocation = discovery.revocation] in await revocation.isRemovedOrReplaced($0) }, marks: marks)
     let hosts = HostDirectory(
       process: context.identity.credential.path, hub: hub, exposed: { exposedServers.listed },
       peers: PooledRelayPeers(context.network.pool))

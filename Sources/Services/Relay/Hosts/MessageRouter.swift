@@ -61,8 +61,8 @@ package final class MessageRouter: Sendable {
     case .actor(let address), .host(let address, _, _):
       guard let process = try? TreePath(parsing: address.processPath), process != own else { return [] }
       let member = members.filter { $0.path == process }
-      // A listed host may be attached to a gateway. Do not claim that it has ended.
-      if member.isEmpty, destination.service != nil { throw MessageError.unreachable(process) }
+      // The program may be alive at a gateway, or in another cluster.
+      if member.isEmpty { throw MessageError.unreachable(process) }
       return member
     }
   }

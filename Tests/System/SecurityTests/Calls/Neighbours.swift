@@ -103,6 +103,11 @@ enum Neighbours {
       Blocktree_V1_AttachRequest.with { $0.registration.services = ["bell"] }, answerCount: 1, staysOpen: true)
   }
 
+  /// Registers only to get an address.
+  static let attachWithoutServices: Attempt = {
+    try await $0.ask(Blocktree_V1_AttachRequest.with { $0.registration = .init() }, answerCount: 1, staysOpen: true)
+  }
+
   static let expose: Attempt = {
     let request = Blocktree_V1_ExposeRequest.with { ($0.service, $0.token) = ("bell", Data(count: 32)) }
     return try await $0.ask(request, answerCount: 1, staysOpen: true)

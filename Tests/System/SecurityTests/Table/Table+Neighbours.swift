@@ -82,6 +82,12 @@ extension Table {
           at: .vault, try: Neighbours.attach, why: "As above."),
       Row("to a gateway",                                yes, no,  no,  no,   no,  no,  no,  no,   no,  no,
           at: .gateway, try: Neighbours.attach, why: "As above."),
+      Row("without services",                            yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
+          try: Neighbours.attachWithoutServices, login: no, why: "The program gets only messages to its own address."),
+      Row("without services, to one that only stores",   yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
+          at: .vault, try: Neighbours.attachWithoutServices, login: no, why: "As above."),
+      Row("without services, to a gateway",              yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
+          at: .gateway, try: Neighbours.attachWithoutServices, login: no, why: "As above."),
     ]),
     CallRows("blocktree.v1.ExposureService/Expose", [
       Row("at a process of the root directory",          yes, no,  no,  no,   no,  no,  no,  no,   no,  no,
