@@ -45,6 +45,12 @@ public final class BlocktreeActorSystem: DistributedActorSystem {
     var numbersByHostedAddress: [ActorAddress: UInt64] = [:]
   }
 
+  /// In a distributed method, the path of the user or program that has called it, as verified by the node.
+  ///
+  /// Every principal of the domain can call a hosted actor, so check this where that matters. Local calls and child
+  /// tasks inherit the value. It is nil outside of a remote call.
+  @TaskLocal public static var caller: String?
+
   /// Sends the calls and hosts the actors. Calls have this client's identity.
   public let client: Client
   /// The timeout of a call.
@@ -112,8 +118,10 @@ public final class BlocktreeActorSystem: DistributedActorSystem {
       guard Self.isMethod(target, of: Act.self) else { throw MessageRefusal("there is no such method here") }
       let result = CallResult(self)
       do {
-        try await self.executeDistributedTarget(
-          on: actor, target: target, invocationDecoder: &decoder, handler: result)
+        try await Self.$caller.withValue(message.sender) {
+          try await self.executeDistributedTarget(
+            on: actor, target: target, invocationDecoder: &decoder, handler: result)
+        }
       } catch is ExecuteDistributedTargetError {
         throw MessageRefusal("there is no such method here")
       } catch is DecodingError {

@@ -45,6 +45,7 @@ distributed actor Desk {
   }
 
   distributed func refuse(_ count: Int) throws { throw Refusal.tooMany(count) }
+  distributed func visitor() -> String? { BlocktreeActorSystem.caller }
   distributed func fail() throws { throw Silent() }
   distributed func tell(_ listener: Listener, _ text: String) async throws { try await listener.hear(text) }
   distributed func wait() async throws { try await Task.sleep(for: .seconds(30)) }
@@ -99,6 +100,26 @@ struct DistributedActorTests {
       // In its own program, the reference is the actor itself.
       let own = try Desk.resolve(id: .service("desk", in: "/"), using: near)
       #expect(__isLocalActor(own) && !__isRemoteActor(own))
+    }
+  }
+
+  @Test("a method sees the verified path of its caller, and none in a local call")
+  func caller() async throws {
+    try await EmbeddedCluster.with { cluster in
+      let ann = try await cluster.addUser("/ann")
+      try await cluster.withClient { owner in
+        let system = BlocktreeActorSystem(owner)
+        let desk = Desk(actorSystem: system)
+        let (attached, attach) = AsyncStream.makeStream(of: Void.self)
+        async let _ = system.host(desk, as: "desk", in: "/") { _ in attach.yield() }
+        _ = await attached.first { _ in true }
+        let visitor = try await withClient(ann) {
+          let far = BlocktreeActorSystem($0, patience: .seconds(60))
+          return try await Desk.resolve(id: .service("desk", in: "/"), using: far).visitor()
+        }
+        #expect(visitor == "/ann")
+        #expect(try await desk.visitor() == nil)
+      }
     }
   }
 
