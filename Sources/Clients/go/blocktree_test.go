@@ -294,6 +294,20 @@ func TestServices(t *testing.T) {
 	}
 }
 
+func TestMessagesTryStorageOnlyNodesLast(t *testing.T) {
+	domain := newDomain(t, 1)
+	domain.addWithServices("/disk", "sector")
+	client, ctx := domain.client(), limited(t)
+	var processes []*process
+	eventually(t, "both nodes are found", func() bool {
+		processes, _ = client.members(ctx, "/")
+		return len(processes) == 2
+	})
+	if processes[0].path != "/node1" {
+		t.Errorf("%s comes first", processes[0].path)
+	}
+}
+
 func TestServiceReturnsBesideARunningHandler(t *testing.T) {
 	domain := newDomain(t, 1)
 	client, ctx := domain.client(), limited(t)

@@ -75,10 +75,15 @@ func (d *domain) run(name string, arguments ...string) string {
 // add gives one more process its credential, and starts it.
 func (d *domain) add(path string) {
 	d.test.Helper()
+	d.addWithServices(path, "sector,filesystem")
+}
+
+func (d *domain) addWithServices(path string, services string) {
+	d.test.Helper()
 	home := d.home(path)
 	request := d.run("btnode", "request", "--dir", home, "--listen", newAddress())
 	d.write(home+".request", request)
-	answer := d.run("btrpc", "process", "add", path, "--services", "sector,filesystem", "--request", home+".request")
+	answer := d.run("btrpc", "process", "add", path, "--services", services, "--request", home+".request")
 	d.write(home+".join", answer)
 	d.run("btnode", "join", "--dir", home, "--credential", home+".join")
 	d.start(path)

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"path"
+	"sort"
 	"time"
 
 	"example.org/blocktree/blocktreev1"
@@ -183,8 +184,18 @@ func (c *Client) ask(ctx context.Context, scope string, kind blocktreev1.FindKin
 	var processes []*process
 	for _, one := range found.GetProcesses() {
 		if isClean(one.Path) && len(one.Addresses) > 0 {
-			processes = append(processes, c.process(Process{Path: one.Path, Addresses: one.Addresses}))
+			process := c.process(Process{Path: one.Path, Addresses: one.Addresses})
+			process.isStorageOnly.Store(contains(one.Services, "sector") && !contains(one.Services, "filesystem"))
+			processes = append(processes, process)
 		}
 	}
+	putStorageOnlyLast(processes)
 	return found.GetDirectory(), processes, nil
+}
+
+// putStorageOnlyLast prefers nodes with keys, because a node can read and forge the messages that pass through it.
+func putStorageOnlyLast(processes []*process) {
+	sort.SliceStable(processes, func(i, j int) bool {
+		return !processes[i].isStorageOnly.Load() && processes[j].isStorageOnly.Load()
+	})
 }

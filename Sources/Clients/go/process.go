@@ -41,6 +41,8 @@ type process struct {
 	isFixed bool
 	// Whether the process has refused Upload as unknown since the last dial.
 	cannotResume atomic.Bool
+	// Whether Find has last reported it as a node without keys.
+	isStorageOnly atomic.Bool
 
 	mutex     sync.Mutex
 	addresses []string

@@ -72,6 +72,7 @@ func (c *Client) Serve(ctx context.Context, directory string, service string, ha
 			err = &Error{Code: codes.NotFound, Reason: reasonPeerUnreachable, Message: "there is no node in " + directory}
 		}
 		rand.Shuffle(len(processes), func(i, j int) { processes[i], processes[j] = processes[j], processes[i] })
+		putStorageOnlyLast(processes)
 		for i := range processes {
 			var wasHosted bool
 			wasHosted, err = serveAt(ctx, bringForward(ctx, processes[i:]), service, handle, mailbox, &handlers)

@@ -201,7 +201,7 @@ struct EveryLeaderCommandTests {
       ["message serve", "message call", "message send", "message watch", "services"],
       #"""
       timeout 100 btrpc message serve --scope / --service shout$n -- tr a-z A-Z 2>served$n & host=$!;
-      until grep -qs "hosting at" served$n; do sleep 0.1; done; actor=$(sed 's/.* as //' served$n);
+      until grep -qs "hosting at" served$n; do sleep 0.1; done; actor=$(sed -n 's/.*hosting at .* as //p' served$n);
       btrpc message call --scope / --service shout$n hello | grep -q HELLO &&
       btrpc --json services --scope / | grep -qF "${actor#/}" &&
       btrpc message send --scope / --service shout$n hello; result=$?; kill $host;

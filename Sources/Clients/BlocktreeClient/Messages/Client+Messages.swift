@@ -77,6 +77,8 @@ public struct HostedService: Hashable, Sendable {
   /// The address of this program, an actor at the process. Messages to it reach only this program, and files can be
   /// opened on its behalf. It changes when the services are hosted again.
   public var actor: String
+  /// The paths of the directory's storage-only nodes, as far as the program may find them.
+  package var storageOnlyNodes: [String]
 }
 
 /// Thrown by a service that refuses a call: the caller gets ``BlocktreeError/Reason/messageRefused``.
@@ -91,7 +93,7 @@ extension Client {
   /// Calls a service that a program hosts, and waits for the answer. The call is handled at most once.
   ///
   /// The client asks the processes of the scope in turn whether they host the service, starting with those on this
-  /// machine. With `nearest`, the processes of the parent directories follow.
+  /// machine, and ending with storage-only nodes. With `nearest`, the processes of the parent directories follow.
   ///
   /// - Parameters:
   ///   - scope: a directory for `contained`, any path for `nearest`.
@@ -355,6 +357,7 @@ extension Client {
   /// are cancelled. Then the waiting messages are handled, and this function throws.
   ///
   /// - Parameters:
+  ///   - services: may be empty, which needs no permission. The program then gets only messages to its own address.
   ///   - directory: the directory whose processes host the services. Callers find the services there.
   ///   - concurrency: how many messages are handled at the same time, 1 to 256. With more than one, messages can
   ///     overtake each other; ``host(_:in:attached:_:)`` keeps their order.
@@ -420,13 +423,17 @@ extension Client {
         var hasConnected = false
         defer { if !hasConnected { self.forgetAddresses(of: found.processes) } }
         var candidates: NodeCandidates = NodeCandidates(found.processes, self)
+        let storageOnly: [String] = found.processes.filter(\.isStorageOnly).map(\.path)
         while let connection = try await candidates.next(until: nil) {
           hasConnected = true
+          let node: String = "\(connection.peer.path)"
+          // Start a new round first: the nodes with keys may be back.
+          if storageOnly.contains(node), isAttached.withLock({ $0 }) { break }
           do {
             try await self.core.shared.monitor.watching(connection) {
               try await Self.host(services, concurrency, at: connection, handlers) { actor in
                 isAttached.withLock { $0 = true }
-                attached(HostedService(process: "\(connection.peer.path)", actor: actor))
+                attached(HostedService(process: node, actor: actor, storageOnlyNodes: storageOnly))
               }
             }
           } catch {

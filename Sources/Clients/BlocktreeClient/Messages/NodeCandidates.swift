@@ -5,13 +5,14 @@ internal import Trust
 
 /// The nodes of a directory, in the order in which one message or host tries them.
 ///
-/// Nodes that answer come first, beginning with those on this machine. Otherwise the order is random: a node prefers
-/// its own programs, so a fixed order would leave the programs at other nodes idle.
+/// Nodes that answer come first, and keep the order of ``inPreferredOrder(_:)``.
 struct NodeCandidates {
   private typealias Node = (path: TreePath, process: FoundProcess)
 
   /// How long a dial may take before the next node is tried, too.
   private static let headStart: Duration = .milliseconds(500)
+  /// The additional head start of nodes with keys over a storage-only node.
+  static let storageOnlyDelay: Duration = .seconds(1)
 
   private let client: Client
   private var healthy: [Node] = []
@@ -22,7 +23,7 @@ struct NodeCandidates {
   init(_ processes: [FoundProcess], _ client: Client) {
     self.client = client
     let shared: SharedClientState = client.core.shared
-    let nodes: [FoundProcess] = LocalProcesses.localFirst(processes.filter { !$0.isProgram }.shuffled())
+    let nodes: [FoundProcess] = Self.inPreferredOrder(processes)
     for process in nodes {
       guard let path = try? TreePath(parsing: process.path) else { continue }
       let isDoubtful: Bool =
@@ -32,6 +33,14 @@ struct NodeCandidates {
       if isDoubtful { self.doubtful.append((path, process)) } else { self.healthy.append((path, process)) }
     }
     if nodes.count > 1, let node = self.healthy.first { shared.monitor.noteAlternative(to: node.path) }
+  }
+
+  /// Puts storage-only nodes last, because a node can read and forge the messages that pass through it. In both groups,
+  /// nodes on this machine come first. Otherwise the order is random: a node prefers its own programs, so a fixed order
+  /// would leave the programs at other nodes idle.
+  static func inPreferredOrder(_ processes: [FoundProcess]) -> [FoundProcess] {
+    let nodes: [FoundProcess] = LocalProcesses.localFirst(processes.filter { !$0.isProgram }.shuffled())
+    return nodes.filter { !$0.isStorageOnly } + nodes.filter(\.isStorageOnly)
   }
 
   /// Connects to a node that was not returned before; nil if none can be reached before the deadline.
@@ -62,8 +71,10 @@ struct NodeCandidates {
     try await withThrowingTaskGroup(of: (Int, NodeConnection?)?.self) { [client] group in
       defer { group.cancelAll() }
       for (index, node) in self.healthy.enumerated() {
+        let yields: Bool = node.process.isStorageOnly && !self.healthy[0].process.isStorageOnly
+        let delay: Duration = Self.headStart * index + (yields ? Self.storageOnlyDelay : .zero)
         group.addTask {
-          if index > 0 { try await Task.sleep(for: Self.headStart * index) }
+          if index > 0 { try await Task.sleep(for: delay) }
           return (index, try await client.connection(to: node.process))
         }
       }

@@ -30,6 +30,9 @@ public struct FoundProcess: Hashable, Sendable {
   package var isProgram: Bool {
     self.addresses.isEmpty && !self.services.contains { $0 == "sector" || $0 == "filesystem" }
   }
+
+  /// Whether this is a node without keys, whose machine may be untrusted. False if its services are unknown.
+  var isStorageOnly: Bool { self.services.contains("sector") && !self.services.contains("filesystem") }
 }
 
 /// The processes of one directory.

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Administration
 internal import Trees
 
 extension CommandOutput {
@@ -10,6 +11,12 @@ extension CommandOutput {
   static func printNote(_ note: String) {
     self.flushQuietly()
     self.printError(Terminal.escaped("btrpc: \(note)"))
+  }
+
+  /// Warns a program that hosts a service in the directory of a storage-only node.
+  static func printWarning(storageOnlyNode node: String) {
+    let finding: Finding = Finding(storageOnlyNodeBesideServices: node)
+    self.printNote("warning: \(finding.problem); \(finding.remedy)")
   }
 
   /// Warns on standard error that the output for a path may be stale.

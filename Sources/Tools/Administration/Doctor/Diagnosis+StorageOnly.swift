@@ -29,6 +29,16 @@ extension Diagnosis {
   }
 }
 
+extension Finding {
+  /// Only a remark, because the owner may trust the node's machine.
+  package init(storageOnlyNodeBesideServices node: String) {
+    let directory: String = DomainFacts.Process.directory(of: node)
+    self.init(
+      .info, [node], "the storage-only node \(node) can read and forge calls to the services in \(directory)",
+      "unless you trust its machine, host services only in other directories")
+  }
+}
+
 extension DomainFacts {
   /// Nil if the node's credential was not read.
   func hasKeys(_ node: String) -> Bool? {

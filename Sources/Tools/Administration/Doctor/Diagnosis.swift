@@ -112,6 +112,10 @@ package struct Diagnosis: Sendable {
       ("clusters.md#see-how-it-is", self.laggingMembers(clusters)),
       ("clusters.md#a-storage-only-node-leads", self.keylessLeaders(facts, clusters)),
       ("clusters-reference.md#gateways", facts.isolatedKeylessSites.map(self.isolatedKeylessSite)),
+      (
+        "sites.md#storage-only-nodes-and-gateways",
+        facts.storageOnlyNodesBesideServices.map(Finding.init(storageOnlyNodeBesideServices:))
+      ),
       ("clusters.md#the-place-of-the-leader", facts.processes.compactMap(Finding.init(distantLeader:))),
       ("operating.md#what-is-wrong", self.tasks(facts) + self.failingJobs(facts)),
       ("operating.md#upgrade-and-go-back", self.releaseMismatches(facts)),

@@ -101,10 +101,12 @@ package struct DomainExamination: Sendable {
     async let root: AccessReport? = directoriesWithLeader.isEmpty ? nil : try? self.client.access(to: "/")
     async let isRestricted: Bool = directoriesWithLeader.isEmpty ? false : self.isRefusedAsRootOwner()
     async let isolated: [String] = self.keyIsolated(among: reached.keylessSites)
+    async let besideServices: [String] = self.storageOnlyNodesBesideServices(in: reached)
     let tasks = await ClusterListing.tasks(in: facts.clusters.map(\.directory), self.client)
     facts.tasks = tasks.items
     (facts.splits, facts.isolatedKeylessSites) = await (splits, isolated)
     (facts.staleAddresses, facts.outdatedProcesses) = await (stale, outdated)
+    facts.storageOnlyNodesBesideServices = await besideServices
     facts.isOpenToAnonymous = await root?.anonymous.mayEnter ?? false
     facts.spaceLimits = await spaceLimits.items ?? []
     facts.earlyDeletions = await deletions.items ?? []
@@ -144,6 +146,19 @@ package struct DomainExamination: Sendable {
       if (try? await self.client.stat(directory))?.isCutOff == true { isolated.withLock { $0.append(directory) } }
     }
     return isolated.withLock { $0.sorted() }
+  }
+
+  /// Skips directories that fail: a missing remark must not change the exit status.
+  private func storageOnlyNodesBesideServices(in facts: DomainFacts) async -> [String] {
+    let directories: [String] = facts.clusters.filter { cluster in
+      cluster.hasLeader && cluster.view.members.contains { facts.hasKeys($0.process) == false }
+    }.map(\.directory)
+    let nodes: Mutex<[String]> = Mutex([])
+    try? await Parallel.forEach(directories, limit: Self.concurrentQueriesMax) { directory in
+      let found: [String]? = try? await self.client.storageOnlyNodesBesideServices(in: directory)
+      nodes.withLock { $0 += found ?? [] }
+    }
+    return nodes.withLock { $0.sorted() }
   }
 
   /// Only the owner of `/` may list its tasks, and all directories. A search cannot tell other callers whether it has

@@ -372,7 +372,8 @@ class Domain:
         Each function gets a `Message` and returns the answer, as bytes or as a protobuf message, or raises `Refusal`.
         Calls are handled in 16 threads, and messages without a reply in one more, in order. An `async` function gets a
         new event loop for each message.
-        `is_hosted` is called whenever the services can be reached, with the address of this program.
+        `is_hosted` is called whenever the services can be reached, with the address of this program. The name ""
+        stands for that address, and needs no permission.
         """
         self._services.host(os.fsdecode(directory), services, is_hosted)
 

@@ -124,7 +124,7 @@ class Services:
             process.close()
 
     def find(self, directory: str) -> list[Process]:
-        """The processes in a directory, in no particular order, with all of their addresses."""
+        """The processes in a directory, with all of their addresses. Storage-only nodes come last."""
         try:
             processes: list[discovery.FoundProcess] = self.contained(directory)
         except PermissionError:
@@ -132,6 +132,8 @@ class Services:
                 raise
             return list(self._router.cluster(directory).processes)
         random.shuffle(processes)
+        # A node can read and forge the messages that pass through it.
+        processes.sort(key=lambda process: "sector" in process.services and "filesystem" not in process.services)
         return [place for process in processes for place in self._places(process.path, process.addresses)]
 
     def contained(self, directory: str) -> list[discovery.FoundProcess]:
@@ -248,6 +250,8 @@ class Services:
         self, directory: str, services: dict[str, Handler], is_hosted: Callable[[str], None] | None = None
     ) -> None:
         """Hosts services at a process of a directory, and at another one after a failure."""
+        if not services:
+            raise make_error("no handler is given", grpc.StatusCode.INVALID_ARGUMENT, "INVALID_REQUEST")
         pause = PAUSE_MIN
         was_hosted = False
         with closing(Mailbox()) as mailbox:
@@ -281,7 +285,7 @@ class Services:
     ) -> bool:
         """Hosts services until the connection to the process ends. Returns whether the process has accepted them."""
         requests: queue.SimpleQueue[messages.AttachRequest | None] = queue.SimpleQueue()
-        registration = messages.Registration(services=list(services), concurrency=CONCURRENCY, confirms=True)
+        registration = messages.Registration(services=filter(None, services), concurrency=CONCURRENCY, confirms=True)
         requests.put(messages.AttachRequest(registration=registration))
         connection = process.connection
         stream = Stream(connection, ATTACH, iter(requests.get, None))

@@ -268,6 +268,7 @@ struct MessageServe: ClientCommand {
           self.service, in: self.scope.text, concurrency: self.concurrency,
           attached: { place in
             notice.cancel()
+            for node in place.storageOnlyNodes { CommandOutput.printWarning(storageOnlyNode: node) }
             CommandOutput.printError("btrpc: hosting at \(place.process), as \(place.actor)")
           }
         ) { message in
@@ -295,8 +296,8 @@ struct ActorEndWatch: ClientCommand {
       EXAMPLES:
         btrpc message watch /site/nas1@5f1c0e9b22d1a7c4.42 && echo "it has ended"
 
-      An actor is a program that hosts a service, or an open file. Use this to react when such a program exits. 'btrpc \
-      message serve' prints its actor's address.
+      An actor is a program that is attached to a node, or an open file. Use this to react when such a program exits. \
+      'btrpc message serve' prints its actor's address.
       """)
 
   @OptionGroup var options: GlobalOptions

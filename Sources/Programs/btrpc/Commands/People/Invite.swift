@@ -102,7 +102,8 @@ struct ProcessInvite: ClientCommand {
       for one node, and Ctrl-C cancels it.
 
       The path decides what the node stores: /node2 joins the cluster of /, and /site-b/nas1 joins or starts the \
-      cluster of /site-b. With --services sector, it is a storage-only node, which holds encrypted data but no keys.
+      cluster of /site-b. With --services sector, it is a storage-only node, which holds encrypted data but no keys. \
+      It can still read and forge messages to the services in its directory.
 
       DETAILS:
       Both machines must be able to reach the node whose address is in the code. This machine issues the credential, \
