@@ -44,6 +44,15 @@ struct ClientScenarioTests {
     #expect(end.status == 0, "\(end.errors.suffix(4_000))")
   }
 
+  @Test("a service drops the object of a user's killed program, and hosts avoid a storage-only node and warn of it")
+  func actors() async throws {
+    let end = try await Program(
+      Installed.python, [Installed.path("Tests/System/Clients/actors.py"), try Built.programs],
+      environment: ["PYTHONDONTWRITEBYTECODE": "1", "GRPC_VERBOSITY": "NONE"], isStoppable: true
+    ).end(within: .seconds(10 * 60))
+    #expect(end.status == 0, "\(end.errors.suffix(4_000))")
+  }
+
   @Test("the local endpoint copes with a silent node and with waiting calls, and its locks exclude through failures")
   func stress() async throws {
     let programs = try Built.programs
