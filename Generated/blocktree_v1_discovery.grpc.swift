@@ -112,7 +112,8 @@ extension Blocktree_V1_DiscoveryService {
         /// > path.
         /// > 
         /// > A process hosts the services that its credential names, and those of the programs that are attached to it now.
-        /// > Answers about a service that programs can host may be cached for two seconds.
+        /// > Every node also hosts "relay" and "discovery". Answers about a service that programs can host may be cached for two
+        /// > seconds.
         /// > 
         /// > These callers may ask:
         /// > - principals with permission to read the scope, or with a readcap for it or a directory above it;
@@ -216,7 +217,8 @@ extension Blocktree_V1_DiscoveryService {
         /// > path.
         /// > 
         /// > A process hosts the services that its credential names, and those of the programs that are attached to it now.
-        /// > Answers about a service that programs can host may be cached for two seconds.
+        /// > Every node also hosts "relay" and "discovery". Answers about a service that programs can host may be cached for two
+        /// > seconds.
         /// > 
         /// > These callers may ask:
         /// > - principals with permission to read the scope, or with a readcap for it or a directory above it;
@@ -318,7 +320,8 @@ extension Blocktree_V1_DiscoveryService {
         /// > path.
         /// > 
         /// > A process hosts the services that its credential names, and those of the programs that are attached to it now.
-        /// > Answers about a service that programs can host may be cached for two seconds.
+        /// > Every node also hosts "relay" and "discovery". Answers about a service that programs can host may be cached for two
+        /// > seconds.
         /// > 
         /// > These callers may ask:
         /// > - principals with permission to read the scope, or with a readcap for it or a directory above it;
@@ -544,7 +547,8 @@ extension Blocktree_V1_DiscoveryService {
         /// > path.
         /// > 
         /// > A process hosts the services that its credential names, and those of the programs that are attached to it now.
-        /// > Answers about a service that programs can host may be cached for two seconds.
+        /// > Every node also hosts "relay" and "discovery". Answers about a service that programs can host may be cached for two
+        /// > seconds.
         /// > 
         /// > These callers may ask:
         /// > - principals with permission to read the scope, or with a readcap for it or a directory above it;
@@ -671,7 +675,8 @@ extension Blocktree_V1_DiscoveryService {
         /// > path.
         /// > 
         /// > A process hosts the services that its credential names, and those of the programs that are attached to it now.
-        /// > Answers about a service that programs can host may be cached for two seconds.
+        /// > Every node also hosts "relay" and "discovery". Answers about a service that programs can host may be cached for two
+        /// > seconds.
         /// > 
         /// > These callers may ask:
         /// > - principals with permission to read the scope, or with a readcap for it or a directory above it;
@@ -807,7 +812,8 @@ extension Blocktree_V1_DiscoveryService.ClientProtocol {
     /// > path.
     /// > 
     /// > A process hosts the services that its credential names, and those of the programs that are attached to it now.
-    /// > Answers about a service that programs can host may be cached for two seconds.
+    /// > Every node also hosts "relay" and "discovery". Answers about a service that programs can host may be cached for two
+    /// > seconds.
     /// > 
     /// > These callers may ask:
     /// > - principals with permission to read the scope, or with a readcap for it or a directory above it;
@@ -927,7 +933,8 @@ extension Blocktree_V1_DiscoveryService.ClientProtocol {
     /// > path.
     /// > 
     /// > A process hosts the services that its credential names, and those of the programs that are attached to it now.
-    /// > Answers about a service that programs can host may be cached for two seconds.
+    /// > Every node also hosts "relay" and "discovery". Answers about a service that programs can host may be cached for two
+    /// > seconds.
     /// > 
     /// > These callers may ask:
     /// > - principals with permission to read the scope, or with a readcap for it or a directory above it;

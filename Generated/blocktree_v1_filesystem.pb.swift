@@ -300,8 +300,8 @@ public nonisolated enum Blocktree_V1_WatchEventKind: SwiftProtobuf.Enum, Swift.C
   /// again, and all directories below it.
   case namesChanged // = 6
 
-  /// The node does not know all changes after the requested position: there were too many, or it was restarted. Read
-  /// everything again.
+  /// The node does not know all changes after the requested position: there were too many, it was restarted, or the
+  /// path leads elsewhere now. Read everything again.
   case changesLost // = 7
 
   /// This watch does not cover this directory, because other nodes serve it, or because this node cannot read it. Watch
@@ -3631,7 +3631,8 @@ public nonisolated struct Blocktree_V1_WatchEvent: Sendable {
   /// For RENAMED: the former path.
   public var formerPath: String = String()
 
-  /// The id of the file or directory.
+  /// The id of the file or directory. Generation 1 and inode 1, which no file has, if a continued watch finds its file
+  /// missing.
   public var fileID: Blocktree_V1_FileId {
     get {_fileID ?? Blocktree_V1_FileId()}
     set {_fileID = newValue}

@@ -174,7 +174,8 @@ extension Blocktree_V1_RelayService {
         /// > nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
-        /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
+        /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered, and
+        /// > the program may be alive. Call it at the node that its address names.
         /// > 
         /// > For applications; changes state. Local endpoint: routed.
         ///
@@ -245,8 +246,11 @@ extension Blocktree_V1_RelayService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Hosts services for as long as the stream lasts: the program gets messages, and sends replies. When the stream ends,
-        /// > unanswered calls and unconfirmed messages get ACTOR_STOPPED immediately.
+        /// > Makes the program an actor for as long as the stream lasts: it gets messages, and sends replies. When the stream
+        /// > ends, unanswered calls and unconfirmed messages get ACTOR_STOPPED immediately.
+        /// > 
+        /// > Every principal except a login can attach without services, until its credential is removed. Its program can then
+        /// > be called and watched by its address, and can own open files.
         /// > 
         /// > The owner of the directory of the answering node, and the owner of the root directory, can host any service.
         /// > Another principal can host a service if its credential lies in that directory and has the service's name as a mark.
@@ -277,7 +281,8 @@ extension Blocktree_V1_RelayService {
         /// > Reports which actors of the answering node have ended. Answers immediately if one has ended already; otherwise when
         /// > the first one ends, or after `wait_ms`. Attached programs and open files are actors.
         /// > 
-        /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+        /// > Errors: PERMISSION_DENIED; INVALID_REQUEST, also for an actor of another node; TOO_LARGE. After an error, the state
+        /// > of the actors is unknown.
         /// > 
         /// > For applications; only reads. Local endpoint: by handle.
         ///
@@ -378,7 +383,8 @@ extension Blocktree_V1_RelayService {
         /// > nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
-        /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
+        /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered, and
+        /// > the program may be alive. Call it at the node that its address names.
         /// > 
         /// > For applications; changes state. Local endpoint: routed.
         ///
@@ -449,8 +455,11 @@ extension Blocktree_V1_RelayService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Hosts services for as long as the stream lasts: the program gets messages, and sends replies. When the stream ends,
-        /// > unanswered calls and unconfirmed messages get ACTOR_STOPPED immediately.
+        /// > Makes the program an actor for as long as the stream lasts: it gets messages, and sends replies. When the stream
+        /// > ends, unanswered calls and unconfirmed messages get ACTOR_STOPPED immediately.
+        /// > 
+        /// > Every principal except a login can attach without services, until its credential is removed. Its program can then
+        /// > be called and watched by its address, and can own open files.
         /// > 
         /// > The owner of the directory of the answering node, and the owner of the root directory, can host any service.
         /// > Another principal can host a service if its credential lies in that directory and has the service's name as a mark.
@@ -481,7 +490,8 @@ extension Blocktree_V1_RelayService {
         /// > Reports which actors of the answering node have ended. Answers immediately if one has ended already; otherwise when
         /// > the first one ends, or after `wait_ms`. Attached programs and open files are actors.
         /// > 
-        /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+        /// > Errors: PERMISSION_DENIED; INVALID_REQUEST, also for an actor of another node; TOO_LARGE. After an error, the state
+        /// > of the actors is unknown.
         /// > 
         /// > For applications; only reads. Local endpoint: by handle.
         ///
@@ -580,7 +590,8 @@ extension Blocktree_V1_RelayService {
         /// > nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
-        /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
+        /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered, and
+        /// > the program may be alive. Call it at the node that its address names.
         /// > 
         /// > For applications; changes state. Local endpoint: routed.
         ///
@@ -652,8 +663,11 @@ extension Blocktree_V1_RelayService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Hosts services for as long as the stream lasts: the program gets messages, and sends replies. When the stream ends,
-        /// > unanswered calls and unconfirmed messages get ACTOR_STOPPED immediately.
+        /// > Makes the program an actor for as long as the stream lasts: it gets messages, and sends replies. When the stream
+        /// > ends, unanswered calls and unconfirmed messages get ACTOR_STOPPED immediately.
+        /// > 
+        /// > Every principal except a login can attach without services, until its credential is removed. Its program can then
+        /// > be called and watched by its address, and can own open files.
         /// > 
         /// > The owner of the directory of the answering node, and the owner of the root directory, can host any service.
         /// > Another principal can host a service if its credential lies in that directory and has the service's name as a mark.
@@ -685,7 +699,8 @@ extension Blocktree_V1_RelayService {
         /// > Reports which actors of the answering node have ended. Answers immediately if one has ended already; otherwise when
         /// > the first one ends, or after `wait_ms`. Attached programs and open files are actors.
         /// > 
-        /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+        /// > Errors: PERMISSION_DENIED; INVALID_REQUEST, also for an actor of another node; TOO_LARGE. After an error, the state
+        /// > of the actors is unknown.
         /// > 
         /// > For applications; only reads. Local endpoint: by handle.
         ///
@@ -1034,7 +1049,8 @@ extension Blocktree_V1_RelayService {
         /// > nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
-        /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
+        /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered, and
+        /// > the program may be alive. Call it at the node that its address names.
         /// > 
         /// > For applications; changes state. Local endpoint: routed.
         ///
@@ -1120,8 +1136,11 @@ extension Blocktree_V1_RelayService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Hosts services for as long as the stream lasts: the program gets messages, and sends replies. When the stream ends,
-        /// > unanswered calls and unconfirmed messages get ACTOR_STOPPED immediately.
+        /// > Makes the program an actor for as long as the stream lasts: it gets messages, and sends replies. When the stream
+        /// > ends, unanswered calls and unconfirmed messages get ACTOR_STOPPED immediately.
+        /// > 
+        /// > Every principal except a login can attach without services, until its credential is removed. Its program can then
+        /// > be called and watched by its address, and can own open files.
         /// > 
         /// > The owner of the directory of the answering node, and the owner of the root directory, can host any service.
         /// > Another principal can host a service if its credential lies in that directory and has the service's name as a mark.
@@ -1157,7 +1176,8 @@ extension Blocktree_V1_RelayService {
         /// > Reports which actors of the answering node have ended. Answers immediately if one has ended already; otherwise when
         /// > the first one ends, or after `wait_ms`. Attached programs and open files are actors.
         /// > 
-        /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+        /// > Errors: PERMISSION_DENIED; INVALID_REQUEST, also for an actor of another node; TOO_LARGE. After an error, the state
+        /// > of the actors is unknown.
         /// > 
         /// > For applications; only reads. Local endpoint: by handle.
         ///
@@ -1281,7 +1301,8 @@ extension Blocktree_V1_RelayService {
         /// > nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
         /// > 
         /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
-        /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
+        /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered, and
+        /// > the program may be alive. Call it at the node that its address names.
         /// > 
         /// > For applications; changes state. Local endpoint: routed.
         ///
@@ -1398,8 +1419,11 @@ extension Blocktree_V1_RelayService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Hosts services for as long as the stream lasts: the program gets messages, and sends replies. When the stream ends,
-        /// > unanswered calls and unconfirmed messages get ACTOR_STOPPED immediately.
+        /// > Makes the program an actor for as long as the stream lasts: it gets messages, and sends replies. When the stream
+        /// > ends, unanswered calls and unconfirmed messages get ACTOR_STOPPED immediately.
+        /// > 
+        /// > Every principal except a login can attach without services, until its credential is removed. Its program can then
+        /// > be called and watched by its address, and can own open files.
         /// > 
         /// > The owner of the directory of the answering node, and the owner of the root directory, can host any service.
         /// > Another principal can host a service if its credential lies in that directory and has the service's name as a mark.
@@ -1444,7 +1468,8 @@ extension Blocktree_V1_RelayService {
         /// > Reports which actors of the answering node have ended. Answers immediately if one has ended already; otherwise when
         /// > the first one ends, or after `wait_ms`. Attached programs and open files are actors.
         /// > 
-        /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+        /// > Errors: PERMISSION_DENIED; INVALID_REQUEST, also for an actor of another node; TOO_LARGE. After an error, the state
+        /// > of the actors is unknown.
         /// > 
         /// > For applications; only reads. Local endpoint: by handle.
         ///
@@ -1575,7 +1600,8 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
-    /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
+    /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered, and
+    /// > the program may be alive. Call it at the node that its address names.
     /// > 
     /// > For applications; changes state. Local endpoint: routed.
     ///
@@ -1677,8 +1703,11 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Hosts services for as long as the stream lasts: the program gets messages, and sends replies. When the stream ends,
-    /// > unanswered calls and unconfirmed messages get ACTOR_STOPPED immediately.
+    /// > Makes the program an actor for as long as the stream lasts: it gets messages, and sends replies. When the stream
+    /// > ends, unanswered calls and unconfirmed messages get ACTOR_STOPPED immediately.
+    /// > 
+    /// > Every principal except a login can attach without services, until its credential is removed. Its program can then
+    /// > be called and watched by its address, and can own open files.
     /// > 
     /// > The owner of the directory of the answering node, and the owner of the root directory, can host any service.
     /// > Another principal can host a service if its credential lies in that directory and has the service's name as a mark.
@@ -1718,7 +1747,8 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > Reports which actors of the answering node have ended. Answers immediately if one has ended already; otherwise when
     /// > the first one ends, or after `wait_ms`. Attached programs and open files are actors.
     /// > 
-    /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+    /// > Errors: PERMISSION_DENIED; INVALID_REQUEST, also for an actor of another node; TOO_LARGE. After an error, the state
+    /// > of the actors is unknown.
     /// > 
     /// > For applications; only reads. Local endpoint: by handle.
     ///
@@ -1833,7 +1863,8 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
     /// > 
     /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
-    /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
+    /// > MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered, and
+    /// > the program may be alive. Call it at the node that its address names.
     /// > 
     /// > For applications; changes state. Local endpoint: routed.
     ///
@@ -1948,8 +1979,11 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Hosts services for as long as the stream lasts: the program gets messages, and sends replies. When the stream ends,
-    /// > unanswered calls and unconfirmed messages get ACTOR_STOPPED immediately.
+    /// > Makes the program an actor for as long as the stream lasts: it gets messages, and sends replies. When the stream
+    /// > ends, unanswered calls and unconfirmed messages get ACTOR_STOPPED immediately.
+    /// > 
+    /// > Every principal except a login can attach without services, until its credential is removed. Its program can then
+    /// > be called and watched by its address, and can own open files.
     /// > 
     /// > The owner of the directory of the answering node, and the owner of the root directory, can host any service.
     /// > Another principal can host a service if its credential lies in that directory and has the service's name as a mark.
@@ -1994,7 +2028,8 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > Reports which actors of the answering node have ended. Answers immediately if one has ended already; otherwise when
     /// > the first one ends, or after `wait_ms`. Attached programs and open files are actors.
     /// > 
-    /// > Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+    /// > Errors: PERMISSION_DENIED; INVALID_REQUEST, also for an actor of another node; TOO_LARGE. After an error, the state
+    /// > of the actors is unknown.
     /// > 
     /// > For applications; only reads. Local endpoint: by handle.
     ///

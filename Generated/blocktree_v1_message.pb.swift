@@ -474,7 +474,7 @@ public nonisolated struct Blocktree_V1_Registration: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The names of the services, 1 to 16, as in CallRequest.
+  /// The names of the services, at most 16, as in CallRequest. Release 1.4 needs at least one.
   public var services: [String] = []
 
   /// How many calls the program handles at a time, at most 256; 0 for 16. Further calls wait.

@@ -21,7 +21,8 @@ type DiscoveryServiceClient interface {
 	// path.
 	//
 	// A process hosts the services that its credential names, and those of the programs that are attached to it now.
-	// Answers about a service that programs can host may be cached for two seconds.
+	// Every node also hosts "relay" and "discovery". Answers about a service that programs can host may be cached for two
+	// seconds.
 	//
 	// These callers may ask:
 	// - principals with permission to read the scope, or with a readcap for it or a directory above it;
@@ -97,7 +98,8 @@ type DiscoveryServiceServer interface {
 	// path.
 	//
 	// A process hosts the services that its credential names, and those of the programs that are attached to it now.
-	// Answers about a service that programs can host may be cached for two seconds.
+	// Every node also hosts "relay" and "discovery". Answers about a service that programs can host may be cached for two
+	// seconds.
 	//
 	// These callers may ask:
 	// - principals with permission to read the scope, or with a readcap for it or a directory above it;

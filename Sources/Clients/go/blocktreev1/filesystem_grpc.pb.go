@@ -198,6 +198,11 @@ type FilesystemServiceClient interface {
 	// permission for the path itself, the call ends with PERMISSION_DENIED. If a watched directory is removed or renamed,
 	// the call ends without an error. A watch of a file continues, and reports when a file gets this path again.
 	//
+	// A position also records what the path led to. If it leads elsewhere when the caller continues, the watch of a file
+	// reports CHANGED, REMOVED or CREATED. If the path led or leads to a directory, the watch reports CHANGES_LOST. A
+	// missing directory is NOT_FOUND, and so is a missing file without a position. Nodes up to release 1.4 do not record
+	// the path's target, and report CHANGES_LOST for a position that does.
+	//
 	// Every member of a cluster accepts this call. The leader reports changes some milliseconds earlier than the others.
 	// A gateway answers NOT_LEADER, and names a member to call instead.
 	//
@@ -1022,6 +1027,11 @@ type FilesystemServiceServer interface {
 	// each change. It does not report changes in subdirectories that the caller may not list. If the caller loses the
 	// permission for the path itself, the call ends with PERMISSION_DENIED. If a watched directory is removed or renamed,
 	// the call ends without an error. A watch of a file continues, and reports when a file gets this path again.
+	//
+	// A position also records what the path led to. If it leads elsewhere when the caller continues, the watch of a file
+	// reports CHANGED, REMOVED or CREATED. If the path led or leads to a directory, the watch reports CHANGES_LOST. A
+	// missing directory is NOT_FOUND, and so is a missing file without a position. Nodes up to release 1.4 do not record
+	// the path's target, and report CHANGES_LOST for a position that does.
 	//
 	// Every member of a cluster accepts this call. The leader reports changes some milliseconds earlier than the others.
 	// A gateway answers NOT_LEADER, and names a member to call instead.

@@ -22,10 +22,14 @@ type LockServiceClient interface {
 	//
 	// The first response grants the lock. A further one follows each renewal, about once a second. Stop working under the
 	// lock when the time in the last response has passed, or when the call ends. To release the lock, cancel the call.
-	// The call's deadline and the end of your program also release it, at once.
+	// The end of your program also releases it at once, and so does the call's deadline. No response promises the last
+	// 5 % of the time until that deadline, because gRPC libraries round it up.
 	//
-	// If the endpoint cannot renew the lock, or is stopping, it sends `valid_ms` 0. It releases the lock when you cancel
-	// the call, or two seconds later, and then ends the call with FENCED.
+	// If the endpoint cannot renew the lock, or is stopping, it sends `valid_ms` 0. Unless you cancel the call within two
+	// seconds, it then ends the call with FENCED, and the lock expires within ten seconds, after the last promised time.
+	//
+	// The endpoint also withdraws the lock within ten seconds after the path leads to another file. Until then, another
+	// program can hold the new file's lock at the same time. If the path leads to no file, the lock stays.
 	//
 	// Errors: LOCKED after `wait_ms`; NOT_SERVING if the endpoint stops before it has the lock; those of OpenFile.
 	//
@@ -82,10 +86,14 @@ type LockServiceServer interface {
 	//
 	// The first response grants the lock. A further one follows each renewal, about once a second. Stop working under the
 	// lock when the time in the last response has passed, or when the call ends. To release the lock, cancel the call.
-	// The call's deadline and the end of your program also release it, at once.
+	// The end of your program also releases it at once, and so does the call's deadline. No response promises the last
+	// 5 % of the time until that deadline, because gRPC libraries round it up.
 	//
-	// If the endpoint cannot renew the lock, or is stopping, it sends `valid_ms` 0. It releases the lock when you cancel
-	// the call, or two seconds later, and then ends the call with FENCED.
+	// If the endpoint cannot renew the lock, or is stopping, it sends `valid_ms` 0. Unless you cancel the call within two
+	// seconds, it then ends the call with FENCED, and the lock expires within ten seconds, after the last promised time.
+	//
+	// The endpoint also withdraws the lock within ten seconds after the path leads to another file. Until then, another
+	// program can hold the new file's lock at the same time. If the path leads to no file, the lock stays.
 	//
 	// Errors: LOCKED after `wait_ms`; NOT_SERVING if the endpoint stops before it has the lock; those of OpenFile.
 	//

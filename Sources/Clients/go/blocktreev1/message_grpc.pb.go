@@ -25,7 +25,8 @@ type RelayServiceClient interface {
 	// nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
-	// MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
+	// MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered, and
+	// the program may be alive. Call it at the node that its address names.
 	//
 	// For applications; changes state. Local endpoint: routed.
 	Call(ctx context.Context, in *CallRequest, opts ...grpc.CallOption) (*CallResponse, error)
@@ -48,8 +49,11 @@ type RelayServiceClient interface {
 	//
 	// For applications; changes state. Local endpoint: one node.
 	Session(ctx context.Context, opts ...grpc.CallOption) (RelayService_SessionClient, error)
-	// Hosts services for as long as the stream lasts: the program gets messages, and sends replies. When the stream ends,
-	// unanswered calls and unconfirmed messages get ACTOR_STOPPED immediately.
+	// Makes the program an actor for as long as the stream lasts: it gets messages, and sends replies. When the stream
+	// ends, unanswered calls and unconfirmed messages get ACTOR_STOPPED immediately.
+	//
+	// Every principal except a login can attach without services, until its credential is removed. Its program can then
+	// be called and watched by its address, and can own open files.
 	//
 	// The owner of the directory of the answering node, and the owner of the root directory, can host any service.
 	// Another principal can host a service if its credential lies in that directory and has the service's name as a mark.
@@ -64,7 +68,8 @@ type RelayServiceClient interface {
 	// Reports which actors of the answering node have ended. Answers immediately if one has ended already; otherwise when
 	// the first one ends, or after `wait_ms`. Attached programs and open files are actors.
 	//
-	// Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+	// Errors: PERMISSION_DENIED; INVALID_REQUEST, also for an actor of another node; TOO_LARGE. After an error, the state
+	// of the actors is unknown.
 	//
 	// For applications; only reads. Local endpoint: by handle.
 	WatchActors(ctx context.Context, in *WatchActorsRequest, opts ...grpc.CallOption) (*WatchActorsResponse, error)
@@ -215,7 +220,8 @@ type RelayServiceServer interface {
 	// nor get forwarded ones. Forwarded messages that are in flight together can overtake each other.
 	//
 	// Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE; NO_SUCH_SERVICE; NO_SUCH_ACTOR; MAILBOX_FULL;
-	// MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered.
+	// MESSAGE_EXPIRED; ACTOR_STOPPED; MESSAGE_REFUSED; PEER_UNREACHABLE, only with `actor`: nothing was delivered, and
+	// the program may be alive. Call it at the node that its address names.
 	//
 	// For applications; changes state. Local endpoint: routed.
 	Call(context.Context, *CallRequest) (*CallResponse, error)
@@ -238,8 +244,11 @@ type RelayServiceServer interface {
 	//
 	// For applications; changes state. Local endpoint: one node.
 	Session(RelayService_SessionServer) error
-	// Hosts services for as long as the stream lasts: the program gets messages, and sends replies. When the stream ends,
-	// unanswered calls and unconfirmed messages get ACTOR_STOPPED immediately.
+	// Makes the program an actor for as long as the stream lasts: it gets messages, and sends replies. When the stream
+	// ends, unanswered calls and unconfirmed messages get ACTOR_STOPPED immediately.
+	//
+	// Every principal except a login can attach without services, until its credential is removed. Its program can then
+	// be called and watched by its address, and can own open files.
 	//
 	// The owner of the directory of the answering node, and the owner of the root directory, can host any service.
 	// Another principal can host a service if its credential lies in that directory and has the service's name as a mark.
@@ -254,7 +263,8 @@ type RelayServiceServer interface {
 	// Reports which actors of the answering node have ended. Answers immediately if one has ended already; otherwise when
 	// the first one ends, or after `wait_ms`. Attached programs and open files are actors.
 	//
-	// Errors: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+	// Errors: PERMISSION_DENIED; INVALID_REQUEST, also for an actor of another node; TOO_LARGE. After an error, the state
+	// of the actors is unknown.
 	//
 	// For applications; only reads. Local endpoint: by handle.
 	WatchActors(context.Context, *WatchActorsRequest) (*WatchActorsResponse, error)
