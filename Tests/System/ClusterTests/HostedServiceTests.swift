@@ -200,9 +200,10 @@ struct HostedServiceTests {
     }
     try await expect(.contained, "/a", [])
     try await expect(.nearest, "/a/b/file", [2])
-    try await Self.hosting("echo", at: sites[0], cluster) { _ in
+    try await Self.hosting("echo", at: sites[0], cluster) { echo in
       try await expect(.contained, "/a", [sites[0]])
       try await expect(.nearest, "/a/b/file", [sites[0]])
+      try await self.actorOwnsFileAtSiblingSite(echo.actor, cluster)
     }
     try await Self.hosting("echo", at: gateway, cluster) { echo in
       try await expect(.contained, "/", [2, gateway])
@@ -213,6 +214,17 @@ struct HostedServiceTests {
         }
         #expect(called == "PEER_UNREACHABLE" && watched == "INVALID_REQUEST")
       }
+    }
+  }
+
+  private func actorOwnsFileAtSiblingSite(_ actor: String, _ cluster: EmbeddedCluster) async throws {
+    try await cluster.withClient { _ = try await $0.makeDirectory("/sibling") }
+    try await cluster.add(1, to: "/sibling")
+    try await cluster.withClient { owner in
+      try await eventually("the site stores the file") {
+        try await owner.write([1], to: "/sibling/owned").id.generation > 1
+      }
+      try await owner.withOpenFile("/sibling/owned", owner: actor) { _ = try await $0.read(count: 1) }
     }
   }
 

@@ -23,7 +23,7 @@ struct NodeLinks: Sendable {
   let home: TreePath
   private let own: TreePath
   private let knownProcesses: KnownProcesses
-  private let verifier: ChainVerifier
+  let verifier: ChainVerifier
 
   init(
     _ identity: NodeDirectory.Identity, _ security: TransportSecurity, group: any EventLoop, limits: TransportLimits,

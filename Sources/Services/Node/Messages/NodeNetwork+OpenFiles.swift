@@ -51,8 +51,9 @@ extension NodeNetwork {
     guard let directory = process.parent else { return nil }
     var addresses = self.knownProcesses.allProcesses(in: directory).first { $0.path == process }?.addresses ?? []
     if addresses.isEmpty {
-      addresses =
-        (await self.knownProcesses.queryProcesses?(directory, nil) ?? []).first { $0.path == process }?.addresses ?? []
+      // A site's node may not search a sibling site, but it may read any credential.
+      let file: CredentialFile? = await self.knownProcesses.verifiedCredentialFile(of: process, self.links.verifier)
+      addresses = file?.addresses?.addresses.addresses ?? []
     }
     for address in addresses {
       if let connection = try? await self.pool.connection(to: address, expecting: process) { return connection }
