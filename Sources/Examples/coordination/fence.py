@@ -26,7 +26,7 @@ class Fence:
         self._files = FilesystemServiceStub(channel)
         self._directory: str = f"{staging}/{token}"
         self._files.MakeDirectory(MakeDirectoryRequest(path=self._directory, parents=True))
-        tokens: list[int] = [int(name) for name in self._names(staging)]
+        tokens: list[int] = [int(name) for name in self._names(staging) if name.isdecimal()]
         if max(tokens) > token:
             raise DeposedError
         for earlier in tokens:

@@ -19,6 +19,7 @@ address, queue, *command = sys.argv[1:]
 channel: grpc.Channel = grpc.insecure_channel(address)
 files: FilesystemServiceStub = FilesystemServiceStub(channel)
 me: str = uuid.uuid4().hex
+NAME_BYTES_MAX: int = 255 - len(f"{me}.")
 
 
 def names(directory: str) -> list[str]:
@@ -32,6 +33,11 @@ def move(source: str, target: str) -> None:
     request = RenameRequest(to=f"{queue}/{target}", no_replace=True)
     setattr(request, "from", f"{queue}/{source}")
     files.Rename(request)
+
+
+def set_aside(path: str, job: str) -> None:
+    move(path, f"failed/{job.encode()[:NAME_BYTES_MAX].decode(errors='ignore')}.{uuid.uuid4().hex}")
+    print("failed:", job, file=sys.stderr)
 
 
 def redeliver() -> None:
@@ -67,13 +73,15 @@ with contextlib.closing(Lock(channel, f"{queue}/workers/{me}")) as lock:
         redeliver()
         for job in names("ready"):
             with ignoring(grpc.StatusCode.NOT_FOUND):  # Another worker has taken the job.
+                if len(job.encode()) > NAME_BYTES_MAX:
+                    set_aside(f"ready/{job}", job)
+                    continue
                 claimed: str = f"claimed/{me}.{job}"
                 move(f"ready/{job}", claimed)
                 if succeeds(f"{queue}/{claimed}"):
                     files.Remove(RemoveRequest(path=f"{queue}/{claimed}"))
                 else:
-                    move(claimed, f"failed/{job}.{uuid.uuid4().hex}")
-                    print("failed:", job, file=sys.stderr)
+                    set_aside(claimed, job)
             if not lock.is_valid():
                 break
         time.sleep(1)

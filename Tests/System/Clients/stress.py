@@ -271,6 +271,7 @@ def fencing(domain: ReplicatedDomain, programs: Programs) -> None:
     channel = programs.endpoint()[1]
     domain.btrpc("mkdir", "/fenced")
     expect_equal(programs.python(EXAMPLES / "fence.py", "unix:api", "/fenced", "first").wait(), 0)
+    domain.btrpc("put", "-", "/fenced/staging/.DS_Store")
     with contextlib.closing(Lock(channel, "/fenced/lock")) as first:
         deposed = Fence(channel, "/fenced/staging", first.token)
     # The holder has staged a file, and is paused before the rename.
@@ -312,10 +313,11 @@ def job_failures(domain: ReplicatedDomain, programs: Programs) -> None:
     dying.wait()
     domain.btrpc("put", "-", "/jobs/ready/bad", data=b"bad\n")
     domain.btrpc("mkdir", "/jobs/ready/directory")
+    domain.btrpc("put", "-", f"/jobs/ready/{'é' * 120}", data=b"too long\n")
     domain.btrpc("put", "-", "/jobs/ready/.unfinished", data=b"good 2\n")
     worker = programs.python(EXAMPLES / "jobs.py", "unix:bob-api", "/jobs", "grep", "good")
     expect_equal(worker.stdout.readline(), "good 1\n")
-    eventually("the failed jobs are set aside", lambda: len(domain.btrpc("ls", "/jobs/failed").split()) == 2)
+    eventually("the failed jobs are set aside", lambda: len(domain.btrpc("ls", "/jobs/failed").split()) == 3)
     domain.btrpc("mv", "/jobs/ready/.unfinished", "/jobs/ready/finished")
     expect_equal(worker.stdout.readline(), "good 2\n")
 
