@@ -47,6 +47,19 @@ struct CopySelectionTests {
       """)
   }
 
+  @Test("--keep-newer skips a file that is saved during the transfer, and succeeds")
+  func savedMeanwhile() async throws {
+    // The command opens the pipe after its comparison.
+    try await self.succeed(
+      """
+      mkfifo pipe
+      btrpc put --keep-newer pipe /t/a 2> said & copy=$!
+      exec 3> pipe; echo theirs | btrpc put - /t/a; echo mine >&3; exec 3>&-
+      wait $copy; grep '/t/a: skipped, because this file has changed' said
+      test "$(btrpc cat /t/a)" = theirs
+      """)
+  }
+
   @Test("--keep-newer replaces nothing in a directory that it cannot list")
   func unknownTimes() async throws {
     try await self.succeed(

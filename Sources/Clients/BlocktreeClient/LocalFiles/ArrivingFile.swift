@@ -14,6 +14,8 @@ package struct LocalWriteOptions: Sendable {
   package var keepsAttributes: Bool
   /// The files that the same command has already written, and must not overwrite; nil for no such check.
   package var written: OverwriteProtectedFiles?
+  /// The only file that the copy may replace; nil for any.
+  package var compared: ComparedLocalFile?
 
   package init(isNamed: Bool = true, keepsAttributes: Bool = false, written: OverwriteProtectedFiles? = nil) {
     self.isDestinationExplicit = isNamed
@@ -177,6 +179,7 @@ final class ArrivingFile: Sendable {
     // After a power loss, some disks have the new name but not the new data. Then the old file would be lost.
     if isThere, status.st_size > 0, fsync(file) != 0, errno != EINVAL { throw self.failure() }
     try self.throwErrorReportedOnClose()
+    try self.options.compared?.requireUnchanged()
     if let temporaryNameIfNamed {
       guard LocalFile.renameSettingErrno(temporaryNameIfNamed, self.resolvedDestination) == 0 else {
         return try self.overwriteMountPointOrThrow(size, kept)
@@ -224,7 +227,10 @@ final class ArrivingFile: Sendable {
     let file = LocalFile.withPath(self.resolvedDestination) { open($0, O_WRONLY | O_CLOEXEC) }
     guard file >= 0 else { throw self.failure() }
     let present = LocalDescriptor(file, isOwned: true)
-    try OpenBlockingLease.holding(file) { try self.copy(size, kept, into: file) }
+    try OpenBlockingLease.holding(file) {
+      try self.options.compared?.requireUnchanged()
+      try self.copy(size, kept, into: file)
+    }
     guard present.close() == 0 else { throw self.failure() }
     self.removeTemporaryFile()
   }

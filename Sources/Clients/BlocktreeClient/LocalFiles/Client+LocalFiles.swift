@@ -44,7 +44,7 @@ extension Client {
   ///   - modeMask: the permissions that the copy may get.
   package func uploadFile(
     fromFile source: String, to path: String, _ writeMode: WriteMode = .replace, options: CopyOptions, takesName: Bool,
-    in directory: FileInfo? = nil, modeMask: FileMode = 0o7777
+    condition: CopyCondition? = nil, in directory: FileInfo? = nil, modeMask: FileMode = 0o7777
   ) async throws -> (info: FileInfo, hasChanged: Bool) {
     let (descriptor, description) = try await LocalFile.onThread {
       let descriptor = LocalDescriptor(try LocalFile.open(source, O_RDONLY), isOwned: true)
@@ -58,16 +58,23 @@ extension Client {
       isKept: kept != nil && writeMode != .create, at: path,
       followsLink: !takesName, in: directory, self)
     let mode = uploaded.initialMode
+    let sendsCondition: Bool = condition?.isCheckedByNode == true
     let copying =
-      writeMode == .replace && (takesName || description.isSparse) ? CopyWriteMode(takesName: takesName) : nil
+      writeMode == .replace && (takesName || description.isSparse || sendsCondition)
+      ? CopyWriteMode(takesName: takesName, condition: condition) : nil
+    func send(_ copying: CopyWriteMode?) async throws -> FileInfo {
+      try await self.sendLocalFile(
+        descriptor, description, to: path, writeMode, mode: mode, modified: kept?.modified, options, copying
+      ) {
+        try await condition?.check(at: path, followsLink: !takesName, modified: kept?.modified, self)
+      }
+    }
     var info: FileInfo
     do {
       do {
-        info = try await self.sendLocalFile(
-          descriptor, description, to: path, writeMode, mode: mode, modified: kept?.modified, options, copying)
-      } catch let error as BlocktreeError where copying != nil && CopyWriteMode.isUnsupported(error) {
-        info = try await self.sendLocalFile(
-          descriptor, description, to: path, writeMode, mode: mode, modified: kept?.modified, options, nil)
+        info = try await send(copying)
+      } catch let error as BlocktreeError where copying != nil && !sendsCondition && CopyWriteMode.isUnsupported(error) {
+        info = try await send(nil)
       }
     } catch {
       await uploaded.restoreFormerPermissions(at: path, self)
@@ -93,7 +100,7 @@ extension Client {
   private func sendLocalFile(
     _ descriptor: LocalDescriptor, _ description: LocalFile.Description, to path: String, _ writeMode: WriteMode,
     mode: FileMode, modified: Timestamp?,
-    _ options: CopyOptions, _ copying: CopyWriteMode?
+    _ options: CopyOptions, _ copying: CopyWriteMode?, beforeLastMessage: @escaping @Sendable () async throws -> Void
   ) async throws -> FileInfo {
     let eventLoop = self.core.executor.eventLoop
     let isSeekable = lseek(descriptor.value, 0, SEEK_CUR) >= 0
@@ -115,6 +122,7 @@ extension Client {
       let source = LocalFileSource(
         descriptor: descriptor, from: isSeekable ? Int64(clamping: offset) : nil, on: eventLoop)
       try await file.send(from: source, keepsHoles: copying != nil) { options.progress?(offset + $0) }
+      try await beforeLastMessage()
     }
     return try await self.writeParts(
       to: path, writeMode, mode: mode, modified: modified, byteCount: byteCount, apply: { copying?.apply(to: &$0) },
@@ -158,12 +166,14 @@ extension Client {
 package struct CopyWriteMode: Sendable {
   /// Whether to replace the directory entry itself, even if it is a symbolic link, or a read-only file of the caller.
   package var replacesDirectoryEntry: Bool
+  private let condition: CopyCondition?
 
-  package init(takesName: Bool) {
-    self.replacesDirectoryEntry = takesName
+  package init(takesName: Bool, condition: CopyCondition? = nil) {
+    (self.replacesDirectoryEntry, self.condition) = (takesName, condition)
   }
 
   func apply(to header: inout Blocktree_V1_WriteHeader) {
+    self.condition?.apply(to: &header)
     header.writeMode = .copy
     header.takesName = self.replacesDirectoryEntry
   }
@@ -175,14 +185,13 @@ package struct CopyWriteMode: Sendable {
 }
 
 extension FileOperations {
-  /// Writes a whole file of at most 1 MiB. Replaces an existing file of that name, even if it is a symbolic link or
-  /// read-only; see ``CopyWriteMode``.
-  package func writeReplacingEntry(
-    _ bytes: [UInt8], to path: String, mode: FileMode, modified: Timestamp?
+  /// Writes the copy of a file of at most 1 MiB.
+  package func writeCopy(
+    _ bytes: [UInt8], to path: String, _ copying: CopyWriteMode, mode: FileMode, modified: Timestamp?
   ) async throws -> FileInfo {
     let path = try self.treePath(path)
     var header = Blocktree_V1_WriteHeader(path, .replace, mode: mode, modified: modified)
-    CopyWriteMode(takesName: true).apply(to: &header)
+    copying.apply(to: &header)
     return try await self.info(
       Blocktree_V1_WriteRequest.with {
         $0.header = header

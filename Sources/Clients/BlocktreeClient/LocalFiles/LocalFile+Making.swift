@@ -81,9 +81,10 @@ extension LocalFile {
   ///
   /// - Parameter attributes: provides the times of the link; nil for the current time.
   package static func makeSymbolicLink(
-    _ path: String, to target: String, _ attributes: CopiedAttributes? = nil, written: OverwriteProtectedFiles? = nil
+    _ path: String, to target: String, _ attributes: CopiedAttributes? = nil, written: OverwriteProtectedFiles? = nil,
+    compared: ComparedLocalFile? = nil
   ) throws {
-    try self.make(path, written) { name in
+    try self.make(path, written, compared) { name in
       let result = self.withPath(name) { name in self.withPath(target) { symlink($0, name) } }
       if result == 0, let attributes {
         // Ignore errors: some disks do not store times of links.
@@ -96,12 +97,11 @@ extension LocalFile {
   /// Gives a file another name, and replaces an existing file or link.
   ///
   /// - Returns: false if the disk does not support hard links, or the file has too many.
-  package static func makeLinkIfSupported(_ path: String, to existing: String, written: OverwriteProtectedFiles? = nil)
-    throws
-    -> Bool
-  {
+  package static func makeLinkIfSupported(
+    _ path: String, to existing: String, written: OverwriteProtectedFiles? = nil, compared: ComparedLocalFile? = nil
+  ) throws -> Bool {
     do {
-      try self.make(path, written) { name in
+      try self.make(path, written, compared) { name in
         self.withPath(name) { name in self.withPath(existing) { link($0, name) } }
       }
       return true
@@ -122,12 +122,15 @@ extension LocalFile {
     return true
   }
 
-  private static func make(_ path: String, _ written: OverwriteProtectedFiles?, _ make: (String) -> Int32) throws {
+  private static func make(
+    _ path: String, _ written: OverwriteProtectedFiles?, _ compared: ComparedLocalFile?, _ make: (String) -> Int32
+  ) throws {
     func createOrReplaceLink() throws {
       if make(path) == 0 { return }
       guard errno == EEXIST else { throw BlocktreeError.localFile(path, errno) }
       // Throws unless the existing item is a file or link.
       _ = try LocalFileDestination(path, followsLinks: false)
+      try compared?.requireUnchanged()
       let temporary = ArrivingFile.temporaryName(in: self.split(path).directory)
       guard UnfinishedFiles.create(temporary, { make(temporary) }) == 0 else {
         throw BlocktreeError.localFile(path, errno)

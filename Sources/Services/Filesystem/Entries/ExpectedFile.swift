@@ -54,12 +54,20 @@ package struct ExpectedFile: Hashable, Sendable {
 }
 
 extension Blocktree_V1_WriteHeader {
+  /// Whether an existing file is an error.
+  var mustBeNew: Bool { self.writeMode == .create || self.replaced.isAbsent }
+
   /// The file that the write must replace; nil for any file or none.
   var expectedFile: ExpectedFile? {
     get throws(FilesystemError) {
       let hasCondition: Bool = self.hasReplaced || !self.replacedToken.isEmpty
-      guard hasCondition == (self.writeMode == .replaceUnchanged) else { throw .invalid(field: "replaced") }
+      let isCopy: Bool = self.writeMode == .copy
+      guard isCopy || hasCondition == (self.writeMode == .replaceUnchanged) else { throw .invalid(field: "replaced") }
       guard hasCondition else { return nil }
+      if self.replaced.isAbsent {
+        guard isCopy, !self.replaced.hasFileID, self.replacedToken.isEmpty else { throw .invalid(field: "replaced") }
+        return nil
+      }
       guard self.hasReplaced else { return try ExpectedFile.any.requiring(token: self.replacedToken) }
       // With a token, `replaced` needs an id. Otherwise an earlier release would accept any file.
       if !self.replaced.hasFileID, self.replacedToken.isEmpty { return .any }

@@ -375,7 +375,7 @@ extension FilesystemServiceHandler {
     case .replace, .create, .copy, .replaceUnchanged:
       let modified = try header.requestedModificationTime
       var upload = try await self.parts.uploads.beginUpload(
-        path.fileReference, mode: mode, unix: header.requestedUnix, mustBeNew: header.writeMode == .create,
+        path.fileReference, mode: mode, unix: header.requestedUnix, mustBeNew: header.mustBeNew,
         takesName: header.replacesSymbolicLink, replaced: replaced, asked)
       upload.modificationTime = modified
       // The zeros can end within a sector, which is stored then.

@@ -73,7 +73,7 @@ extension Uploads {
     var upload: Upload = try await self.core.confirmingStep { () async throws(FilesystemError) in
       try await self.beginUpload(
         WriteTarget(header).fileReference, mode: header.requestedMode, unix: header.requestedUnix,
-        mustBeNew: header.writeMode == .create, takesName: header.replacesSymbolicLink, replaced: header.expectedFile,
+        mustBeNew: header.mustBeNew, takesName: header.replacesSymbolicLink, replaced: header.expectedFile,
         request)
     }
     upload.modificationTime = modified

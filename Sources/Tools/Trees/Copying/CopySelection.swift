@@ -6,7 +6,8 @@ package import BlocktreeClient
 package struct CopySelection: Sendable {
   /// Whether to skip files that have the same size and time at the destination.
   package var skipsUnchanged: Bool = false
-  /// Whether a file that is newer at the destination must stay. One whose time is unknown then stays, too.
+  /// Whether a file that is newer at the destination must stay. So must one whose time is unknown, or that changes
+  /// during the copy.
   package var keepsNewer: Bool = false
   package var exclusions: Exclusions = Exclusions()
   /// Whether to change nothing, and only record the files that would be copied.
@@ -31,6 +32,15 @@ package struct CopySelection: Sendable {
     results.note(
       "\(destination): \(self.isDryRun ? "would replace" : "replacing") a file that is newer than the source; "
         + "--keep-newer skips such files")
+    return true
+  }
+
+  /// Whether an error only means that the destination has changed since it was compared. If so, tells the user.
+  package func skips(_ destination: String, after error: any Error, _ results: CopyResults) -> Bool {
+    guard self.keepsNewer, let cause = PathFailure.cause(of: error) as? BlocktreeError, !cause.mayBeDone,
+      cause.reason == .fileChanged || cause.reason == .alreadyExists
+    else { return false }
+    results.note("\(destination): skipped, because this file has changed during the copy, and may be newer")
     return true
   }
 }

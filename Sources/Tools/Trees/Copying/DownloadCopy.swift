@@ -62,8 +62,8 @@ package struct DownloadCopy: Sendable {
     var isContents: Bool = false
     /// The number of names below the path that the user named.
     var depth: Int = 0
-    /// The file at the destination, if the copy compares times.
-    var present: LocalFile.Description?
+    /// The destination, if the copy compares times.
+    var compared: ComparedLocalFile?
   }
 
   private struct Directory {
@@ -258,7 +258,7 @@ package struct DownloadCopy: Sendable {
       items.map { item in
         var described: Item = item
         let follows: Bool = item.isNamed && (try? item.info?.get())?.type != .symbolicLink
-        described.present = try? LocalFile.describe(item.local, followsLink: follows)
+        described.compared = ComparedLocalFile(item.local, followsLink: follows)
         return described
       }
     }
@@ -272,15 +272,24 @@ package struct DownloadCopy: Sendable {
       if item.depth == 0 { self.results.note("\(item.remote): skipped, because --exclude matches it") }
       return false
     }
-    let replaces: Bool = !isDirectory && [.file, .symbolicLink].contains(item.present?.kind)
+    let present: LocalFile.Description? = item.compared?.description
+    let replaces: Bool = !isDirectory && [.file, .symbolicLink].contains(present?.kind)
     let isPermitted: Bool = try await self.selection.permitsCopy(
-      modified: info.modified, to: item.local, over: replaces ? item.present?.modified : nil, self.results)
+      modified: info.modified, to: item.local, over: replaces ? present?.modified : nil, self.results)
     if !isPermitted { self.recordSkipped(info) }
     return isPermitted
   }
 
   private func recordSkipped(_ info: FileInfo) {
     self.progress.skip(fileCount: 1, byteCount: info.type == .symbolicLink ? 0 : info.size)
+  }
+
+  private func skipOrReport(_ file: File, _ error: any Error) throws {
+    guard self.selection.skips(file.local, after: error, self.results) else {
+      return try self.results.reportError(error)
+    }
+    // The transfer has counted the bytes.
+    self.progress.skip(fileCount: 1, byteCount: 0)
   }
 
   private func isExcluded(_ path: RemotePath, depth: Int, isDirectory: Bool) -> Bool {
@@ -323,7 +332,8 @@ package struct DownloadCopy: Sendable {
     let (remote, local) = (item.remote, item.local)
     guard try await self.isSelected(item, info) else { return }
     if !self.replacesFiles, info.type != .directory { try await Self.requireNoFile(at: item) }
-    let arrival = LocalWriteOptions(isNamed: item.isNamed, keepsAttributes: self.keepsAttributes, written: self.written)
+    var arrival = LocalWriteOptions(isNamed: item.isNamed, keepsAttributes: self.keepsAttributes, written: self.written)
+    if self.selection.keepsNewer { arrival.compared = item.compared }
     let file: File = File(remote: remote, local: local, info: info, arrival: arrival)
     switch info.type {
     case .directory:
@@ -358,7 +368,7 @@ package struct DownloadCopy: Sendable {
       if info.isStale { throw PathFailure(path: remote.text, error: BlocktreeError.staleListing) }
     case .symbolicLink:
       try await jobs.add(to: &group) {
-        do { try await self.copySymbolicLink(file) } catch { try self.results.reportError(error) }
+        do { try await self.copySymbolicLink(file) } catch { try self.skipOrReport(file, error) }
       }
     default:
       if self.selection.isDryRun { return try await self.plan(file) }
@@ -398,7 +408,7 @@ package struct DownloadCopy: Sendable {
       return try await jobs.add(file, byteCount: file.info.size, to: &group)
     }
     try await jobs.add(to: &group) {
-      do { try await self.copyIfChanged(file) } catch { try self.results.reportError(error) }
+      do { try await self.copyIfChanged(file) } catch { try self.skipOrReport(file, error) }
     }
   }
 
@@ -433,7 +443,7 @@ package struct DownloadCopy: Sendable {
         return self.recordSkipped(link.info)
       }
       if self.selection.isDryRun { return self.results.addPlanned(local: link.local, remote: path) }
-      try LocalFile.makeSymbolicLink(link.local, to: target, CopiedAttributes(link.info), written: self.written)
+      try LocalFile.makeSymbolicLink(link.local, to: target, CopiedAttributes(link.info), written: self.written, compared: link.arrival.compared)
       self.progress.addFile()
       self.results.add(local: link.local, remote: path, link.info)
     }
@@ -483,14 +493,14 @@ package struct DownloadCopy: Sendable {
         do {
           if try !self.writeIfComplete(content.get(), to: file) { grown.append(file) }
         } catch {
-          try self.results.reportError(error)
+          try self.skipOrReport(file, error)
         }
       }
       return grown
     }
     for file in grown {
       do { try await self.copyFile(file.remote, file.local, file.arrival) } catch {
-        try self.results.reportError(error)
+        try self.skipOrReport(file, error)
       }
     }
   }
@@ -518,7 +528,7 @@ package struct DownloadCopy: Sendable {
         // A named file is overwritten in place, and keeps its other names.
         if !UnchangedLocalFiles(written: self.written).keepLink(file.local, to: first.local) {
           guard first.needsCopy || !Self.exists(file),
-            try LocalFile.makeLinkIfSupported(file.local, to: first.local, written: self.written)
+            try LocalFile.makeLinkIfSupported(file.local, to: first.local, written: self.written, compared: file.arrival.compared)
           else { return false }
         }
         self.progress.addFile()
@@ -527,10 +537,10 @@ package struct DownloadCopy: Sendable {
       }
       if isLinked { return }
       var separate: File = file
-      separate.arrival = LocalWriteOptions(isNamed: false, keepsAttributes: self.keepsAttributes, written: self.written)
+      separate.arrival.isDestinationExplicit = false
       try await self.copyIfChanged(separate)
     } catch {
-      try self.results.reportError(error)
+      try self.skipOrReport(file, error)
     }
   }
 }

@@ -22,6 +22,8 @@ package struct UploadCopy: Sendable {
   package var modeMask: FileMode = 0o7777
   /// Whether a process is too old to replace files by name. Then their contents are overwritten.
   private let isReplacementUnsupported = LatchingFlag()
+  /// Whether a node is too old to check that it replaces the compared file. Then the client checks.
+  let isConditionUnsupported: LatchingFlag = LatchingFlag()
   private let copiedNames = CopiedNames()
   private let retries: SpaceRetries
   private var linkTargets: UploadedLinkTargets
@@ -216,6 +218,8 @@ package struct UploadCopy: Sendable {
       _ = try await withErrorPath(path) {
         var changes = CopiedAttributes(item.description).changes
         changes.mode = mode
+        // A file has its time already, unless it was edited since. Such an edit must not look old.
+        if item.description.kind == .file { changes.modified = nil }
         if mode != mode.withoutGroupOnlyPermissions {
           let present = if let info { info } else { try await self.client.stat(path, followsLink: follows) }
           changes.group = present.changes(toMode: mode).group
@@ -422,15 +426,23 @@ package struct UploadCopy: Sendable {
       {
         return info
       }
-      _ = try await self.client.makeAndRename(item.remote) {
-        try await self.client.makeSymbolicLink($0.text, to: target)
-      }
+      _ = try await self.replace(item) { try await self.client.makeSymbolicLink($0.text, to: target) }
     }
     return try await self.client.setAttributes(path, changes, followsLink: false)
   }
 
+  /// Replaces an item's destination by the link that `make` creates. A rename takes no condition, so the client checks.
+  private func replace(_ item: Item, by make: (RemotePath) async throws -> FileInfo) async throws -> FileInfo {
+    try await self.client.makeAndRename(item.remote) { beside in
+      let info: FileInfo = try await make(beside)
+      try await self.condition(for: item, isCheckedByNode: false)?.check(
+        at: item.remote.text, followsLink: false, self.client)
+      return info
+    }
+  }
+
   /// Whether a name of a file with hard links was copied, or needed no copy. Otherwise an older file may have the name.
-  /// That file must not get the item's time, or the next update would skip it.
+  /// That file must get neither the item's mode nor its other names.
   private func hasCurrentContent(_ item: Item) -> Bool { item.isUnchanged || self.copiedNames.contains(item.remote) }
 
   /// Adds another name of a copied file.
@@ -447,9 +459,7 @@ package struct UploadCopy: Sendable {
       do {
         info = try await self.client.makeLink(item.remote.text, to: existing)
       } catch let error as BlocktreeError where error.reason == .alreadyExists && !first.isUnchanged {
-        info = try await self.client.makeAndRename(item.remote) {
-          try await self.client.makeLink($0.text, to: existing)
-        }
+        info = try await self.replace(item) { try await self.client.makeLink($0.text, to: existing) }
       }
       self.progress.addFile()
       self.results.add(local: item.local, remote: item.remote.text, info)
@@ -458,6 +468,7 @@ package struct UploadCopy: Sendable {
     } catch let error where OutageWatch.isOutage(error) {
       try self.results.reportError(PathFailure(path: item.remote.text, error: error))
     } catch {
+      if self.skips(item, after: error) { return }
       // This fails if the names are in different clusters, the file has too many names, or its copy has failed.
       let needsCopy: Bool = !(item.isUnchanged && item.hasPresentMode)
       do { if needsCopy { try await self.copyFile(item) } } catch { try self.results.reportError(error) }
@@ -474,22 +485,43 @@ package struct UploadCopy: Sendable {
     let contents = try await LocalFile.onThread { items.map { item in Result { try self.readSmall(item) } } }
     let copies = await self.performTogether(contents, sharesStream: sharesStream) { copy, content -> Copied? in
       guard let (item, content) = try content.get() else { return nil }
-      return try await copy.writing(item) { try await copy.copySmall(content, of: item) }
+      return try await copy.writing(item) { try await copy.copySmall(content, of: item, if: $0) }
     }
     for (item, copy) in zip(items, copies) {
       do {
         if let copied = try copy.get() { try self.record(copied, of: item) } else { try await self.copyFile(item) }
       } catch {
-        try self.retryOrReport(error, of: item)
+        if !self.skips(item, after: error) { try self.retryOrReport(error, of: item) }
       }
     }
   }
 
-  /// Adds the destination to the errors of a write.
-  private func writing(_ item: Item, _ write: () async throws -> Copied) async throws -> Copied {
+  /// Runs a write with the condition that the node supports, and adds the destination to its errors.
+  private func writing(_ item: Item, _ write: (CopyCondition?) async throws -> Copied) async throws -> Copied {
     try await self.client.namingCredentials(at: [item.remote.text]) {
-      try await withErrorPath(item.remote.text, isNew: true, write)
+      try await withErrorPath(item.remote.text, isNew: true) {
+        // A pipe could not be read again after a refusal.
+        if self.selection.keepsNewer, item.description.kind == .file, !self.isConditionUnsupported.isSet {
+          do {
+            return try await write(self.condition(for: item, isCheckedByNode: true))
+          } catch let error as BlocktreeError where CopyCondition.isUnsupported(error) {
+            self.isConditionUnsupported.set()
+          }
+        }
+        return try await write(self.condition(for: item, isCheckedByNode: false))
+      }
     }
+  }
+
+  /// Nil if the copy may replace any file.
+  private func condition(for item: Item, isCheckedByNode: Bool) -> CopyCondition? {
+    self.selection.keepsNewer ? CopyCondition(compared: item.present, isCheckedByNode: isCheckedByNode) : nil
+  }
+
+  private func skips(_ item: Item, after error: any Error) -> Bool {
+    guard self.selection.skips(item.remote.text, after: error, self.results) else { return false }
+    self.progress.skip(item)
+    return true
   }
 
   private func record(_ copied: Copied, of item: Item) throws {
@@ -504,15 +536,15 @@ package struct UploadCopy: Sendable {
     let countBytes: @Sendable (UInt64) -> Void = self.progress.makeFileCallback()
     let copied: Copied
     do {
-      copied = try await self.writing(item) {
+      copied = try await self.writing(item) { condition in
         if let (item, content) = try await LocalFile.onThread({ try self.readSmall(item) }) {
-          return try await self.copySmall(content, of: item)
+          return try await self.copySmall(content, of: item, if: condition)
         }
         try await self.requireSizeWithinLimits(item)
         let options = CopyOptions(keepsAttributes: self.keepsAttributes, progress: countBytes)
         var copied = try await self.client.uploadFile(
           fromFile: local, to: remote.text, options: options, takesName: self.replacesByName(item),
-          in: item.pair.directory, modeMask: self.modeMask)
+          condition: condition, in: item.pair.directory, modeMask: self.modeMask)
         if item.isLinkedReadOnly, self.isRecursive {
           copied.info = try await self.client.setAttributes(remote.text, AttributeChanges(mode: self.mode(of: item)))
         }
@@ -520,6 +552,7 @@ package struct UploadCopy: Sendable {
       }
     } catch {
       countBytes(0)
+      if self.skips(item, after: error) { return }
       throw error
     }
     try self.record(copied, of: item)
@@ -576,21 +609,21 @@ package struct UploadCopy: Sendable {
     return (item, .file(bytes, hasChanged: item.description.hasChanged(until: try self.scan.refresh(item).description)))
   }
 
-  private func copySmall(_ content: SmallContent, of item: Item) async throws -> Copied {
+  private func copySmall(_ content: SmallContent, of item: Item, if condition: CopyCondition?) async throws -> Copied {
     switch content {
-    case .file(let bytes, let hasChanged): (try await self.copySmallFile(bytes, of: item), hasChanged)
+    case .file(let bytes, let hasChanged): (try await self.copySmallFile(bytes, of: item, if: condition), hasChanged)
     case .symbolicLink(let target): (try await self.makeSymbolicLink(item, to: target), false)
     }
   }
 
-  private func copySmallFile(_ bytes: [UInt8], of item: Item) async throws -> FileInfo {
+  private func copySmallFile(_ bytes: [UInt8], of item: Item, if condition: CopyCondition?) async throws -> FileInfo {
     let path = item.remote.text
     let modified = self.keepsAttributes ? CopiedAttributes(item.description).modified : nil
     let mode = try await UploadedMode(
       self.mode(of: item), isKept: self.keepsAttributes, at: path, followsLink: !self.replacesByName(item),
       in: item.pair.directory, self.client)
     let info: FileInfo
-    do { info = try await self.write(bytes, item, mode: mode.initialMode, modified: modified) } catch {
+    do { info = try await self.write(bytes, item, mode: mode.initialMode, modified: modified, if: condition) } catch {
       await mode.restoreFormerPermissions(at: path, self.client)
       throw error
     }
@@ -599,12 +632,15 @@ package struct UploadCopy: Sendable {
   }
 
   private func write(
-    _ bytes: [UInt8], _ item: Item, mode: FileMode, modified: Timestamp?
+    _ bytes: [UInt8], _ item: Item, mode: FileMode, modified: Timestamp?, if condition: CopyCondition?
   ) async throws -> FileInfo {
-    if self.replacesByName(item) {
+    let (takesName, sendsCondition): (Bool, Bool) = (self.replacesByName(item), condition?.isCheckedByNode == true)
+    try await condition?.check(at: item.remote.text, followsLink: !takesName, self.client)
+    if takesName || sendsCondition {
       do {
-        return try await self.client.writeReplacingEntry(bytes, to: item.remote.text, mode: mode, modified: modified)
-      } catch let error as BlocktreeError where CopyWriteMode.isUnsupported(error) {
+        let copying: CopyWriteMode = CopyWriteMode(takesName: takesName, condition: condition)
+        return try await self.client.writeCopy(bytes, to: item.remote.text, copying, mode: mode, modified: modified)
+      } catch let error as BlocktreeError where !sendsCondition && CopyWriteMode.isUnsupported(error) {
         self.isReplacementUnsupported.set()
       }
     }

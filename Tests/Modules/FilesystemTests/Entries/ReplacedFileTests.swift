@@ -176,4 +176,16 @@ struct ReplacedFileTests {
       #expect(throws: FilesystemError.invalid(field: "replaced")) { _ = try header.expectedFile }
     }
   }
+
+  @Test("Only a copy can require a free path, and it cannot also expect a file")
+  func absentFile() throws {
+    var header = Blocktree_V1_WriteHeader()
+    (header.writeMode, header.replaced.isAbsent) = (.copy, true)
+    #expect(try header.expectedFile == nil)
+    #expect(header.mustBeNew)
+    header.replacedToken = "a1"
+    #expect(throws: FilesystemError.invalid(field: "replaced")) { _ = try header.expectedFile }
+    (header.writeMode, header.replacedToken) = (.replaceUnchanged, "")
+    #expect(throws: FilesystemError.invalid(field: "replaced")) { _ = try header.expectedFile }
+  }
 }

@@ -183,20 +183,22 @@ struct Get: ClientCommand {
     let written: OverwriteProtectedFiles = OverwriteProtectedFiles()
     let unchanged: UnchangedLocalFiles = UnchangedLocalFiles(written: written)
     let selection: CopySelection = try self.selecting.selection(self.options, progress)
-    let arrival = LocalWriteOptions(keepsAttributes: self.preserve || selection.skipsUnchanged, written: written)
     for (remote, local) in pairs {
+      var arrival = LocalWriteOptions(keepsAttributes: self.preserve || selection.skipsUnchanged, written: written)
       do {
         if selection.exclusions.contains(remote.pathInDomain, depth: 0, isDirectory: false) { continue }
         if selection.skipsUnchanged {
           let signed: FileInfo = try await withErrorPath(remote.text) { try await client.openSealed(remote.text).info }
-          let (isUnchanged, present): (Bool, LocalFile.Description?) = try await LocalFile.onThread {
+          let (isUnchanged, compared): (Bool, ComparedLocalFile) = try await LocalFile.onThread {
             (
               selection.isDryRun
                 ? unchanged.match(local, with: signed, isNamed: true) != nil
                 : unchanged.keepFile(local, as: signed, isNamed: true),
-              try? LocalFile.describe(local, followsLink: true)
+              ComparedLocalFile(local, followsLink: true)
             )
           }
+          let present: LocalFile.Description? = compared.description
+          if selection.keepsNewer { arrival.compared = compared }
           guard !isUnchanged,
             try await selection.permitsCopy(
               modified: signed.modified, to: local, over: present?.kind == .file ? present?.modified : nil, results)
@@ -212,7 +214,7 @@ struct Get: ClientCommand {
         progress.addFile()
         results.add(local: local, remote: remote.text, info)
       } catch {
-        try results.reportError(error)
+        if !selection.skips(local, after: error, results) { try results.reportError(error) }
       }
     }
     ExcludeOption.warnOfUnusedPatterns(in: selection.exclusions)
