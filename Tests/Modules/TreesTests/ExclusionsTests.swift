@@ -33,6 +33,20 @@ struct ExclusionsTests {
     #expect(exclusions.unusedPatterns == (matches ? ["other"] : [pattern, "other"]))
   }
 
+  @Test(
+    "In a comparison, only a pattern that spells the source's name matches it",
+    arguments: [
+      ("*/*.pdf", "src/a.pdf", 1, false), ("*/*.pdf", "src/b/a.pdf", 2, true), ("src/*.pdf", "src/a.pdf", 1, true),
+      ("s?c/a", "src/a", 1, false), ("/people/ann/*/a", "src/a", 1, false), ("/people/*/src/a", "src/a", 1, true),
+      ("./*/a", "src/a", 1, false), ("x [1]/a", "x [1]/a", 1, true), ("x \\[1]/a", "x [1]/a", 1, true),
+      ("other/a", "src/a", 1, false), ("/*", "src/a", 1, true),
+    ])
+  func sourceName(pattern: String, path: String, depth: Int, matches: Bool) throws {
+    var exclusions = try Exclusions([pattern], from: "/people/ann")
+    exclusions.wildcardsMatchSourceName = false
+    #expect(exclusions.contains(path, depth: depth, isDirectory: false) == matches)
+  }
+
   @Test("A pattern that would not do what it seems to is refused", arguments: ["", "/", ".", "../a", "**/secret"])
   func refused(pattern: String) {
     #expect(throws: CommandFailure.self) { try Exclusions([pattern]) }

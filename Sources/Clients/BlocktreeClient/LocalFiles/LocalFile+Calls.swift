@@ -28,7 +28,7 @@ package enum LocalFile {
     package let kind: Kind
     package private(set) var mode: FileMode
     package let modified: Timestamp
-    let statusChanged: Timestamp
+    package let statusChanged: Timestamp
     package let size: UInt64
     package let identity: Identity
     /// Number of names (hard links).

@@ -6,6 +6,12 @@ private import Synchronization
 
 /// The patterns of `--exclude`. Each has shell wildcards, and is compared with the last names of a source's path.
 package struct Exclusions: Sendable {
+  /// The part of a path that a pattern has matched.
+  package enum Match: Sendable {
+    case belowSource
+    case withSourceName
+  }
+
   private struct Pattern: Sendable {
     let text: String
     let names: [String]
@@ -16,12 +22,15 @@ package struct Exclusions: Sendable {
 
   private final class Matches: Sendable {
     let texts: Mutex<Set<String>> = Mutex([])
+    let hasIncludedFile: LatchingFlag = LatchingFlag()
   }
 
   private var patterns: [Pattern] = []
   private let matches: Matches = Matches()
   /// The sources in the domain that the user has typed as `DIR/.`. Unlike local paths, their paths have no dot.
   package var contentSources: [RemotePath] = []
+  /// Whether a wildcard can match the source's own name. Otherwise a pattern must spell that name.
+  package var wildcardsMatchSourceName: Bool = true
   /// The names in the path at which relative paths begin.
   private var base: [String] = []
 
@@ -59,9 +68,37 @@ package struct Exclusions: Sendable {
     return self.patterns.map(\.text).filter { seen.insert($0).inserted }
   }
 
+  /// Whether the patterns have matched, and ``noteIncluded(_:depth:isDirectory:_:)`` has seen only directories.
+  package var leavesNoFile: Bool { !self.matches.hasIncludedFile.isSet && self.matches.texts.withLock { !$0.isEmpty } }
+
   /// - Parameter depth: the number of names in the path below the source that the user named.
   package func contains(_ path: String, depth: Int, isDirectory: Bool) -> Bool {
-    if self.isEmpty { return false }
+    self.match(path, depth: depth, isDirectory: isDirectory) != nil
+  }
+
+  /// Nil if the path is not excluded.
+  package func match(_ path: String, depth: Int, isDirectory: Bool) -> Match? {
+    let matching: [Pattern] = self.matchingPatterns(path, depth: depth, isDirectory: isDirectory, seesUntyped: false)
+    if matching.isEmpty { return nil }
+    self.matches.texts.withLock { $0.formUnion(matching.map(\.text)) }
+    return matching.contains { $0.names.count <= depth } ? .belowSource : .withSourceName
+  }
+
+  /// Records a path that a copy includes. Warns if release 1.3 excluded it, whose patterns also saw untyped names:
+  /// a script for that release may rely on them to keep a secret at home.
+  package func noteIncluded(_ path: String, depth: Int, isDirectory: Bool, _ results: CopyResults) {
+    if !isDirectory { self.matches.hasIncludedFile.set() }
+    guard let former = self.matchingPatterns(path, depth: depth, isDirectory: isDirectory, seesUntyped: true).first
+    else { return }
+    let below: String = RemotePath.names(in: path).suffix(max(depth, 1)).joined(separator: "/")
+    results.note(
+      "warning: \(path.replacing("/./", with: "/")) is included, although '\(former.text)' excluded it in release "
+        + "1.3; to leave it out, add --exclude \(ShellWord.quoted(depth == 0 ? below : "/" + below))")
+  }
+
+  /// - Parameter seesUntyped: whether an unanchored pattern also sees the directories that the user has not typed.
+  private func matchingPatterns(_ path: String, depth: Int, isDirectory: Bool, seesUntyped: Bool) -> [Pattern] {
+    if self.isEmpty { return [] }
     var names: [String] = path.utf8.first == UInt8(ascii: "/") ? [] : self.base
     let typed: [String] = RemotePath.names(in: path)
     for name in typed where name != "." {
@@ -69,8 +106,7 @@ package struct Exclusions: Sendable {
     }
     let source: ArraySlice<String> = typed.dropLast(depth)
     let isContents: Bool = source.last == "." || self.contentSources.contains { $0.names[...] == source }
-    // An unanchored pattern must not see the names of directories that the user has not typed.
-    let visibleCount: Int = isContents ? depth : typed.reversed().prefix { $0 != ".." }.count { $0 != "." }
+    let typedCount: Int = isContents ? depth : typed.reversed().prefix { $0 != ".." }.count { $0 != "." }
     // In the C locale, `?` and `[é]` would match bytes instead of characters.
     let locale: locale_t? = newlocale(1 << LC_CTYPE, "C.UTF-8", nil)
     let previous: locale_t? = uselocale(locale)
@@ -78,15 +114,25 @@ package struct Exclusions: Sendable {
       uselocale(previous)
       if let locale { freelocale(locale) }
     }
-    let matching: [Pattern] = self.patterns.filter { pattern in
+    return self.patterns.filter { pattern in
       let count: Int = pattern.names.count
       guard isDirectory || !pattern.needsDirectory, count <= names.count,
-        pattern.isAnchored ? count == depth || count == names.count : count <= visibleCount
+        pattern.isAnchored ? count == depth || count == names.count : seesUntyped || count <= typedCount
       else { return false }
+      if !self.wildcardsMatchSourceName, count > depth {
+        let own: String = pattern.names[count - depth - 1]
+        guard own == names[names.count - depth - 1] || !Self.hasWildcard(own) else { return false }
+      }
       // A name such as `photos [2026]` also matches itself.
       return zip(pattern.names, names.suffix(count)).allSatisfy { $0 == $1 || fnmatch($0, $1, 0) == 0 }
     }
-    self.matches.texts.withLock { $0.formUnion(matching.map(\.text)) }
-    return !matching.isEmpty
+  }
+
+  private static func hasWildcard(_ name: String) -> Bool {
+    var bytes: String.UTF8View.Iterator = name.utf8.makeIterator()
+    while let byte = bytes.next() {
+      if byte == UInt8(ascii: "\\") { _ = bytes.next() } else if "*?[".utf8.contains(byte) { return true }
+    }
+    return false
   }
 }

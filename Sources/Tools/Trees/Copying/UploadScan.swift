@@ -26,6 +26,7 @@ struct UploadScan: Sendable {
       self.results.note("\(item.local): skipped, because --exclude matches it")
       return false
     }
+    self.noteIncluded(items.filter { LocalPath.name(of: $0.local) != nil })
     guard self.selection.skipsUnchanged else { return items }
     let lookup: PresentFiles = presentFiles
     async let found: [Result<Pair, any Error>] = items.concurrentResults { item in
@@ -77,7 +78,15 @@ struct UploadScan: Sendable {
       self.results.note("\(item.local): skipped, because it is a mount of this domain")
       return false
     }
+    self.noteIncluded(items)
     return try await self.permitted(among: items)
+  }
+
+  private func noteIncluded(_ items: [Item]) {
+    for item in items {
+      self.selection.exclusions.noteIncluded(
+        item.local, depth: item.pair.depth, isDirectory: item.description.kind == .directory, self.results)
+    }
   }
 
   private func isExcluded(_ item: Item) -> Bool {

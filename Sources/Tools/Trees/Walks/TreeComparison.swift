@@ -21,6 +21,20 @@ package final class TreeComparison: Sendable {
     let depth: Int
   }
 
+  /// The entries that the patterns have left out. A directory counts once.
+  package struct Excluded: Sendable {
+    private static let exampleCountMax: Int = 10
+
+    package private(set) var count: Int = 0
+    /// The first few, and all that only the source's own name has excluded, because that can be an accident.
+    package private(set) var paths: [String] = []
+
+    fileprivate mutating func add(_ path: String, _ match: Exclusions.Match) {
+      if match == .withSourceName || self.count < Self.exampleCountMax { self.paths.append(path) }
+      self.count += 1
+    }
+  }
+
   /// With this many directories at a time, each with one large file or several small ones, memory stays below 200 MiB.
   private static let directoryCountMax: Int = 4
   private static let smallFileCountMax: Int = 16
@@ -28,28 +42,30 @@ package final class TreeComparison: Sendable {
 
   private let walk: DirectoryWalk
   private let exclusions: Exclusions
+  private let isOneWay: Bool
   private let progress: ProgressLine
   private let isMounted: @Sendable (LocalFile.Identity) -> Bool
   private let report: @Sendable (Difference, _ local: String, RemotePath) throws -> Void
-  private let counts: Mutex<(equal: Int, excluded: Int)> = Mutex((0, 0))
+  private let counts: Mutex<(equal: Int, excluded: Excluded)> = Mutex((0, Excluded()))
+  private let comparedDirectories: Mutex<[(directory: Pair, entries: LocalFingerprints)]> = Mutex([])
   private let outwardLinks: Mutex<(count: Int, first: String)?> = Mutex(nil)
 
   /// The local symbolic links whose targets are outside the tree, so that equal links prove no copy of them.
   package var linksOutOfTree: (count: Int, first: String)? { self.outwardLinks.withLock { $0 } }
   /// The files and symbolic links that are equal on both sides.
   package var equalCount: Int { self.counts.withLock { $0.equal } }
-  /// An excluded directory counts once.
-  package var excludedCount: Int { self.counts.withLock { $0.excluded } }
+  package var excluded: Excluded { self.counts.withLock { $0.excluded } }
 
   /// - Parameters:
-  ///   - walk: gets the entries that could not be compared.
+  ///   - walk: gets the entries that could not be compared, or have changed locally during the comparison.
+  ///   - isOneWay: whether to ignore the entries that only the domain has.
   ///   - isMounted: whether a local file is in a mount of the domain.
   package init(
-    _ walk: DirectoryWalk, exclusions: Exclusions, progress: ProgressLine,
+    _ walk: DirectoryWalk, exclusions: Exclusions, isOneWay: Bool, progress: ProgressLine,
     isMounted: @escaping @Sendable (LocalFile.Identity) -> Bool,
     report: @escaping @Sendable (Difference, _ local: String, RemotePath) throws -> Void
   ) {
-    (self.walk, self.exclusions, self.progress) = (walk, exclusions, progress)
+    (self.walk, self.exclusions, self.isOneWay, self.progress) = (walk, exclusions, isOneWay, progress)
     (self.isMounted, self.report) = (isMounted, report)
   }
 
@@ -65,6 +81,33 @@ package final class TreeComparison: Sendable {
     try await self.walk.run(from: starts, taskCountMax: Self.directoryCountMax) { _, directory, below in
       try await self.compareEntries(of: directory, &below)
     }
+    try await self.reportLocalChanges(since: file, at: top)
+  }
+
+  /// Examines the local files again, because the user may delete them next.
+  private func reportLocalChanges(since file: LocalFile.Description, at top: Pair) async throws {
+    func report(_ paths: [String], at pair: Pair) {
+      for path in paths {
+        let message: String = "\(path) has changed during the comparison; compare it again."
+        self.walk.reportGap(pair.remote, BlocktreeError(code: .failedPrecondition, message: message))
+      }
+    }
+    let topChanges: [String] = try await LocalFile.onThread {
+      var original: LocalFingerprints = LocalFingerprints()
+      original.add(top.local, file)
+      return original.changes(among: [top.local], in: top.local) { try? LocalFile.describe($0, followsLink: true) }
+    }
+    report(topChanges, at: top)
+    for (directory, entries) in self.comparedDirectories.withLock({ $0 }) {
+      try Task.checkCancellation()
+      let changes: [String] = try await LocalFile.onThread {
+        let paths: [String] = ((try? LocalFile.list(directory.local)) ?? []).map { LocalPath.join(directory.local, $0) }
+        return entries.changes(among: paths, in: directory.local) { path in
+          try? Self.describe(path) { self.exclusions.contains(path, depth: directory.depth + 1, isDirectory: $0) }
+        }
+      }
+      report(changes, at: directory)
+    }
   }
 
   private func compareEntries(of directory: Pair, _ below: inout [(RemotePath, Pair)]) async throws {
@@ -79,13 +122,23 @@ package final class TreeComparison: Sendable {
     }
     let found: Mutex<[(RemotePath, Pair)]> = Mutex([])
     defer { below = found.withLock { $0 } }
+    let fingerprints: Mutex<LocalFingerprints> = Mutex(LocalFingerprints())
+    @Sendable func describe(_ pair: Pair) async throws -> LocalFile.Description? {
+      let file: LocalFile.Description? = try await LocalFile.onThread {
+        try Self.describe(pair.local) { self.excludes(pair, isDirectory: $0, shownAs: pair.local) }
+      }
+      if let file { fingerprints.withLock { $0.add(pair.local, file) } }
+      return file
+    }
     try await PagedListing(self.walk.client).forEachPage(of: directory.remote.text, inTrash: false) { entries in
       var common: [(pair: Pair, entry: DirectoryEntry)] = []
       for entry in entries {
         let next: Pair = pair(entry.name)
         if unmatched.remove(Array(entry.name.utf8)) != nil {
           common.append((next, entry))
-        } else if !self.excludes(next, isDirectory: entry.type == .directory) {
+        } else if !self.isOneWay,
+          !self.excludes(next, isDirectory: entry.type == .directory, shownAs: next.remote.text)
+        {
           try self.report(.extra, next.local, next.remote)
         }
       }
@@ -93,7 +146,7 @@ package final class TreeComparison: Sendable {
         let part = common.filter { ($0.entry.info?.size ?? 0 <= Self.smallByteCountMax) == isSmall }
         try await Parallel.forEach(part, limit: limit) { next, entry in
           try await self.walk.reportingGap(at: next.remote) {
-            guard let file = try await self.describe(next),
+            guard let file = try await describe(next),
               try await self.compare(next, file, with: entry.requireInfo())
             else { return }
             found.withLock { $0.append((next.remote, next)) }
@@ -104,21 +157,27 @@ package final class TreeComparison: Sendable {
     for name in unmatched.sorted(by: { $0.lexicographicallyPrecedes($1) }) {
       let next: Pair = pair(String(decoding: name, as: UTF8.self))
       try await self.walk.reportingGap(at: next.remote) {
-        if try await self.describe(next) != nil { try self.report(.missing, next.local, next.remote) }
+        if try await describe(next) != nil { try self.report(.missing, next.local, next.remote) }
       }
     }
+    let entries: LocalFingerprints = fingerprints.withLock { $0 }
+    self.comparedDirectories.withLock { $0.append((directory, entries)) }
   }
 
-  /// Nil if the entry is excluded. An excluded name is not examined: it may be a mount that hangs.
-  private func describe(_ pair: Pair) async throws -> LocalFile.Description? {
-    if self.excludes(pair, isDirectory: false) { return nil }
-    let file: LocalFile.Description = try await LocalFile.onThread { try LocalFile.describe(pair.local) }
-    return file.kind == .directory && self.excludes(pair, isDirectory: true) ? nil : file
+  /// Nil if the entry is excluded. An excluded name is not examined: it may be a mount that hangs. Blocks.
+  private static func describe(_ path: String, unless isExcluded: (_ isDirectory: Bool) -> Bool) throws
+    -> LocalFile.Description?
+  {
+    if isExcluded(false) { return nil }
+    let file: LocalFile.Description = try LocalFile.describe(path)
+    return file.kind == .directory && isExcluded(true) ? nil : file
   }
 
-  private func excludes(_ pair: Pair, isDirectory: Bool) -> Bool {
-    guard self.exclusions.contains(pair.local, depth: pair.depth, isDirectory: isDirectory) else { return false }
-    self.counts.withLock { $0.excluded += 1 }
+  private func excludes(_ pair: Pair, isDirectory: Bool, shownAs path: String) -> Bool {
+    guard let match = self.exclusions.match(pair.local, depth: pair.depth, isDirectory: isDirectory) else {
+      return false
+    }
+    self.counts.withLock { $0.excluded.add(path, match) }
     return true
   }
 

@@ -19,8 +19,9 @@ struct Diff: ClientCommand {
       The command reads every file on both sides, and changes nothing. It names each entry that is missing in the \
       domain, extra there, or different. For a missing or extra directory, it names only the directory.
 
-      The exit status is 0 only if everything was compared, and nothing differs. Entries that --exclude leaves out are \
-      counted, but do not change the status.
+      The exit status is 0 only if everything was compared, nothing differs, and no local file has changed meanwhile. \
+      Entries that --exclude leaves out change the status only if no file remains. Unlike in copies, a wildcard never \
+      matches the name of <local> itself.
 
       DETAILS:
       Only names, types, contents and the targets of symbolic links count. Modes, times, owners and hard links do not. \
@@ -31,6 +32,12 @@ struct Diff: ClientCommand {
   @OptionGroup var options: GlobalOptions
 
   @OptionGroup var excluding: ExcludeOption
+
+  @Flag(help: "Ignore entries that only the domain has.")
+  var oneWay: Bool = false
+
+  @Flag(name: [.short, .customShort("R"), .long], help: "Has no effect: directories are always compared recursively.")
+  var recursive: Bool = false
 
   @Flag(name: .shortAndLong, help: "Show no progress and no summary.")
   var quiet: Bool = false
@@ -49,9 +56,10 @@ struct Diff: ClientCommand {
 
   func run(_ client: Client) async throws {
     let (local, isJSON): (String, Bool) = (self.local, self.options.json)
-    let (exclusions, mounts): (Exclusions, MountedDevices) = (
-      try self.excluding.exclusions(), MountedDevices(of: client.domain)
-    )
+    var exclusions: Exclusions = try self.excluding.exclusions()
+    // Otherwise `diff DIR` would skip files that `put DIR/.` copies.
+    exclusions.wildcardsMatchSourceName = false
+    let mounts: MountedDevices = MountedDevices(of: client.domain)
     let progress: ProgressLine = ProgressLine(LocalPath.name(of: local) ?? local, total: nil, isQuiet: self.quiet)
     let output: Mutex<(array: JSONArrayWriter, count: Int)> = Mutex((JSONArrayWriter(), 0))
     let walk: DirectoryWalk = DirectoryWalk(from: self.path, client) { path, error in
@@ -59,7 +67,7 @@ struct Diff: ClientCommand {
       ListingGaps.report(path, error)
     }
     let comparison: TreeComparison = TreeComparison(
-      walk, exclusions: exclusions, progress: progress, isMounted: mounts.contains
+      walk, exclusions: exclusions, isOneWay: self.oneWay, progress: progress, isMounted: mounts.contains
     ) { difference, local, path in
       try output.withLock { output in
         output.count += 1
@@ -71,7 +79,7 @@ struct Diff: ClientCommand {
         try CommandOutput.flush()
       }
     }
-    try await progress.copyingTree {
+    try await progress.copyingTree { [exclusions] in
       try await CopyTotal.ofLocalTrees([local], exclusions: exclusions, isMounted: mounts.contains)
     } copy: {
       try await comparison.run(local: local)
@@ -79,8 +87,13 @@ struct Diff: ClientCommand {
     if isJSON { try output.withLock { try $0.array.finish() } }
     ExcludeOption.warnOfUnusedPatterns(in: exclusions)
     let count: Int = output.withLock { $0.count }
-    if comparison.excludedCount > 0 {
-      CommandOutput.printNote("--exclude has left out \(Self.text(comparison.excludedCount, "entry", "entries"))")
+    let excluded: TreeComparison.Excluded = comparison.excluded
+    for path in excluded.paths.sorted() { CommandOutput.printNote("skipped, because --exclude matches it", about: path) }
+    if excluded.count > 0 {
+      CommandOutput.printNote("--exclude has left out \(Self.text(excluded.count, "entry", "entries")) in all")
+      if comparison.equalCount == 0, count == 0, !ContinueOnError.hasFailedPath.isSet {
+        throw CommandFailure("no file was compared, because --exclude has left out everything; check the patterns")
+      }
     }
     if let (count, first) = comparison.linksOutOfTree {
       let links: String = Self.text(count, "symbolic link leads", "symbolic links lead")

@@ -25,6 +25,11 @@ struct ExcludeOption: ParsableArguments {
     self.patterns.isEmpty ? Exclusions() : try Exclusions(self.patterns, from: FileManager.default.currentDirectoryPath)
   }
 
+  static func warn(afterCopyWith exclusions: Exclusions) {
+    self.warnOfUnusedPatterns(in: exclusions)
+    if exclusions.leavesNoFile { CommandOutput.printNote("warning: --exclude has left out everything, so no file is copied") }
+  }
+
   /// A pattern in another program's syntax matches nothing, and would let secrets be copied without a word.
   static func warnOfUnusedPatterns(in exclusions: Exclusions) {
     for pattern in exclusions.unusedPatterns { CommandOutput.printNote("--exclude '\(pattern)' has matched nothing") }

@@ -154,14 +154,14 @@ struct Get: ClientCommand {
     }
     guard self.recursive, !selection.isDryRun else {
       try await copy.run(pairs)
-      return ExcludeOption.warnOfUnusedPatterns(in: selection.exclusions)
+      return ExcludeOption.warn(afterCopyWith: selection.exclusions)
     }
     try await progress.copyingTree(maySkipFiles: selection.skipsUnchanged) {
       try await CopyTotal.ofRemoteTrees(sources, exclusions: selection.exclusions, keepsHardLinks: true, client)
     } copy: {
       try await copy.run(pairs)
     }
-    ExcludeOption.warnOfUnusedPatterns(in: selection.exclusions)
+    ExcludeOption.warn(afterCopyWith: selection.exclusions)
     if !self.options.json { progress.printSummary(hasFailures: results.hasFailed) }
   }
 
@@ -187,6 +187,7 @@ struct Get: ClientCommand {
       var arrival = LocalWriteOptions(keepsAttributes: self.preserve || selection.skipsUnchanged, written: written)
       do {
         if selection.exclusions.contains(remote.pathInDomain, depth: 0, isDirectory: false) { continue }
+        selection.exclusions.noteIncluded(remote.pathInDomain, depth: 0, isDirectory: false, results)
         if selection.skipsUnchanged {
           let signed: FileInfo = try await withErrorPath(remote.text) { try await client.openSealed(remote.text).info }
           let (isUnchanged, compared): (Bool, ComparedLocalFile) = try await LocalFile.onThread {
@@ -217,6 +218,6 @@ struct Get: ClientCommand {
         if !selection.skips(local, after: error, results) { try results.reportError(error) }
       }
     }
-    ExcludeOption.warnOfUnusedPatterns(in: selection.exclusions)
+    ExcludeOption.warn(afterCopyWith: selection.exclusions)
   }
 }

@@ -151,7 +151,7 @@ struct Put: ClientCommand {
         try await copy.run(pairs)
       }
       results.reportUncopiedProperties()
-      ExcludeOption.warnOfUnusedPatterns(in: selection.exclusions)
+      ExcludeOption.warn(afterCopyWith: selection.exclusions)
       if copiesTree, !self.options.json { progress.printSummary(hasFailures: results.hasFailed) }
     }
     try self.selecting.print(results, asJSON: self.options.json) { "\($0.local) -> \($0.path)" }
