@@ -140,6 +140,8 @@ public struct BlocktreeError: Error, Hashable, Sendable, CustomStringConvertible
   public let retryDelay: Duration?
   /// Whether an earlier attempt of the change had no answer, and its outcome is still unknown.
   package var followsLostAnswer: Bool = false
+  /// For a lack of space: the size of the whole write, if the client knows it.
+  var writeByteCount: UInt64?
 
   /// Whether the change may have been made, or the message handled, despite this error. Then check the result before
   /// you repeat the call. For a write in several steps, this concerns the last step. It has no meaning for reads.

@@ -94,6 +94,18 @@ struct CopyQuotasTests {
       """)
   }
 
+  @Test("A refusal says how much space is needed, and advises deletions only if they can help")
+  func neededSpace() async throws {
+    try await self.run(
+      """
+      btrpc quota set /q 400K
+      fails_with 'nothing was copied.*too small.*at least 6..KB; store it elsewhere' btrpc put -r t /q
+      head -c 9M /dev/urandom > film; btrpc put film /; btrpc quota set /q 12M; btrpc put film /q/first
+      fails_with 'is reached, and this needs at least 9.0MB; remove files' btrpc put film /q
+      fails_with 'is reached, and this needs at least 9.0MB; remove files' btrpc cp /film /q
+      """)
+  }
+
   @Test("A pipe that does not fit is not read again")
   func pipe() async throws {
     try await self.run(

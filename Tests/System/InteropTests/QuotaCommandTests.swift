@@ -34,7 +34,7 @@ struct QuotaCommandTests {
     try await self.bash.succeed(
       """
       (! btrpc put large /limited/large 2> error)
-      grep --quiet 'the limit of 1.0MB for /limited is reached.*trash' error
+      grep --quiet 'the limit of 1.0MB for /limited is too small.*at least 2.0MB' error
       btrpc put large /unlimited
       head -c 500000 large | btrpc put - /limited/small
       btrpc df /limited | grep --quiet '^/limited *1.0M *492K *49%$'

@@ -200,7 +200,12 @@ extension Client {
     apply(&header)
     if let byteCount { header.announcedByteCount = byteCount }
     self.applyTrashOptions(to: &header)
-    return try await FileInfo(StreamedWrite(header, from: source, isWholeFile: writeMode.isRepeatable, self).run())
+    do {
+      return try await FileInfo(StreamedWrite(header, from: source, isWholeFile: writeMode.isRepeatable, self).run())
+    } catch let error as BlocktreeError {
+      // A write in place may overwrite bytes that take their space already.
+      throw error.needing(writeMode.isRepeatable ? byteCount : nil)
+    }
   }
 
   func applyTrashOptions(to header: inout Blocktree_V1_WriteHeader) {

@@ -66,6 +66,19 @@ extension BlocktreeError {
     return self.metadata["quota_owner"].map { .owner($0) }
   }
 
+  /// For a full quota or disk: the least space that the refused change needs; nil if that is unknown. A node reports
+  /// only the part of a long write that it has refused.
+  package var neededByteCount: UInt64? {
+    [self.writeByteCount, self.metadata["growth"].flatMap { UInt64($0) }].compactMap(\.self).filter { $0 > 0 }.max()
+  }
+
+  /// Adds the size of the refused write to the error of a full quota or disk.
+  package func needing(_ byteCount: UInt64?) -> BlocktreeError {
+    var error: BlocktreeError = self
+    if self.reason == .noSpace || self.exceededSpaceLimit != nil { error.writeByteCount = byteCount }
+    return error
+  }
+
   /// Whether a directory was not moved because it has too many files to move it into or out of a limit on space.
   public var isMoveBetweenSpaceLimits: Bool {
     self.reason == .limitReached && self.metadata["field"] == "files in a directory that moves between limits"

@@ -163,7 +163,7 @@ struct EntryCopier: Sendable {
       }
       // The error can concern either file.
       _ = try await self.reader(of: 0..<min(info.size, Self.singleRequestByteCountMax), in: source, info)()
-      throw error
+      throw error.needing(info.size - min(info.holeByteCount, info.size))
     }
   }
 

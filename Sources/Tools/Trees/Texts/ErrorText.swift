@@ -147,9 +147,9 @@ package enum ErrorText {
     case .wrongType: "this cannot be done to a file of this type"
     case .invalidPath: "this is not a valid path: \(self.pathRuleText(error.metadata["rule"]))"
     case .noSpace where error.metadata["trash_bytes"] != nil:
-      "the disk of the node is full, with \(Self.sizeOrPlaceholder(error.metadata["trash_bytes"])) in the trash; 'btrpc trash "
-        + "empty' makes room"
-    case .noSpace: "the disk of the node is full; make room on it, and try again"
+      "the disk of the node is full, with \(Self.sizeOrPlaceholder(error.metadata["trash_bytes"])) in the trash"
+        + "\(self.neededSpaceClause(error)); 'btrpc trash empty' makes room"
+    case .noSpace: "the disk of the node is full\(self.neededSpaceClause(error)); make room on it, and try again"
     case .limitReached where error.exceededSpaceLimit != nil:
       Self.spaceLimitText(error, trash: "the trash (see 'btrpc trash list')")
     case .limitReached where error.isMoveBetweenSpaceLimits:
@@ -209,19 +209,31 @@ package enum ErrorText {
     byteCount.flatMap { UInt64($0) }.map { "\(Format.size($0))B" } ?? "something"
   }
 
-  /// Describes a full quota, and how to free space in it.
+  /// Continues a sentence about a full quota or disk with the space that is needed. Empty if that is unknown.
+  package static func neededSpaceClause(_ error: BlocktreeError) -> String {
+    error.neededByteCount.map { ", and this needs at least \(Format.size($0))B" } ?? ""
+  }
+
+  /// Describes a full quota, and how to free space in it, if that can help.
   ///
   /// - Parameter trash: names the trash, and tells the reader where to find it.
   package static func spaceLimitText(_ error: BlocktreeError, trash: String) -> String {
-    let limit = Self.sizeOrPlaceholder(error.metadata["limit"])
-    return switch error.exceededSpaceLimit {
+    let (files, remedy): (String, String)
+    switch error.exceededSpaceLimit {
     case .owner(let path)?:
-      "the limit of \(limit) for files of \(path) is reached; remove some of them, also from \(trash). Files in "
-        + "folders that \(path) can no longer open still count; ask a user with access to remove them, or the "
-        + "domain's owner to raise the limit"
-    case .directory(let path)?: "the limit of \(limit) for \(path) is reached; remove files there, also from \(trash)"
-    case nil: "a limit on space is reached"
+      files = "files of \(path)"
+      remedy =
+        "remove some of them, also from \(trash). Files in folders that \(path) can no longer open still count; ask a "
+        + "user with access to remove them, or the domain's owner to raise the limit"
+    case .directory(let path)?: (files, remedy) = (path, "remove files there, also from \(trash)")
+    case nil: return "a limit on space is reached"
     }
+    let limit: String = "the limit of \(Self.sizeOrPlaceholder(error.metadata["limit"])) for \(files)"
+    guard let needed = error.neededByteCount, needed > error.metadata["limit"].flatMap({ UInt64($0) }) ?? .max else {
+      return "\(limit) is reached\(self.neededSpaceClause(error)); \(remedy)"
+    }
+    return "\(limit) is too small, because this needs at least \(Format.size(needed))B; store it elsewhere, or ask for "
+      + "a higher limit"
   }
 
   private static func drainRefusal(_ cause: String?, _ processes: String?) -> String {

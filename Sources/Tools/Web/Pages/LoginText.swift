@@ -44,7 +44,7 @@ enum LoginText {
     switch error.reason {
     case .permissionDenied: "permission denied; ask the owner for access"
     case .credentialRefused: "your login has ended; ask the server's owner for a new one"
-    case .noSpace: "the storage is full; ask the server's owner to free some space"
+    case .noSpace: "the storage is full\(ErrorText.neededSpaceClause(error)); ask the server's owner to free some space"
     case .busy, .generationFrozen: "the storage is busy; try again in a moment"
     case .dataLoss: "the stored data is damaged; ask the server's owner to restore it"
     case .crossGeneration: "the two folders are stored on different machines; copy it instead"

@@ -126,8 +126,9 @@ struct ClusterDrain: ClientCommand {
     do { task = try await client.drain(path, cancelling: self.cancel) } catch let error as BlocktreeError {
       guard let scope = error.exceededSpaceLimit else { throw PathFailure(path: path, error: error) }
       throw CommandFailure(
-        "\(path): nothing was changed: the data does not fit within the parent cluster's limit for \(scope.text); "
-          + "raise the limit with 'btrpc quota set', or remove files and empty the trash")
+        "\(path): nothing was changed: the data does not fit within the parent cluster's limit for \(scope.text)"
+          + "\(ErrorText.neededSpaceClause(error)); raise the limit with 'btrpc quota set', "
+          + "or remove files and empty the trash")
     }
     if self.cancel {
       let ended =
