@@ -50,7 +50,9 @@ struct KeepNewerTests {
       for name in names {
         var pair = UploadCopy.Pair(
           local: "\(tree)/\(name)", remote: RemotePath(text: "/\(name)"), isDestinationExplicit: false)
-        if name != "new" {
+        if name == "small", !isEdited {
+          pair.present = PresentFile(try await client.makeSymbolicLink("/small", to: "missing"), target: "missing")
+        } else if name != "new" {
           pair.present = PresentFile(try await client.write([1], to: "/\(name)", mode: 0o644), target: nil)
         }
         pairs.append(pair)

@@ -73,7 +73,8 @@ extension Client {
     do {
       do {
         info = try await send(copying)
-      } catch let error as BlocktreeError where copying != nil && !sendsCondition && CopyWriteMode.isUnsupported(error) {
+      } catch let error as BlocktreeError where copying != nil && !sendsCondition && CopyWriteMode.isUnsupported(error)
+      {
         info = try await send(nil)
       }
     } catch {

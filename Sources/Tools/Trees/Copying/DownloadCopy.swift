@@ -447,7 +447,8 @@ package struct DownloadCopy: Sendable {
         return self.recordSkipped(link.info)
       }
       if self.selection.isDryRun { return self.results.addPlanned(local: link.local, remote: path) }
-      try LocalFile.makeSymbolicLink(link.local, to: target, CopiedAttributes(link.info), written: self.written, compared: link.arrival.compared)
+      try LocalFile.makeSymbolicLink(
+        link.local, to: target, CopiedAttributes(link.info), written: self.written, compared: link.arrival.compared)
       self.progress.addFile()
       self.results.add(local: link.local, remote: path, link.info)
     }
@@ -532,7 +533,8 @@ package struct DownloadCopy: Sendable {
         // A named file is overwritten in place, and keeps its other names.
         if !UnchangedLocalFiles(written: self.written).keepLink(file.local, to: first.local) {
           guard first.needsCopy || !Self.exists(file),
-            try LocalFile.makeLinkIfSupported(file.local, to: first.local, written: self.written, compared: file.arrival.compared)
+            try LocalFile.makeLinkIfSupported(
+              file.local, to: first.local, written: self.written, compared: file.arrival.compared)
           else { return false }
         }
         self.progress.addFile()

@@ -88,7 +88,9 @@ struct Diff: ClientCommand {
     ExcludeOption.warnOfUnusedPatterns(in: exclusions)
     let count: Int = output.withLock { $0.count }
     let excluded: TreeComparison.Excluded = comparison.excluded
-    for path in excluded.paths.sorted() { CommandOutput.printNote("skipped, because --exclude matches it", about: path) }
+    for path in excluded.paths.sorted() {
+      CommandOutput.printNote("skipped, because --exclude matches it", about: path)
+    }
     if excluded.count > 0 {
       CommandOutput.printNote("--exclude has left out \(Self.text(excluded.count, "entry", "entries")) in all")
       if comparison.equalCount == 0, count == 0, !ContinueOnError.hasFailedPath.isSet {

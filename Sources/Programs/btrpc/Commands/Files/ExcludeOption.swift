@@ -27,7 +27,9 @@ struct ExcludeOption: ParsableArguments {
 
   static func warn(afterCopyWith exclusions: Exclusions) {
     self.warnOfUnusedPatterns(in: exclusions)
-    if exclusions.leavesNoFile { CommandOutput.printNote("warning: --exclude has left out everything, so no file is copied") }
+    if exclusions.leavesNoFile {
+      CommandOutput.printNote("warning: --exclude has left out everything, so no file is copied")
+    }
   }
 
   /// A pattern in another program's syntax matches nothing, and would let secrets be copied without a word.
