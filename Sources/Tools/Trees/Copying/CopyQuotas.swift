@@ -16,6 +16,9 @@ package struct CopyQuotas: Sendable {
     case replaceOrSkip
   }
 
+  /// A file that is known only by its size, and by the names on its path below the destination.
+  package typealias ListedFile = (names: [String], byteCount: UInt64)
+
   private static let rootGeneration: UInt64 = 1
 
   let client: Client
@@ -71,6 +74,12 @@ package struct CopyQuotas: Sendable {
       }
     }
     try await quotas.requireSpace(for: sources, conflicts: conflicts)
+  }
+
+  /// Throws the error of a quota that files cannot fit, even though they replace the files of the same names.
+  package func requireSpace(for files: [ListedFile]) async throws {
+    let sources: [CopySource] = CopySource.entries(of: files, depth: 0)
+    try await self.requireSpace(for: sources.map { ($0, self.directory.appending($0.name)) }, conflicts: .replace)
   }
 
   /// Throws the error of a quota that a copy cannot fit.

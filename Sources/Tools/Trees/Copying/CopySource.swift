@@ -62,6 +62,21 @@ extension CopySource {
   }
 }
 
+extension CopySource {
+  /// The entries of a directory, from a list of all files below it.
+  ///
+  /// - Parameter depth: the number of names in the directory's own path.
+  static func entries(of files: [CopyQuotas.ListedFile], depth: Int) -> [CopySource] {
+    // Strings are equal in any Unicode form, so the keys are bytes.
+    Dictionary(grouping: files.filter { $0.names.count > depth }) { Array($0.names[depth].utf8) }.map { name, files in
+      let size: UInt64? = files.first { $0.names.count == depth + 1 }?.byteCount
+      var source: CopySource = CopySource(name: String(decoding: name, as: UTF8.self), dataByteCount: size ?? 0)
+      if size == nil { source.entries = { Self.entries(of: files, depth: depth + 1) } }
+      return source
+    }
+  }
+}
+
 extension Client {
   /// The entries of a directory whose details the caller may see; none if the directory is private.
   func visibleEntries(of directory: RemotePath, countMax: Int = .max) async throws -> [(

@@ -8,6 +8,8 @@ internal import HTTPTypes
 /// Tells a browser about the files that have the names of its uploads.
 struct ExistingFiles: Sendable {
   struct Description: Encodable {
+    /// Encoded, in the stored Unicode form.
+    let path: String
     let isFile: Bool
     let size: UInt64
     /// In seconds since 1970.
@@ -33,12 +35,18 @@ struct ExistingFiles: Sendable {
     else { throw UploadFailure.malformed }
     var descriptions: [Description?] = []
     for path in paths {
-      var info: FileInfo?
-      do { info = try await self.info(of: path) } catch  where UploadFailure.status(of: error).kind == .clientError {}
-      descriptions.append(
-        info.map { .init(isFile: $0.type == .file, size: $0.size, modified: $0.modified.seconds, tag: $0.entityTag) })
+      do {
+        descriptions.append(try await self.description(of: self.site.names.stored(path)))
+      } catch  where UploadFailure.status(of: error).kind == .clientError { descriptions.append(nil) }
     }
     return descriptions
+  }
+
+  private func description(of path: WebPath) async throws -> Description? {
+    try await self.site.client.statIfExists(path).map {
+      Description(
+        path: path.encoded, isFile: $0.type == .file, size: $0.size, modified: $0.modified.seconds, tag: $0.entityTag)
+    }
   }
 
   /// The SHA-256 of `size` bytes of the version in `If-Match`. A browser that has missed the last answer recognizes its

@@ -48,6 +48,9 @@ struct UploadSite: Sendable {
   private func perform(_ content: RequestContent) async throws -> any Encodable {
     let existing: ExistingFiles = ExistingFiles(site: self.site)
     switch (self.request.method, self.request.query["offset"].flatMap { UInt64($0) }) {
+    case ("POST", nil) where self.request.query.contains("total"):
+      try await UploadTotal(site: self.site, directory: self.path).requireSpace(content)
+      return ["mayFit": true]
     case ("POST", nil): return try await existing.describe(content)
     case ("PUT", nil) where self.path.meansDirectory: return ["isNew": try await self.makeDirectory()]
     case ("GET", let offset?): return ["sha256": try await existing.digest(of: self.path, from: offset, self.request)]

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /**
- * @typedef {{ isFile: boolean, size: number, modified: number, tag: string }} ExistingFile
+ * @typedef {{ path: string, isFile: boolean, size: number, modified: number, tag: string }} ExistingFile
  * @typedef {object} UploadRequestOptions
  * @property {Record<string, string>} [headers]
  * @property {XMLHttpRequestBodyInit} [body]
@@ -118,5 +118,20 @@ class UploadClient {
   describe(paths) {
     const body = new URLSearchParams(paths.map((path) => ["place", path]));
     return this.retry(() => this.send("POST", "/", { body }));
+  }
+
+  /**
+   * Returns the refusal of a quota that the files cannot fit together. Null if they may fit, or that is unknown.
+   * @param {string} directory
+   * @param {Map<string, number>} sizes By path.
+   */
+  async checkTotal(directory, sizes) {
+    const options = { body: JSON.stringify(Object.fromEntries(sizes)), timeout: UploadClient.#stallTimeoutMax };
+    try {
+      await this.send("POST", `${directory}/?total`, options);
+    } catch (error) {
+      if (UploadError.has(error, 507)) return error;
+    }
+    return null;
   }
 }

@@ -46,18 +46,22 @@ class UploadItem {
   static #conflictsMax = 8;
 
   client = new UploadClient();
-  /** @type {ExistingFile | null} */
-  existing = null;
+  /**
+   * Undefined until the server has been asked.
+   * @type {ExistingFile | null | undefined}
+   */
+  existing;
   /** @type {ConflictChoice | undefined} */
   choice;
   /** @type {UploadTransfer | undefined} */
   transfer;
-  failure = "";
   /**
-   * The address of the trash, if the failure is a full quota.
-   * @type {string | null}
+   * Items that were refused together have the same object.
+   * @type {Error | undefined}
    */
-  trash = null;
+  failure;
+  /** Whether another upload has run during the last attempt. */
+  hadCompetition = false;
   /** Whether an earlier file of the batch has the same path. Phones give many photos one name. */
   #isRepeated;
   /** Whether another file has taken the name during the upload. "Replace" for all does not cover that file. */
@@ -89,6 +93,24 @@ class UploadItem {
     return !choice || (choice === "replace" && !this.existing.isFile);
   }
 
+  get isSkipped() {
+    return Boolean(this.existing) && this.#effectiveChoice === "skip";
+  }
+
+  get #isNumbered() {
+    return this.#isRepeated || (Boolean(this.existing) && this.#effectiveChoice === "both");
+  }
+
+  get mayReplace() {
+    return Boolean(this.existing) && !this.isSkipped && !this.#isNumbered;
+  }
+
+  /** The path at which the file will take space. A random name stands for a numbered one that is not chosen yet. */
+  get plannedPath() {
+    if (this.#isNumbered) return this.batch.path([...this.folders, crypto.randomUUID()]);
+    return this.existing?.path ?? this.path;
+  }
+
   /** @returns {Promise<"stored" | "skipped" | "conflict">} */
   async run() {
     if (this.content instanceof Error) throw this.content;
@@ -96,12 +118,11 @@ class UploadItem {
     if (!this.content) return "stored";
     for (let conflicts = 0; conflicts < UploadItem.#conflictsMax; conflicts += 1) {
       if (this.needsChoice) return "conflict";
-      const choice = this.existing && this.#effectiveChoice;
-      if (choice === "skip") return "skipped";
-      if (choice === "both" || this.#isRepeated) {
+      if (this.isSkipped) return "skipped";
+      if (this.#isNumbered) {
         [this.path, this.existing, this.#isRepeated] = [await this.#freePath(this.content.name), null, false];
       }
-      this.transfer ??= new UploadTransfer(this.content, this.path, this.existing);
+      this.transfer ??= new UploadTransfer(this.content, this.path, this.existing ?? null);
       if (await this.#store(this.transfer)) return "stored";
       // The user has agreed to replace another version than the present one.
       if (this.choice === "replace") this.choice = undefined;

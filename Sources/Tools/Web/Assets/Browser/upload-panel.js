@@ -37,12 +37,9 @@ class UploadPanel {
     else if (!this.#total.isConnected) this.#list.append(this.#total);
     const [conflict] = queue.conflicts;
     this.#show("conflict", conflict ? [conflict] : [], (item) => this.#question(item));
-    this.#show("failed", [...queue.failed].slice(0, UploadPanel.#failedShownMax), (item) => [
-      UploadPanel.#button("Dismiss", "dismiss", () => queue.cancel([item])),
-      make("p", item.failure),
-      // Another tab keeps this queue, so that the user can try again.
-      ...(item.trash ? [make("a", "Open the trash", { class: "button", href: item.trash, target: "_blank" })] : []),
-    ]);
+    // Files that were refused together share a row.
+    const failed = [...queue.failed].filter((item, index, all) => item.failure !== all[index - 1]?.failure);
+    this.#show("failed", failed.slice(0, UploadPanel.#failedShownMax), (item) => this.#failure(item));
     this.#show("running", [...queue.running], (item) => [
       make("progress", "", { max: item.size || 1, "aria-label": item.label }),
       UploadPanel.#button("Cancel", "cancel", () => queue.cancel([item])),
@@ -90,6 +87,19 @@ class UploadPanel {
       if (kind === "conflict") this.#list.prepend(row);
       else this.#list.append(row);
     }
+  }
+
+  /** @param {UploadItem} item */
+  #failure({ failure }) {
+    const items = [...this.#queue.failed].filter((item) => item.failure === failure);
+    const trash = failure instanceof UploadError && failure.trash;
+    return [
+      make("span", items.length > 1 ? `and ${items.length - 1} more` : ""),
+      UploadPanel.#button("Dismiss", "dismiss", () => this.#queue.cancel(items)),
+      make("p", failure?.message),
+      // Another tab keeps this queue, so that the user can try again.
+      ...(trash ? [make("a", "Open the trash", { class: "button", href: trash, target: "_blank" })] : []),
+    ];
   }
 
   /** @param {UploadItem} item */

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/** Looks for conflicts, runs a few uploads at a time, and counts them. Sends the event `change`. */
+/** Looks for conflicts, checks the total size, runs a few uploads at a time, and counts them. Sends the event `change`. */
 class UploadQueue extends EventTarget {
   static #runningMax = 3;
   static #checkedAtOnce = 50;
@@ -9,14 +9,23 @@ class UploadQueue extends EventTarget {
   /** @type {Set<UploadItem>} */
   #unchecked = new Set();
   /** @type {Set<UploadItem>} */
+  #unmeasured = new Set();
+  /** @type {Set<UploadItem>} */
   #ready = new Set();
+  /**
+   * These lacked space beside other uploads, and get another attempt alone.
+   * @type {Set<UploadItem>}
+   */
+  #crowdedOut = new Set();
   /** @type {Set<UploadItem>} */
   running = new Set();
   /** @type {Set<UploadItem>} */
   conflicts = new Set();
   /** @type {Set<UploadItem>} */
   failed = new Set();
-  #stages = [this.#unchecked, this.#ready, this.running, this.conflicts, this.failed];
+  #busyStages = [this.#unchecked, this.#unmeasured, this.#ready, this.#crowdedOut, this.running];
+  #stages = [...this.#busyStages, this.conflicts, this.failed];
+  #isRetrying = false;
 
   /**
    * The batches whose folders are still being read.
@@ -37,7 +46,7 @@ class UploadQueue extends EventTarget {
   }
 
   get isBusy() {
-    return this.#reading.size + this.#unchecked.size + this.#ready.size + this.running.size > 0;
+    return this.#reading.size > 0 || this.#busyStages.some((stage) => stage.size > 0);
   }
 
   get isEmpty() {
@@ -82,7 +91,7 @@ class UploadQueue extends EventTarget {
     if (isForAll) for (const { batch } of this.items) batch.choice ??= choice;
     for (const other of this.conflicts) {
       if (isForAll) other.choice = choice;
-      if (!other.needsChoice && this.conflicts.delete(other)) this.#ready.add(other);
+      if (!other.needsChoice && this.conflicts.delete(other)) this.#unmeasured.add(other);
     }
     this.#advance();
   }
@@ -90,7 +99,7 @@ class UploadQueue extends EventTarget {
   retryFailed() {
     // The user may have removed the folders to make room.
     for (const { batch } of this.failed) batch.madeFolders.clear();
-    for (const item of this.failed) (item.transfer ? this.#ready : this.#unchecked).add(item);
+    for (const item of this.failed) (item.existing === undefined ? this.#unchecked : this.#unmeasured).add(item);
     this.failed.clear();
     this.#advance();
   }
@@ -121,10 +130,14 @@ class UploadQueue extends EventTarget {
 
   #advance() {
     if (!this.#checker && this.#unchecked.size > 0) this.#check();
-    for (const item of this.#ready) {
-      if (this.running.size === UploadQueue.#runningMax) break;
-      this.#ready.delete(item);
+    if (!this.#checker && this.#reading.size === 0 && this.#unmeasured.size > 0) this.#measure();
+    if (this.running.size === 0) this.#isRetrying = this.#ready.size === 0;
+    const waiting = this.#isRetrying ? this.#crowdedOut : this.#ready;
+    for (const item of waiting) {
+      if (this.running.size === (this.#isRetrying ? 1 : UploadQueue.#runningMax)) break;
+      waiting.delete(item);
       this.running.add(item);
+      for (const one of this.running) one.hadCompetition = this.running.size > 1;
       this.#run(item);
     }
     this.dispatchEvent(new Event("change"));
@@ -137,10 +150,29 @@ class UploadQueue extends EventTarget {
       const found = await this.#checker.describe(items.map((item) => item.path));
       for (const [index, item] of items.entries()) {
         item.existing = found[index];
-        if (this.#unchecked.delete(item)) (item.needsChoice ? this.conflicts : this.#ready).add(item);
+        if (this.#unchecked.delete(item)) (item.needsChoice ? this.conflicts : this.#unmeasured).add(item);
       }
     } catch (error) {
       for (const item of items) if (this.#unchecked.delete(item)) this.#fail(item, error);
+    }
+    this.#checker = undefined;
+    this.#advance();
+  }
+
+  /** Refuses files that cannot fit a quota together. Each of them would displace trash, and some would still fail. */
+  async #measure() {
+    const items = [...this.#unmeasured];
+    /** @type {Map<string, number>} */
+    const sizes = new Map();
+    // Other uploads may still replace their files with smaller ones.
+    for (const item of this.items) if (item.mayReplace) sizes.set(item.plannedPath, 0);
+    const files = items.filter((item) => item.content instanceof File && !item.isSkipped);
+    for (const item of files) sizes.set(item.plannedPath, item.size);
+    this.#checker = new UploadClient();
+    const refusal = await this.#checker.checkTotal(items[0].batch.directory, sizes);
+    for (const item of items.filter((one) => this.#unmeasured.delete(one))) {
+      if (refusal && !item.isSkipped) this.#fail(item, refusal);
+      else this.#ready.add(item);
     }
     this.#checker = undefined;
     this.#advance();
@@ -156,7 +188,12 @@ class UploadQueue extends EventTarget {
       if (outcome === "stored") this.totals.storedByteCount += item.size;
       if (outcome === "skipped") this.totals.byteCount -= item.size;
     } catch (error) {
-      if (this.running.delete(item)) this.#fail(item, error);
+      const lacksSpace = UploadError.has(error, 507);
+      const mayFitAlone = lacksSpace && item.hadCompetition;
+      if (mayFitAlone || (lacksSpace && this.#crowdedOut.size > 0)) await item.transfer?.rewind(item.client);
+      if (!this.running.delete(item)) return;
+      if (mayFitAlone) this.#crowdedOut.add(item);
+      else this.#fail(item, error);
     }
     this.#advance();
   }
@@ -166,8 +203,7 @@ class UploadQueue extends EventTarget {
    * @param {unknown} error
    */
   #fail(item, error) {
-    item.failure = error instanceof Error ? error.message : String(error);
-    item.trash = error instanceof UploadError ? error.trash : null;
+    item.failure = error instanceof Error ? error : new Error(String(error));
     this.failed.add(item);
   }
 }

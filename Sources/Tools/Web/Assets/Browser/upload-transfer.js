@@ -47,10 +47,18 @@ class UploadTransfer {
         return;
       } catch (error) {
         if (!UploadError.has(error, 410) || restarts === UploadTransfer.#restartsMax) throw error;
-        await this.discard(client);
-        this.#progress = UploadTransfer.#start;
+        await this.rewind(client);
       }
     }
+  }
+
+  /**
+   * Frees the space of the stored pieces. The next run begins at the first byte.
+   * @param {UploadClient} client
+   */
+  async rewind(client) {
+    await this.discard(client);
+    [this.#progress, this.sentByteCount] = [UploadTransfer.#start, 0];
   }
 
   /** @param {UploadClient} client */
