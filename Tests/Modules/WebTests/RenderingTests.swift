@@ -121,7 +121,7 @@ struct RenderingTests {
   func retention() {
     #expect(RetentionTime.sentence(nil) == "It is unknown how long deleted files stay in this trash.")
     #expect(RetentionTime.sentence(0) == "The trash is off here: files are deleted permanently.")
-    #expect(RetentionTime.sentence(86_400) == "Deleted files stay in the trash for 1 day.")
+    #expect(RetentionTime.sentence(86_400) == "Deleted files stay in the trash for 1 day, unless space runs out.")
     #expect([30 * 86_400, 3_600, 90].map(RetentionTime.text) == ["30 days", "1 hour", "90 seconds"])
   }
 

@@ -58,4 +58,17 @@ struct SharingPageTests {
     #expect(output == "ok\n")
     _ = try await process.stop()
   }
+
+  @Test("an album and the trash suit a phone's screen, and uploads respect a quota as a whole")
+  func screen() async throws {
+    let node = try await NodeUnderTest.initialized()
+    let process = try await node.start()
+    let output: String = try await Shell(directory: node.scratch.path, profile: "\(node.directory)/profile").succeed(
+      """
+      btrpc cluster raise-format >&2
+      '\(Installed.python)' -B '\(Installed.clients)/python/phone_page.py'
+      """)
+    #expect(output == "ok\n")
+    _ = try await process.stop()
+  }
 }

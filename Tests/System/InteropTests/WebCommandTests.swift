@@ -465,7 +465,7 @@ struct WebCommandTests {
       echo new | btrpc put - \(top)/kept/back/below/file
       get "$page/files\(top)/kept/back/below/file?versions" > versions.html
       place=$(grep --only-matching 'value="\(top)/kept/[^"]*-file"' versions.html | cut --delimiter='"' --fields=2)
-      test "$(status --data-urlencode "place=$place" --data name=file $page/do/restore)" = 303
+      test "$(status --data-urlencode "place=$place" $page/do/restore)" = 303
       finish
       test "$(btrpc cat \(top)/kept/back/below/file)" = x
       btrpc versions \(top)/kept/back/below/file | grep --quiet ' 4 '

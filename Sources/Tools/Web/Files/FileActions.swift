@@ -28,15 +28,12 @@ struct FileActions: Sendable {
       }
       return await self.move(first, to: path)
     case "restore", "bring-back":
-      guard let parent = first.parent, let path = self.resolvedPath(form["name"], in: parent) else {
-        return self.invalidNameResponse
-      }
-      let isInPlace = action == "restore"
-      return await self.restore(path, isTyped: !isInPlace, then: path.parent ?? .root) { restorer, path in
-        let file = try await TrashSearch(client).item(at: first.text)
-        return try await isInPlace ? restorer.restoreInPlace(file) : restorer.restore(file, to: path.text)
-      }
-    case "undo-removal": return await self.restore(first, then: first) { try await $0.restoreContents(of: $1.text) }
+      let typed: WebPath? = self.resolvedPath(form["name"], in: first.parent ?? .root)
+      if typed == nil, form.contains("name") { return self.invalidNameResponse }
+      return await RestoreDialog(site: self.site, request: self.request, trash: form.paths("from")?.first)
+        .response(restoring: first, to: typed, isInPlace: action == "restore")
+    case "undo-removal":
+      return await RestoreDialog(site: self.site, request: self.request, trash: first).undoRemoval(in: first)
     case "remove":
       guard !places.contains(where: { $0.name == nil }) else {
         return self.noticePage(.badRequest, "The root cannot be deleted.")
@@ -59,7 +56,7 @@ struct FileActions: Sendable {
       }
     case "forget":
       form["job"].flatMap { Int($0) }.map(self.site.jobs.forget)
-      return .redirect(to: "/files" + first.encoded)
+      return .redirect(to: "/files" + first.encoded + (form.contains("removed") ? "?removed" : ""))
     default:
       guard let action = AccessActions.Action(rawValue: action) else { return nil }
       return await AccessActions(site: self.site, path: first, form: form).response(to: action, self.request)
@@ -110,26 +107,6 @@ struct FileActions: Sendable {
     }
   }
 
-  private func restore(
-    _ path: WebPath, isTyped: Bool = false, then next: WebPath,
-    _ body: @escaping @Sendable (TrashRestorer, WebPath) async throws -> RestoreReport
-  ) async -> Response {
-    let trees = self.site.trees
-    return await self.beginJob("Restoring \(path.text)", then: next) { progress in
-      do {
-        let report = try await self.site.changes.change(isTyped ? self.site.names.stored(path) : path) {
-          try await body(TrashRestorer(trees.client, copier: trees.trashCopier) { progress.add() }, $0)
-        }
-        let notes = self.site.audience.notes(TrashText.notes(on: report))
-        guard report.failures.isEmpty else { return .failed(notes.joined(separator: ". ")) }
-        return notes.isEmpty ? .done : .doneWithNotes(notes)
-      } catch {
-        progress.add(failure: error)
-        return .failed(self.site.audience.sentence(for: error, about: path.text, isNew: false))
-      }
-    }
-  }
-
   /// If more files than this are selected, the confirmation page does not check whether they can be restored.
   private static let retentionCheckSelectionMax = 50
 
@@ -146,7 +123,7 @@ struct FileActions: Sendable {
       case nil: "Files can be restored only if their folder has its trash turned on."
       case 0: "They cannot be restored."
       case let seconds?:
-        "They stay in the folder's trash for \(RetentionTime.text(seconds)), and can be restored from there."
+        "They stay in the folder's trash for \(RetentionTime.text(seconds)), unless space runs out."
       }
     // Offer this as well, because the trash cannot take some files, for example if the disk is full.
     let forGood = HTML("button", ["type": "submit", "name": "permanent", "value": "1"], "Delete permanently")
@@ -176,7 +153,7 @@ struct FileActions: Sendable {
 
   /// Starts an operation that may take long. If it does, the next page shows its progress.
   ///
-  /// - Parameter page: the query of the page of `next` to return to, if there is no progress or note to show.
+  /// - Parameter page: the query of the page of `next` to return to. That page must have a ``JobList``.
   func beginJob(
     _ title: String, then next: WebPath, page: String? = nil,
     _ body: @escaping @Sendable (Jobs.Progress) async -> Jobs.Job.State
@@ -186,9 +163,7 @@ struct FileActions: Sendable {
     }
     switch job.state {
     case .running: break
-    case .done:
-      self.site.jobs.forget(job.id)
-      if let page { return .redirect(to: "/files\(next.encoded)?\(page)") }
+    case .done: self.site.jobs.forget(job.id)
     // The next page shows the notes until the user dismisses them.
     case .doneWithNotes: break
     case .failed(let sentence):
@@ -197,6 +172,6 @@ struct FileActions: Sendable {
       let trash: HTML = TrashLink(after: job.progress.failures.first)?.paragraph ?? .none
       return self.site.page(self.request, title, status: .conflict, self.site.notice(sentence), trash)
     }
-    return .redirect(to: "/files" + next.encoded)
+    return .redirect(to: "/files" + next.encoded + (page.map { "?" + $0 } ?? ""))
   }
 }

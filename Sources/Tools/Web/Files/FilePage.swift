@@ -32,7 +32,7 @@ struct FilePage: Sendable {
       HTML(
         "p", ["class": "actions"], self.downloadButton, await SharePage.button(for: report, self.site),
         self.site.login == nil ? .none : LinksPage.button(for: self.path), self.trashButton), preview,
-      HTML("div", ["class": "cards"], self.detailsSection, access, await actions))
+      HTML("div", ["class": "cards"], self.detailsSection(isShared: report?.isShared == true), access, await actions))
   }
 
   private var downloadButton: HTML {
@@ -72,12 +72,13 @@ struct FilePage: Sendable {
     }
   }
 
-  private var detailsSection: HTML {
+  /// Leaves out the group and the mode in a share, which ignores them.
+  private func detailsSection(isShared: Bool) -> HTML {
     var rows: [(String, HTML)] = [
       ("Type", .text(self.info.type.description)), ("Modified", .time(self.info.modified)),
-      ("Owner", .name(self.info.owner)), ("Group", .name(self.info.group)),
-      ("Mode", .text(self.info.mode.description)),
+      ("Owner", .name(self.info.owner)),
     ]
+    if !isShared { rows += [("Group", .name(self.info.group)), ("Mode", .text(self.info.mode.description))] }
     if self.info.type == .file { rows.insert(("Size", .text(Format.size(self.info.size) + "B")), at: 1) }
     if self.info.type == .directory { rows.insert(("Size", FolderSize.placeholder), at: 1) }
     let list = rows.map { HTML.all(HTML("dt", [:], .text($0.0)), HTML("dd", [:], $0.1)) }

@@ -7,6 +7,8 @@ struct JobList: Sendable {
   let jobs: [Jobs.Job]
   /// The current page, to which the form returns after dismissing a job.
   let returnPath: WebPath
+  /// Whether the current page is the trash of that directory.
+  var isInTrash: Bool = false
 
   /// Lets an open page notice a restart, which ends all jobs.
   private static let processMark: String = String(UInt64.random(in: 0...UInt64.max))
@@ -26,7 +28,7 @@ struct JobList: Sendable {
         }
       let forget = HTML.form(
         "forget", [self.returnPath], HTML("input", ["type": "hidden", "name": "job", "value": "\(job.id)"]),
-        .button("Dismiss"))
+        self.isInTrash ? .hidden("removed", "1") : .none, .button("Dismiss"))
       return HTML(
         "li", [:], .text(Terminal.escaped(job.title) + ": "), state, job.state == .running ? .none : forget)
     }

@@ -28,7 +28,8 @@ struct ListingPage: Sendable {
       JobList(jobs: self.site.jobs.all, returnPath: self.path).html(),
       self.info.isStale ? stale : .none,
       access.map(SharePage.summary) ?? .none, await self.toolbar(access, page.query, isReadOnly: isReadOnly),
-      await self.spaceLimit, HTML("ul", ["id": "uploads", "aria-live": "polite"]),
+      HTML("p", ["class": "hint", "id": "space"], await self.spaceLimit),
+      HTML("ul", ["id": "uploads", "aria-live": "polite"]),
       HTML("div", ["id": "listing", "data-changes": "/changes" + self.path.encoded], table.html(page)),
       SubfolderSearch.placeholder(for: page.query.searchText),
       isReadOnly ? .none : HTML("p", ["class": "hint drop-hint"], "Drop files and folders here to upload them."))
@@ -45,35 +46,37 @@ struct ListingPage: Sendable {
         case .directory(let path): "in \(path)"
         case .owner(let path): "by files of \(path)"
         }
-      return HTML(
-        "p", ["class": "hint", "id": "space"],
-        .text(
-          Terminal.escaped(
-            "\(Format.size(limit.usedByteCount))B of \(Format.size(limit.byteCountMax))B used \(scope), including the trash"
-          )))
+      let (used, total): (String, String) = (Format.size(limit.usedByteCount), Format.size(limit.byteCountMax))
+      return .text(Terminal.escaped("\(used)B of \(total)B used \(scope), including the trash"))
     }
   }
 
   private func toolbar(_ access: AccessReport?, _ query: ListingQuery, isReadOnly: Bool) async -> HTML {
-    let removed = HTML("a", ["href": "?removed"], "Trash")
+    let rare: HTML = .all(
+      isReadOnly ? .none : self.folderForm, await SharePage.button(for: access, self.site),
+      self.site.login == nil ? .none : LinksPage.button(for: self.path))
+    // The controls follow their toggle, because a style cannot open it on wide screens in all browsers.
+    let more: HTML = .all(
+      HTML("details", [:], HTML("summary", ["class": "button"], "More")), HTML("div", ["id": "more"], rare))
     return HTML(
       "section", ["class": "tools", "aria-label": "Tools"],
-      isReadOnly ? HTML("span", ["class": "badge"], "Read-only") : self.creationForms,
-      await SharePage.button(for: access, self.site), self.site.login == nil ? .none : LinksPage.button(for: self.path),
-      HTML("div", ["class": "aside"], query.searchForm, removed))
+      isReadOnly ? HTML("span", ["class": "badge"], "Read-only") : self.uploadButton, rare.bytes.isEmpty ? .none : more,
+      HTML("div", ["class": "aside"], query.searchForm, HTML("a", ["href": "?removed"], "Trash")))
   }
 
-  private var creationForms: HTML {
-    let upload = HTML(
+  private var uploadButton: HTML {
+    HTML(
       "label", ["class": "button main"], "Upload files",
       HTML("input", ["type": "file", "multiple": "", "id": "upload", "data-directory": "/files" + self.path.encoded]))
-    let make = HTML.form(
+  }
+
+  private var folderForm: HTML {
+    .form(
       "make", [self.path],
       HTML(
         "input",
         [
           "name": "name", "required": "", "maxlength": "255", "placeholder": "New folder", "aria-label": "New folder",
         ]), .button("Create"))
-    return .all(upload, make)
   }
 }

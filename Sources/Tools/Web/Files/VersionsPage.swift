@@ -40,7 +40,7 @@ package struct VersionsTable: Sendable {
 
   package func html() -> HTML {
     if self.versions.isEmpty { return HTML("p", ["class": "empty"], "There are no previous versions.") }
-    let heads = ["Modified", "Replaced", "Kept until", "Size"].map {
+    let heads = ["Modified", "Size", "Replaced", "Expires"].map {
       HTML("th", ["scope": "col", "class": $0 == "Size" ? "number" : nil], .text($0))
     }
     let rows = self.versions.map { entry, item in
@@ -48,8 +48,9 @@ package struct VersionsTable: Sendable {
       let written = entry.info.map { HTML.time($0.modified) } ?? .none
       let changed: HTML = item.isChanged ? " (changed after it was replaced)" : .none
       return HTML(
-        "tr", [:], HTML("td", [:], written, changed), HTML("td", [:], .time(item.removed)),
-        HTML("td", [:], .time(item.keptUntil)), HTML("td", ["class": "number"], .text(size)),
+        "tr", [:], HTML("td", ["data-label": "Modified"], written, changed),
+        HTML("td", ["class": "number"], .text(size)), HTML("td", ["data-label": "Replaced"], .time(item.removed)),
+        HTML("td", ["data-label": "Expires"], .time(item.keptUntil)),
         HTML("td", [:], self.isReadOnly ? .none : self.restoreForm(item)))
     }
     return .all(
@@ -60,8 +61,6 @@ package struct VersionsTable: Sendable {
   }
 
   private func restoreForm(_ item: TrashItem) -> HTML {
-    .form(
-      "restore", [(self.file.parent ?? .root).appending(item.name)],
-      HTML("input", ["type": "hidden", "name": "name", "value": item.originalName]), .button("Restore"))
+    .form("restore", [(self.file.parent ?? .root).appending(item.name)], .button("Restore"))
   }
 }

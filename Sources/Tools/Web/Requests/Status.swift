@@ -13,7 +13,7 @@ extension HTTPResponse.Status {
         case is RequestContent.TooLong: .contentTooLarge
         case is RequestContent.Incomplete: .badRequest
         case TrashError.hidden, is TreeRemoval.DelegatedDirectory: .forbidden
-        case is CommandFailure: .conflict
+        case is CommandFailure, is TrashError: .conflict
         default: .internalServerError
         }
       return

@@ -12,18 +12,22 @@ struct RemovedFilesPage: Sendable {
   let path: WebPath
 
   func response(_ request: RequestHead) async throws -> Response {
+    // Read the jobs first: if one ends during the search, the page must still update itself.
+    let jobs: JobList = JobList(jobs: self.site.jobs.all, returnPath: self.path, isInTrash: true)
     let newest: Timestamp? = request.query["until"].flatMap { Int64($0) }.map { Timestamp(nanoseconds: $0) }
     let trash: RecentTrash = try await RecentTrash.find(
       atOrBelow: self.site.client.parsedPath(self.path.text), until: newest, self.site.client, folders: self.folders)
     let kept = try? await self.site.client.removedFileRetentionSeconds(of: self.path)
     let access: AccessReport? = try? await self.site.client.access(to: self.path.text)
     let table = RemovedFilesTable(directory: self.path, trash: trash, isReadOnly: self.site.isReadOnly)
+    let undo: HTML = .form("undo-removal", [self.path], .button("Undo the last deletion here or below"))
     return self.site.page(
       request, "Trash of \(self.path.name ?? "/")", Breadcrumbs(self.path).html(),
-      HTML("p", ["class": "actions"], HTML("a", ["class": "button", "href": "/files" + self.path.encoded], "Back")),
-      HTML("h2", [:], "Trash"), table.html(),
-      self.site.isReadOnly || trash.files.isEmpty
-        ? .none : .form("undo-removal", [self.path], .button("Undo the last deletion here or below")),
+      HTML(
+        "div", ["class": "actions"], HTML("a", ["class": "button", "href": "/files" + self.path.encoded], "Back"),
+        HTML("h2", [:], "Trash")),
+      jobs.html(),
+      HTML("div", ["id": "trash"], table.html(), self.site.isReadOnly || trash.files.isEmpty ? .none : undo),
       HTML("p", [:], .text(RetentionTime.sentence(kept))),
       self.site.isReadOnly || access?.callerMayManage == false ? .none : self.retentionForm(kept))
   }

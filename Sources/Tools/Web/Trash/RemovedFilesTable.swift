@@ -49,15 +49,15 @@ package struct RemovedFilesTable: Sendable {
 
   private func table(of files: [TrashedFile], id: String, timeTitle: String) -> HTML {
     if files.isEmpty { return .none }
-    let heads: [HTML] = ["Name", "Size", timeTitle, "Kept until"].map {
+    let heads: [HTML] = ["Name", "Size", timeTitle, "Expires"].map {
       HTML("th", ["scope": "col", "class": $0 == "Size" ? "number" : nil], .text($0))
     }
     return HTML(
       "table", ["class": "removed", "id": id], HTML("thead", [:], HTML("tr", [:], .all(heads), HTML("td", [:]))),
-      HTML("tbody", [:], files.map(self.row)))
+      HTML("tbody", [:], files.map { self.row($0, timeTitle: timeTitle) }))
   }
 
-  private func row(_ file: TrashedFile) -> HTML {
+  private func row(_ file: TrashedFile, timeTitle: String) -> HTML {
     let size: String =
       file.entry.type == .directory ? "folder" : file.entry.info.map { Format.size($0.size) + "B" } ?? ""
     let folder: WebPath = WebPath(file.currentPath).parent ?? .root
@@ -66,23 +66,20 @@ package struct RemovedFilesTable: Sendable {
       file.entry.info.map { HTML.all(", owned by ", .name($0.owner)) } ?? .none)
     return HTML(
       "tr", [:], HTML("td", [:], .name(file.item.originalName), origin), HTML("td", ["class": "number"], .text(size)),
-      HTML("td", [:], .time(file.item.removed)), HTML("td", [:], .time(file.item.keptUntil)),
+      HTML("td", ["data-label": timeTitle], .time(file.item.removed)),
+      HTML("td", ["data-label": "Expires"], .time(file.item.keptUntil)),
       HTML("td", [:], self.isReadOnly ? .none : self.form(for: file)))
   }
 
-  /// A version takes the place of its present file. For other items, the user can type another name.
+  /// A version takes the place of its present file.
   private func form(for file: TrashedFile) -> HTML {
     let isInPlace: Bool = file.isVersion && file.pathOfFile == file.originalPath
-    let name: String = file.item.originalName
-    let field: HTML = HTML(
-      "input", ["name": "name", "required": "", "value": name, "maxlength": "4096", "aria-label": "Name"])
     let delete: HTML = HTML(
-      "button",
-      ["type": "submit", "class": "danger", "formaction": "/do/\(TrashDeletionDialog.action)", "formnovalidate": ""],
+      "button", ["type": "submit", "class": "danger", "formaction": "/do/\(TrashDeletionDialog.action)"],
       "Delete permanently")
     return .form(
       isInPlace ? "restore" : "bring-back", [WebPath(file.currentPath)], .hidden("from", self.directory.encoded),
-      isInPlace ? .hidden("name", name) : field, .button("Restore"), delete)
+      .button("Restore"), delete)
   }
 }
 

@@ -9,7 +9,7 @@ package enum RetentionTime {
     switch seconds {
     case nil: "It is unknown how long deleted files stay in this trash."
     case 0: "The trash is off here: files are deleted permanently."
-    case let seconds?: "Deleted files stay in the trash for \(self.text(seconds))."
+    case let seconds?: "Deleted files stay in the trash for \(self.text(seconds)), unless space runs out."
     }
   }
 

@@ -105,6 +105,7 @@ def share(home: Household) -> None:
     home.log_in("ann")
     home.follow("a[href='/files/home/ann/']")
     home.follow(f"a[href='/files{FOLDER}']")
+    home.browser.click(".tools summary")
     home.follow("a[href='?share']")
     choices = home.browser.run("[...document.querySelectorAll('.choices input')].map(box => box.value)")
     assert choices == ["/alice", "/bob", "/owner"], choices

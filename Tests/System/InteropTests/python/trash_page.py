@@ -85,7 +85,7 @@ def exact_items(home: Household) -> None:
         put(home, "ann", f"/family/Documents/{name}")
         delete(home, "ann", f"/family/Documents/{name}")
     home.open(TRASH)
-    finish(home, "#deleted form:has([value=restored]) button")
+    finish(home, "#deleted form:has([value$=-restored]) button")
     home.open(TRASH)
     assert sorted(listed(home)) == ["again", "listed"]
     home.follow("#delete-all button")

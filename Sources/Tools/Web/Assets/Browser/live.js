@@ -6,6 +6,7 @@
  * @type {WeakMap<Element, string>}
  */
 const sentHTML = new WeakMap();
+const renewedParts = findAll("#listing, #below, #jobs, #space, #trash", HTMLElement);
 let renewalsBegun = 0;
 let renewalShown = 0;
 
@@ -56,7 +57,7 @@ function replacePart(page, id) {
   (same ?? controls()[focusIndex])?.focus({ preventScroll: true });
 }
 
-/** Updates the listing and the jobs. Unlike a new page, this keeps typed text and running uploads. */
+/** Updates the parts that change. Unlike a new page, this keeps typed text and running uploads. */
 async function renew() {
   const renewal = ++renewalsBegun;
   try {
@@ -64,7 +65,7 @@ async function renew() {
     // Answers can arrive out of order.
     if (renewal < renewalShown) return;
     renewalShown = renewal;
-    for (const id of ["listing", "below", "jobs"]) replacePart(page, id);
+    for (const { id } of renewedParts) replacePart(page, id);
   } catch {
     if (renewal >= renewalShown) document.getElementById("listing")?.classList.add("old");
   }
@@ -131,6 +132,6 @@ async function watchDirectory(listing) {
   }
 }
 
-findAll("#listing, #below, #jobs", HTMLElement).forEach(rememberHTML);
+renewedParts.forEach(rememberHTML);
 findAll("[data-live]", HTMLElement).forEach(pollPart);
 findAll("[data-changes]", HTMLElement).forEach(watchDirectory);

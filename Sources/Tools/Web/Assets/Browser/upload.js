@@ -104,12 +104,12 @@ function offerUploads() {
   const panel = new UploadPanel(queue, list);
   queue.addEventListener("change", () => {
     panel.update();
-    if (!queue.isBusy && queue.totals.stored > 0) renew();
+    if (!queue.isBusy) renew();
   });
   const folder = make("input", "", { type: "file", id: "upload-folder", webkitdirectory: "" });
   const label = make("label", "Upload a folder", { class: "button" });
   label.append(folder);
-  if (folder.webkitdirectory) files.closest("label")?.after(label);
+  if (folder.webkitdirectory) document.getElementById("more")?.prepend(label);
   for (const input of [files, folder]) {
     input.onchange = () => {
       uploadFiles(queue, directory, [...(input.files ?? [])]);
