@@ -161,8 +161,7 @@ package struct Renames: Sendable {
     if let target, try await self.requireReplaceable(target, by: entry, rename, displacement, &edit) {
       let former = try await edit.attributes(of: target.fileID)
       if effect.newOwner == nil { try await Self.inheritAccess(from: former, for: entry, rename, &edit) }
-      let successor = Displacement.Successor(
-        name: rename.toName, attributes: try await edit.attributes(of: entry.fileID), key: entry.key)
+      let successor = try await Displacement.Successor(entry.fileID, named: rename.toName, key: entry.key, &edit)
       // A removed file that comes back is unrelated to the file that it replaces. So is a version with another
       // owner, which would otherwise take that file and its history from their owner, except in a share.
       let keepsOwner = successor.attributes.rules.owner == former.rules.owner || rename.targetAccess.share != nil

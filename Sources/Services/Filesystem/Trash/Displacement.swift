@@ -162,11 +162,11 @@ final class Displacement: Sendable {
         ofRemoved: entry, in: directory, isFromMount: self.retention.isForMount, &edit)
     {
       var history = try await FileHistory(of: saved, in: directory, &edit)
-      let successor = Successor(
-        name: saved.name, attributes: try await edit.attributes(of: saved.fileID), versions: history.versions)
+      var successor: Successor = try await Successor(saved.fileID, named: saved.name, &edit)
+      successor.versions = history.versions
       let added: [FileHistory.Item] = try await self.displace(entry, in: directory, by: successor, &edit)
       if let item = self.newItem, added.map(\.name) == [item] {
-        try await history.thinBurst(before: entry.fileID, at: item.removalTimeMilliseconds, self.access, &edit)
+        try await history.thinBurst(at: item.removalTimeMilliseconds, self.access, &edit)
       }
       history.add(added)
       return try await history.store(in: saved, &edit)
@@ -201,11 +201,11 @@ final class Displacement: Sendable {
     }
     // The removed file becomes the newest version.
     let name: TrashName = self.newName(.version, of: file.name, for: removed.keptSeconds, after: history.versions)
-    try await history.thinBurst(before: aside.fileID, at: name.removalTimeMilliseconds, self.access, &edit)
+    try await history.thinBurst(at: name.removalTimeMilliseconds, self.access, &edit)
     try await history.pass(from: former, to: next, self.access, &edit)
     let kept: DirectoryEntry = try await TrashEntries.renameIntoTrash(aside, in: directory, as: name, &edit)
-    try await KeptMarks.set(on: kept, formerly: aside.name, below: self.way, &edit)
-    self.state.withLock { $0.keptEntry = kept }
+    let successor: Successor = try await Successor(file.fileID, named: file.name, &edit)
+    try await self.mark(kept, formerly: aside.name, replacedBy: successor, &edit)
     return history.versions + [FileHistory.Item(entry: kept, name: name)]
   }
 
@@ -213,6 +213,8 @@ final class Displacement: Sendable {
   struct Successor: Sendable {
     let name: PathComponent
     let attributes: AttributesPart
+    /// The principal that has written the new content; nil if it is unknown.
+    let author: TreePath?
     /// The key of a renamed file, for comparing it with the displaced one.
     var key: FileKey?
     /// The former content that an uploaded file equals.
@@ -246,14 +248,14 @@ final class Displacement: Sendable {
       plan = try await self.plan(for: entry, as: .version, of: successor.name, known, in: directory, retention, &edit)
     }
     if let plan, retention.cause != .restoration {
-      try await history.thinBurst(before: entry.fileID, at: plan.name.removalTimeMilliseconds, self.access, &edit)
+      try await history.thinBurst(at: plan.name.removalTimeMilliseconds, self.access, &edit)
     }
     try await history.pass(from: former, to: successor.attributes, self.access, &edit)
     if successor.name != entry.name {
       try await self.move(&history, of: former, .init(entry.name, to: successor.name, in: directory), &edit)
     }
     if let plan {
-      let kept = try await self.keep(entry, plan, history, in: directory, &edit)
+      let kept = try await self.keep(entry, plan, history, in: directory, by: successor, &edit)
       if plan.copy == nil { try await history.detach(from: kept, &edit) }
       history.add([FileHistory.Item(entry: kept, name: plan.name)])
     } else {
@@ -328,7 +330,7 @@ final class Displacement: Sendable {
           try await self.fate(of: entry, history, by: self.retention.asReplacement, isRebuilt: isRebuilt, &edit)
           == .delete
       }
-      let kept = try await self.keep(entry, plan, history, in: directory, &edit)
+      let kept = try await self.keep(entry, plan, history, in: directory, by: nil, &edit)
       if isTemporary {
         self.filesystem.savesInProgress.markTemporary(at: .init(directory: directory.fileID, name: entry.name))
       }
@@ -437,7 +439,8 @@ final class Displacement: Sendable {
 
   /// Returns the new entry in the trash.
   private func keep(
-    _ entry: DirectoryEntry, _ plan: Plan, _ history: FileHistory, in directory: InodeState, _ edit: inout Edit
+    _ entry: DirectoryEntry, _ plan: Plan, _ history: FileHistory, in directory: InodeState, by successor: Successor?,
+    _ edit: inout Edit
   ) async throws(FilesystemError) -> DirectoryEntry {
     self.state.withLock { $0.newItem = plan.name }
     let kept: DirectoryEntry
@@ -447,9 +450,17 @@ final class Displacement: Sendable {
     } else {
       kept = try await TrashEntries.renameIntoTrash(entry, in: directory, as: plan.name, &edit)
     }
-    try await KeptMarks.set(on: kept, formerly: entry.name, below: self.way, &edit)
-    self.state.withLock { $0.keptEntry = kept }
+    try await self.mark(kept, formerly: entry.name, replacedBy: successor, &edit)
     return kept
+  }
+
+  private func mark(
+    _ kept: DirectoryEntry, formerly former: PathComponent, replacedBy successor: Successor?, _ edit: inout Edit
+  ) async throws(FilesystemError) {
+    let item: Edit.RecordDraft = try await edit.draft(kept.fileID)
+    let mayThin: Bool = successor.map { VersionThinning.mayThin(item, replacedBy: $0, for: edit.actingFor) } ?? false
+    try await KeptMarks.set(on: kept, formerly: former, below: self.way, mayBeThinned: mayThin, &edit)
+    self.state.withLock { $0.keptEntry = kept }
   }
 
   private func delete(
@@ -458,6 +469,14 @@ final class Displacement: Sendable {
     if self.retention.cause == .truncation { return }
     if try await edit.draft(entry.fileID).currentLinks?.count ?? 0 > 1 { try await history.detach(from: entry, &edit) }
     try await EntryRemoval.deleteEntries([entry], from: directory, &edit)
+  }
+}
+
+extension Displacement.Successor {
+  /// A file that exists, or that the edit has created.
+  init(_ file: FileID, named name: PathComponent, key: FileKey? = nil, _ edit: inout Edit) async throws(FilesystemError) {
+    let author: TreePath? = try await edit.draft(file).currentContent?.actingFor
+    self.init(name: name, attributes: try await edit.attributes(of: file), author: author, key: key)
   }
 }
 

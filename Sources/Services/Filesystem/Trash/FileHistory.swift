@@ -236,18 +236,16 @@ struct FileHistory: Sendable {
 
   /// Deletes the newest version if the file is replaced again and again. Call this before adding a newer one.
   ///
-  /// - Parameters:
-  ///   - successor: the file that has replaced the newest version, and now becomes a version itself.
-  ///   - now: milliseconds since 1970 UTC.
-  mutating func thinBurst(before successor: FileID, at now: Int64, _ access: PathAccess, _ edit: inout Edit)
-    async throws(FilesystemError)
-  {
+  /// - Parameter now: milliseconds since 1970 UTC.
+  mutating func thinBurst(at now: Int64, _ access: PathAccess, _ edit: inout Edit) async throws(FilesystemError) {
     guard VersionThinning.isBurst(self.versions.map(\.name.removalTimeSeconds), at: now / 1_000),
       let newest = self.versions.last, let draft = try await edit.intactDraft(newest.entry.fileID),
-      draft.currentLinks?.count == 1, let created = draft.currentAttributes?.created,
-      VersionThinning.wasShortLived(created: created / 1_000_000_000, replaced: newest.name.removalTimeSeconds),
+      draft.currentLinks?.count == 1, let attributes = draft.currentAttributes,
+      VersionThinning.wasShortLived(
+        created: attributes.created / 1_000_000_000, replaced: newest.name.removalTimeSeconds),
       VersionThinning.mayDelete(
-        draft, replacedBy: try await edit.intactDraft(successor), versionCount: self.versions.count)
+        KeptNote(of: newest.name, attributes, try await edit.extendedAttributes(of: newest.entry)),
+        versionCount: self.versions.count)
     else { return }
     if access.share != nil, try await !self.isOpen(newest, access, &edit) { return }
     try await EntryRemoval.deleteEntries([newest.entry], from: self.directory, &edit)

@@ -13,7 +13,8 @@ enum KeptMarks {
   ///   - former: the entry's previous name. If that was in the trash, too, its note continues.
   ///   - way: the directories from the home to the item's parent.
   static func set(
-    on item: DirectoryEntry, formerly former: PathComponent, below way: [InodeRecord], _ edit: inout Edit
+    on item: DirectoryEntry, formerly former: PathComponent, below way: [InodeRecord], mayBeThinned: Bool = false,
+    _ edit: inout Edit
   ) async throws(FilesystemError) {
     guard let name = TrashName(item.name) else { return }
     let hasOtherNames: Bool = try await edit.draft(item.fileID).currentLinks?.count != 1
@@ -29,7 +30,7 @@ enum KeptMarks {
     var note: KeptNote =
       earlier
       ?? KeptNote(name.uniqueNumber, for: attributes, below: (above + way).map(\.attributes.part), by: edit.caller)
-    (note.number, note.hadOtherNames) = (name.uniqueNumber, hasOtherNames)
+    (note.number, note.hadOtherNames, note.mayBeThinned) = (name.uniqueNumber, hasOtherNames, mayBeThinned)
     // Across clusters, the note is stored even if the rename fails. So the earlier one must stay.
     let others: [KeptNote] =
       hasOtherNames ? Array(values.keptNotes.suffix(KeptNote.countMax - 1)) : [earlier].compactMap(\.self)

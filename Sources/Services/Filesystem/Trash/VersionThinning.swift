@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
-private import Trust
+internal import Trust
 
 /// Decides which former versions of a file to delete early, because there are many of them.
 ///
@@ -41,15 +41,18 @@ struct VersionThinning: Sendable {
     return indexes
   }
 
-  /// Whether thinning may delete a version. Work that another user has overwritten may exist nowhere else, so it stays
-  /// until the file's list of versions is full. An unknown author counts as another user.
-  static func mayDelete(_ version: Edit.RecordDraft?, replacedBy successor: Edit.RecordDraft?, versionCount: Int)
+  /// Whether a new version may be thinned out later. Work that another user has overwritten may exist nowhere else, so
+  /// the caller must have written both contents. An unknown author counts as another user.
+  static func mayThin(_ version: Edit.RecordDraft, replacedBy successor: Displacement.Successor, for caller: TreePath?)
     -> Bool
   {
-    if versionCount >= VersionList.countMax { return true }
-    guard let author = version?.currentContent?.actingFor else { return false }
-    return author == successor?.currentContent?.actingFor
-      && version?.currentAttributes?.rules.owner == successor?.currentAttributes?.rules.owner
+    caller != nil && version.currentContent?.actingFor == caller && successor.author == caller
+      && version.currentAttributes?.rules.owner == successor.attributes.rules.owner
+  }
+
+  /// Whether thinning may delete a version with this note. Any version may go if its file's list of versions is full.
+  static func mayDelete(_ note: KeptNote?, versionCount: Int) -> Bool {
+    note?.mayBeThinned == true || versionCount >= VersionList.countMax
   }
 
   /// Whether a file has so many recent versions that a new one takes the place of a short-lived one.

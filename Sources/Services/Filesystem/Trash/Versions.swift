@@ -26,7 +26,8 @@ struct Versions: Sendable {
       guard let entry = try await edit.entry(found.name, in: parent), entry.fileID == found.fileID else {
         throw .keyOutdated(found.fileID)
       }
-      let itself = Displacement.Successor(name: entry.name, attributes: try await edit.attributes(of: entry.fileID))
+      let itself = Displacement.Successor(
+        name: entry.name, attributes: try await edit.attributes(of: entry.fileID), author: edit.actingFor)
       var history = FileHistory(in: parent)
       history.add(try await displacement.displace(entry, in: parent, by: itself, &edit))
       if displacement.newItem != nil { try await history.store(in: entry, &edit) }

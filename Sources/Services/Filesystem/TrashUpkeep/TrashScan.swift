@@ -69,16 +69,10 @@ struct TrashScan: Sendable {
         let kept = TrashItem.keptSeconds(of: file.name, under: keptSeconds)
         return (replaced: removed, age: self.clock.age(removed: removed, keptSeconds: kept))
       }
-      for index in VersionThinning.indexesToDelete(versions) where index + 1 < files.count {
+      for index in VersionThinning.indexesToDelete(versions) {
         try await WalkStep.begin()
-        let version: InodeRecord? = try? await self.filesystem.newestRecord(files[index].entry.fileID)
-        let successor: InodeRecord? = try? await self.filesystem.newestRecord(files[index + 1].entry.fileID)
-        if VersionThinning.mayDelete(
-          version.map { Edit.RecordDraft($0) }, replacedBy: successor.map { Edit.RecordDraft($0) },
-          versionCount: files.count)
-        {
-          superfluous.insert(files[index].entry.name)
-        }
+        let note: KeptNote? = try? await KeptNote(of: files[index].entry, in: self.filesystem)
+        if VersionThinning.mayDelete(note, versionCount: files.count) { superfluous.insert(files[index].entry.name) }
       }
     }
     return superfluous

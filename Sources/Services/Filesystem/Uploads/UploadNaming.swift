@@ -47,7 +47,8 @@ enum UploadNaming {
         (rules, readcaps) = (next.rules, next.readcaps)
         extendedAttributes = try await Self.preservedExtendedAttributes(of: present, &edit)
       }
-      let successor = Displacement.Successor(name: upload.name, attributes: next, duplicate: upload.duplicate)
+      let successor = Displacement.Successor(
+        name: upload.name, attributes: next, author: edit.actingFor, duplicate: upload.duplicate)
       history.add(try await upload.displacement.displace(present, in: upload.parent, by: successor, &edit))
     } else {
       guard upload.replaced == nil else { throw .fileChanged }

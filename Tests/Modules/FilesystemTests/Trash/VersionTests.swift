@@ -216,6 +216,41 @@ struct VersionTests {
     }
   }
 
+  @Test("Overwritten work is not thinned out after the other user's version is gone", arguments: [2, 9])
+  func forgottenColleague(work: UInt8) async throws {
+    try await InProcessDomain.withClock { clock, filesystem in
+      try await self.keep(Self.month, filesystem)
+      try await self.setMode("/", 0o777, filesystem)
+      for number in 0...work { try await filesystem.put("/plan", [number], mode: 0o666, as: self.request()) }
+      try await filesystem.put("/plan", [100], as: self.request(as: Self.ann))
+      try await filesystem.put("/plan", [101], as: self.request())
+      try await filesystem.remove(try #require(try await self.trash(filesystem).last))
+      // With nine drafts, this save is part of a burst.
+      try await filesystem.put("/plan", [102], as: self.request())
+      _ = try await filesystem.trashKeeper.scan(elapsed: nil)
+      clock.advance(seconds: 7_200)
+      _ = try await filesystem.trashKeeper.scan(elapsed: 7_200)
+      #expect(try await self.contents(filesystem) == [[0], [work], [101]])
+    }
+  }
+
+  @Test("A version stays if its author has replaced it by another user's file")
+  func foreignSuccessor() async throws {
+    try await InProcessDomain.withClock { clock, filesystem in
+      try await self.keep(Self.month, filesystem)
+      try await self.setMode("/", 0o777, filesystem)
+      for number in UInt8(0)...2 { try await filesystem.put("/plan", [number], as: self.request()) }
+      try await filesystem.put("/new", [], mode: 0o666)
+      _ = try await filesystem.write([3], to: path("/new"), at: 0, self.request(as: Self.ann))
+      _ = try await filesystem.rename(path("/new"), to: path("/plan"), noReplace: false, self.request())
+      try await filesystem.put("/plan", [4], as: self.request())
+      _ = try await filesystem.trashKeeper.scan(elapsed: nil)
+      clock.advance(seconds: 7_200)
+      _ = try await filesystem.trashKeeper.scan(elapsed: 7_200)
+      #expect(try await self.contents(filesystem) == [[0], [2], [3]])
+    }
+  }
+
   @Test("Users who take turns cannot make more versions than a file can list")
   func turns() async throws {
     try await InProcessDomain.withClock { _, filesystem in

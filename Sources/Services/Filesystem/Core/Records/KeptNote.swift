@@ -20,6 +20,8 @@ struct KeptNote: Hashable, Sendable {
   private var rights: [AccessEntry.Subject: Permission] = [:]
   private(set) var wasShared: Bool = false
   var hadOtherNames: Bool = false
+  /// Whether the item is a version that its own author has replaced.
+  var mayBeThinned: Bool = false
 
   /// - Parameter way: the directories from the root to the item's parent.
   init(_ number: UInt32, for item: AttributesPart, below way: [AttributesPart], by remover: CallerIdentity) {
@@ -74,11 +76,17 @@ struct KeptNote: Hashable, Sendable {
     self.init(of: name, record.attributes.part, cipher.flatMap { try? ExtendedAttributes(opening: sealed, with: $0) })
   }
 
+  /// Reads the note of an entry; nil if the entry is not in the trash, or has no note.
+  init?(of entry: DirectoryEntry, in core: Filesystem) async throws(FilesystemError) {
+    guard let name = TrashName(entry.name) else { return nil }
+    let state: InodeState = try await core.state(of: entry)
+    guard let record = try await core.newestVersion(state)?.record else { return nil }
+    self.init(of: name, record, key: state.key)
+  }
+
   /// Whether an entry is an item in the trash that a later share does not open.
   static func protects(_ entry: DirectoryEntry, in core: Filesystem) async throws(FilesystemError) -> Bool {
-    guard let name = TrashName(entry.name) else { return false }
-    let state: InodeState = try await core.state(of: entry)
-    return try await core.newestVersion(state).flatMap { KeptNote(of: name, $0.record, key: state.key) } != nil
+    try await KeptNote(of: entry, in: core) != nil
   }
 
   /// Whether the item is open to a caller, whose present access in the item's directory is `access`.
@@ -124,6 +132,7 @@ struct KeptNote: Hashable, Sendable {
   init(_ message: Blocktree_V1_KeptNote) throws(RecordError) {
     self.number = message.number
     (self.wasShared, self.hadOtherNames) = (message.wasShared, message.hadOtherNames)
+    self.mayBeThinned = message.mayBeThinned
     for person in message.people {
       let entry: AccessEntry = try AccessEntry(person)
       self.rights[entry.subject] = entry.permission
@@ -133,6 +142,7 @@ struct KeptNote: Hashable, Sendable {
   var message: Blocktree_V1_KeptNote {
     .with { message in
       (message.number, message.wasShared, message.hadOtherNames) = (self.number, self.wasShared, self.hadOtherNames)
+      message.mayBeThinned = self.mayBeThinned
       message.people = self.rights.sorted { $0.key.path < $1.key.path }.map { AccessEntry($0.key, $0.value).message }
     }
   }
