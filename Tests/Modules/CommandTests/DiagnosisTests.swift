@@ -674,7 +674,7 @@ struct DiagnosisTests {
       [(.info, "btrpc has release 1.0.0, but the nodes have an earlier one")])
   }
 
-  @Test("A handover that waits names the space that it needs")
+  @Test("A handover that waits is listed as waiting, and names the space that it needs")
   func handover() {
     var task = BackgroundTask(
       id: "1", kind: .handover, path: "/a", file: FileID(generation: 1, inode: 2), started: Self.now, state: .finished,
@@ -682,6 +682,9 @@ struct DiagnosisTests {
     (task.bytesDone, task.bytesTotal) = (1 << 20, 3 << 20)
     let lines: [String] = Self.diagnosis(Self.members()) { $0.tasks = [task] }.lines
     #expect(lines.contains { $0.contains("/bob pays") } && lines.contains { $0.contains("has 2.0MB free") })
+    #expect(TaskText.table([task])[1].contains("waiting") && TaskText.line(task).contains("handover waiting"))
+    task.problem = nil
+    #expect(TaskText.table([task])[1].contains("finished"))
   }
 
   @Test("Background tasks that are stuck or incomplete are listed")

@@ -68,7 +68,7 @@ struct TasksCommand: ClientCommand {
     if let directory = try? (self.path ?? RemotePath(text: "/")).treePathCheckingDomain(in: client.profile) {
       await UncoveredClusters.printNote(below: [directory], client, advice: "name a site to see its tasks")
     }
-    // A handover that does not fit is listed as finished, but its work remains, unless the folder is deleted.
+    // A handover that does not fit has ended, but its work remains, unless the folder is deleted.
     if self.taskWaitFlags.wait { ended += tasks.filter { $0.kind == .handover } }
     if ended.contains(where: { $0.endedIncomplete && !($0.kind == .handover && $0.isInTrash) }) {
       throw ExitCode.failure
@@ -279,7 +279,7 @@ enum TaskText {
     let header = ["Task", "Path", "State", "Files", "Bytes", "Started", "Now"]
     let rows = tasks.map { task in
       [
-        task.kind.description, task.path, task.state.rawValue,
+        task.kind.description, task.path, self.state(of: task),
         self.doneOfTotalText(task.inodesDone, task.inodesTotal) { "\($0)" },
         self.doneOfTotalText(task.bytesDone, task.bytesTotal, Format.size), Format.time(task.started),
         task.problem ?? task.step,
@@ -292,7 +292,13 @@ enum TaskText {
   static func line(_ task: BackgroundTask) -> String {
     let amount = "\(task.inodesDone) \(task.inodesDone == 1 ? "file" : "files"), \(Format.size(task.bytesDone))B"
     return Terminal.escaped(
-      "\(task.path): \(task.kind) \(task.state.rawValue), \(amount)" + (task.problem.map { ": \($0)" } ?? ""))
+      "\(task.path): \(task.kind) \(self.state(of: task)), \(amount)" + (task.problem.map { ": \($0)" } ?? ""))
+  }
+
+  /// The node reports a handover that does not fit as finished, so that programs stop waiting. It will run again.
+  private static func state(of task: BackgroundTask) -> String {
+    let waits: Bool = task.kind == .handover && task.state == .finished && task.problem != nil
+    return (waits ? .waiting : task.state).rawValue
   }
 
   private static func doneOfTotalText(_ done: UInt64, _ total: UInt64, _ format: (UInt64) -> String) -> String {
