@@ -28,7 +28,7 @@ public struct TrashItem: Hashable, Sendable {
   /// The name before the removal.
   public var originalName: String
   public var removed: Timestamp
-  /// When the item will be deleted, unless the trash rule changes.
+  /// When the item expires, unless the trash rule changes. It goes sooner if space runs out, or if it is thinned out.
   public var keptUntil: Timestamp
   public var kind: Kind = .unknown
   /// For a version: the current name of its file in the same directory, which may be a name in the trash. Nil if the

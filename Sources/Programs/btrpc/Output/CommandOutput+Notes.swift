@@ -13,6 +13,13 @@ extension CommandOutput {
     self.printError(Terminal.escaped("btrpc: \(note)"))
   }
 
+  /// Qualifies the times until which the trash keeps items. Prints only at a terminal, because scripts parse the rows.
+  static func noteEarlyDeletions() {
+    guard Terminal.isErrorTerminal else { return }
+    self.printNote(
+      "when space runs out, the oldest items go sooner; versions that their author replaced are thinned out")
+  }
+
   /// Warns a program that hosts a service in the directory of a storage-only node.
   static func printWarning(storageOnlyNode node: String) {
     let finding: Finding = Finding(storageOnlyNodeBesideServices: node)

@@ -70,6 +70,7 @@ struct Rm: ClientCommand {
     var array = JSONArrayWriter()
     var isAllRemoved = true
     var deleted: [RemotePath] = []
+    var hasKeptItem: Bool = false
     let removal = FileRemoval(
       client: client, options: self.options, isPermanent: self.permanent, isVerbose: self.verbose,
       asksForCredentials: !self.ignoresMissingFiles && !self.options.json && TerminalPrompt.isAvailable)
@@ -89,6 +90,7 @@ struct Rm: ClientCommand {
       switch outcome {
       case .incomplete: isAllRemoved = false
       case .removed(let item):
+        if item != nil { hasKeptItem = true }
         if self.permanent, item != nil { CommandOutput.printNote("\(path): \(TreeRemoval.keptDirectoryText)") }
         if self.permanent, item == nil { deleted.append(path) }
         if self.options.json {
@@ -96,7 +98,7 @@ struct Rm: ClientCommand {
         }
       }
     }
-    if self.options.json { try array.finish() }
+    if self.options.json { try array.finish() } else if self.verbose, hasKeptItem { CommandOutput.noteEarlyDeletions() }
     await Self.noteRemainingVersions(of: deleted, client)
     if !isAllRemoved { throw ExitCode.failure }
   }

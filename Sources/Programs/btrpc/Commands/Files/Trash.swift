@@ -15,9 +15,9 @@ struct TrashCommand: AsyncParsableCommand {
         btrpc trash restore /projects/plan.txt
         btrpc trash keep /projects 90d
 
-      The trash keeps deleted and replaced files. In a domain from 'btnode setup', it keeps them for 30 days, unless \
-      'btrpc trash keep' changes that for a directory. If you were allowed to delete a file, you can list it here, \
-      restore it, or delete it permanently.
+      The trash keeps deleted and replaced files. In a domain from 'btnode setup', they expire after 30 days, unless \
+      'btrpc trash keep' changes that for a directory. When space runs out, the oldest go sooner. If you were allowed \
+      to delete a file, you can list it here, restore it, or delete it permanently.
 
       To see the previous versions of one file, use 'btrpc versions'.
       """,

@@ -96,6 +96,7 @@ struct TrashList: ClientCommand {
       if !part.isEmpty { rows += [[heading, "Kept until", "Size", "Id", "Path"]] + part }
     }
     for line in Format.table(rows, right: [2]) { try CommandOutput.printLine(line) }
+    CommandOutput.noteEarlyDeletions()
   }
 
   private static func row(_ file: TrashedFile, foundAt argument: RemotePath) -> [String] {

@@ -142,6 +142,7 @@ struct Versions: ClientCommand {
     for line in Format.table([["Replaced", "Written", "Kept until", "Size", "Id"]] + rows, right: [3]) {
       try CommandOutput.printLine(line)
     }
+    CommandOutput.noteEarlyDeletions()
   }
 
   private func version(_ id: String, among found: FileVersions) throws -> TrashedFile {
