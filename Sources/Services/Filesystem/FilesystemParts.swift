@@ -17,7 +17,7 @@ package struct FilesystemParts: Sendable {
   var trash: Trash {
     Trash(filesystem: self.core, ledger: self.trashLedger, copyType: UploadedCopy.self)
   }
-  var versions: Versions { Versions(filesystem: self.core, trash: self.trash, keys: self.keys) }
+  var versions: Versions { Versions(filesystem: self.core, keys: self.keys) }
   package var tasks: TaskQueue { TaskQueue(core: self.core, table: self.state.tasks, handovers: self.state.handovers) }
   var keys: KeyRotation { KeyRotation(core: self.core, tasks: self.tasks) }
   package var keyHolders: KeyHolderReview { KeyHolderReview(keys: self.keys) }
@@ -45,7 +45,7 @@ package struct FilesystemParts: Sendable {
   package var uploads: Uploads { Uploads(core: self.core, trash: self.trash) }
   var uploadStarts: UploadStarts { UploadStarts(counts: self.core.overload, state: self.state.uploadStarts) }
   package var reads: FileReads { FileReads(core: self.core, handles: self.handles) }
-  package var writes: FileWrites { FileWrites(core: self.core, handles: self.handles, versions: self.versions) }
+  package var writes: FileWrites { FileWrites(core: self.core, handles: self.handles, trash: self.trash) }
   package var attributes: AttributeOperations {
     AttributeOperations(core: self.core, handles: self.handles, trashLedger: self.trashLedger)
   }

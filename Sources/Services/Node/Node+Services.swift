@@ -48,6 +48,7 @@ extension Node {
       services.append(GatewayClusterWatch(components: gateway, end: context.end, logger: self.logger))
       services.append(
         SiteEntryRepair(scan: SiteEntryScan(gateway.filesystem.core), jobs: context.jobs, logger: self.logger))
+      services.append(TrashCleanup(filesystem: gateway.filesystem, jobs: context.jobs, logger: self.logger))
     }
     services += [self.addressPublisher(server), self.outboundLinkService(server)]
     services.append(

@@ -9,7 +9,7 @@ internal import Trust
 package struct FileWrites: Sendable {
   let core: Filesystem
   let handles: FileHandles
-  let versions: Versions
+  let trash: Trash
 
   /// Writes bytes into an existing file in one atomic step. The data is durable when this returns.
   ///
@@ -38,15 +38,7 @@ package struct FileWrites: Sendable {
   package func truncate(
     _ path: some FileReferenceConvertible, to size: UInt64, _ request: OperationContext
   ) async throws(FilesystemError) -> FileInfo {
-    if size == 0, request.replacementTrashPolicy != .nothing {
-      try await self.core.retryingOutdatedKeys { () throws(FilesystemError) in
-        let (place, _, known, _) = try await self.core.resolveExistingFile(
-          path, for: request.caller, follow: true, rotating: .ofDirectories)
-        try self.core.requirePermission(.write, of: known.record, at: place, for: request.caller)
-        try await self.versions.keepBeforeTruncating(place, request)
-      }
-    }
-    return try await self.changeContentAtPath(path, .truncate(to: size), request)
+    try await self.changeContentAtPath(path, .truncate(to: size), request)
   }
 
   private func changeContentAtPath(
@@ -66,7 +58,9 @@ package struct FileWrites: Sendable {
         throw .fileChanged
       }
       if try await self.handles.hardLinks.rotateCompromisedKeys(of: known.record.links.part) { return nil }
-      return try await self.changeContent(state, change, place.access, request) { record throws(FilesystemError) in
+      let emptying: Emptying? = change.keepsContent(request) ? try await Emptying(at: place, self.trash, request) : nil
+      return try await self.changeContent(state, change, emptying, place.access, request) {
+        record throws(FilesystemError) in
         try self.core.requirePermission(.write, of: record, at: place, for: request.caller)
       }.info?.seen(by: request.caller, place.access)
     }
@@ -82,7 +76,16 @@ package struct FileWrites: Sendable {
     try change.checkDataSize()
     let outcome: Outcome = try await self.core.retryingPathLookup { () throws(FilesystemError) -> Outcome? in
       let state = try await self.handles.state(toWrite: file)
-      return try await self.changeContent(state, change, under: lock, file.access, request) { _ in }
+      var emptying: Emptying?
+      // A removed file has no place, and gets no version.
+      if change.keepsContent(request),
+        let place = try? await self.core.resolvedPath(
+          of: FileReference(file.path, .init(file.fileID)), for: .principal(self.core.identity.path), follow: false,
+          rotating: .ofDirectories)
+      {
+        emptying = try await Emptying(at: place, self.trash, request)
+      }
+      return try await self.changeContent(state, change, emptying, under: lock, file.access, request) { _ in }
     }
     guard let info = outcome.info else { throw .notFound }
     return info
@@ -97,23 +100,25 @@ package struct FileWrites: Sendable {
 
   /// - Parameter judge: checks permissions with the record that is about to change.
   private func changeContent(
-    _ state: InodeState, _ change: ContentChange, under lock: RequiredLock? = nil, _ access: PathAccess,
-    _ request: OperationContext, _ judge: (InodeRecord) throws(FilesystemError) -> Void
+    _ state: InodeState, _ change: ContentChange, _ emptying: Emptying?, under lock: RequiredLock? = nil,
+    _ access: PathAccess, _ request: OperationContext, _ judge: (InodeRecord) throws(FilesystemError) -> Void
   ) async throws(FilesystemError) -> Outcome {
     guard let key = state.key else { throw .noKey(state.fileID) }
     try await SaveInPlace(change, access, by: request.caller, in: self.core)?
       .revokeFormerKeys(of: state.fileID, self.handles.keys, request.droppable)
+    func attempt(after step: Emptying.Step?) async throws(FilesystemError) -> Outcome? {
+      try await self.attemptContentChange(change, after: step, of: state, key: key, under: lock, access, request, judge)
+    }
     return try await state.changes.runExclusively { () async throws(FilesystemError) in
-      try await Retry.whileNil { () throws(FilesystemError) -> Outcome? in
-        try await self.attemptContentChange(change, of: state, key: key, under: lock, access, request, judge)
-      }
+      if let emptying { return try await emptying.run(attempt) }
+      return try await Retry.whileNil { () throws(FilesystemError) -> Outcome? in try await attempt(after: nil) }
     }
   }
 
   /// Nil if another change interfered, and nothing was done.
   private func attemptContentChange(
-    _ wanted: ContentChange, of state: InodeState, key: FileKey, under lock: RequiredLock?, _ access: PathAccess,
-    _ request: OperationContext, _ judge: (InodeRecord) throws(FilesystemError) -> Void
+    _ wanted: ContentChange, after step: Emptying.Step?, of state: InodeState, key: FileKey, under lock: RequiredLock?,
+    _ access: PathAccess, _ request: OperationContext, _ judge: (InodeRecord) throws(FilesystemError) -> Void
   ) async throws(FilesystemError) -> Outcome? {
     try request.droppable?.dropIfAbandoned()
     if let info = try await RepeatedOperation(request, in: self.core).answer(at: state) { return .done(info) }
@@ -136,7 +141,9 @@ package struct FileWrites: Sendable {
     edit.roomRequest = RoomRequest(writer: request.caller.path, reach: .expendableItems)
     if let lock { edit.requiredLocks = [lock] }
     try await edit.complete(request.identifiedOperation, about: state.fileID)
-    var draft = Edit.RecordDraft(known.record)
+    try await step?(&edit)
+    var draft: Edit.RecordDraft = edit.knownDraft(state.fileID) ?? Edit.RecordDraft(known.record)
+    guard draft.old?.version == known.record.version else { return nil }
     edit.setContent(of: &draft, to: change)
     try await SaveInPlace(wanted, access, by: request.caller, in: self.core)?.changeOwner(of: &draft, edit)
     if let attributes {
@@ -163,6 +170,11 @@ enum ContentChange: Sendable {
   /// Whether the file already has the size that `enlarge` requests. Other changes are always committed.
   fileprivate func isNeedlessEnlargement(in content: ContentPart) -> Bool {
     if case .enlarge(let size) = self { size <= content.size } else { false }
+  }
+
+  /// Whether the change empties the file, and the request asks for a version.
+  fileprivate func keepsContent(_ request: OperationContext) -> Bool {
+    if case .truncate(to: 0) = self { request.replacementTrashPolicy != .nothing } else { false }
   }
 
   fileprivate func checkDataSize() throws(FilesystemError) {

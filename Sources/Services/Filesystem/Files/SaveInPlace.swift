@@ -34,8 +34,10 @@ struct SaveInPlace: Sendable {
 
   /// Adds the change of the owner to the draft that empties the file.
   func changeOwner(of draft: inout Edit.RecordDraft, _ edit: Edit) async throws(FilesystemError) {
-    guard let record = draft.old, let next = try await self.attributes(after: record) else { return }
+    guard let record = draft.old, var next = try await self.attributes(after: record) else { return }
     guard next.readcaps == record.attributes.part.readcaps else { throw .keyOutdated(record.fileID) }
+    // The same edit may have added a version to the file's list.
+    next.extendedAttributes = draft.currentAttributes?.extendedAttributes ?? next.extendedAttributes
     draft.change(next, at: edit.time, actingFor: edit.actingFor)
   }
 

@@ -115,11 +115,7 @@ extension OpenFiles {
   package func truncate(
     _ address: String, to size: UInt64, _ request: OperationContext
   ) async throws(FilesystemError) -> FileInfo {
-    if size == 0 {
-      let file = try self.findOpenFile(address, for: request.caller).file
-      try await self.parts.versions.keepBeforeTruncating(file, request)
-    }
-    return try await self.changeContent(address, .truncate(to: size), request)
+    try await self.changeContent(address, .truncate(to: size), request)
   }
 
   /// Appends zeros to an open file up to a size. Does not shorten the file.

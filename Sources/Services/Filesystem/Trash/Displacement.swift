@@ -27,6 +27,8 @@ final class Displacement: Sendable {
     var hasDeletedVersions: Bool = false
     var mayMoveVersions: Bool = true
     var mayKeepFile: Bool = true
+    /// Why a file that is worth keeping is not kept.
+    var obstacle: FilesystemError?
     var newItem: TrashName?
     /// The entry that the last attempt has added to the trash, or has turned into a version.
     var keptEntry: DirectoryEntry?
@@ -78,20 +80,23 @@ final class Displacement: Sendable {
   /// The name that the last attempt gave the file in the trash.
   var newItem: TrashName? { self.state.withLock { $0.newItem } }
 
+  var keptEntry: DirectoryEntry? { self.state.withLock { $0.keptEntry } }
+
   // MARK: Attempts
 
   /// Runs `commit`, whose edit uses this displacement, until it succeeds or the trash is not the cause of its error.
-  func run(
-    _ commit: () async throws(FilesystemError) -> DirectoryChangeResult
-  ) async throws(FilesystemError) -> DirectoryChangeResult {
-    var result: DirectoryChangeResponse
+  func run<Value>(_ commit: () async throws(FilesystemError) -> Value) async throws(FilesystemError) -> Value {
+    var result: Result<Value, FilesystemError>
     repeat {
       self.state.withLock { $0.keptEntry = nil }
       do throws(FilesystemError) { result = .success(try await commit()) } catch { result = .failure(error) }
     } while await self.prepareRetry(after: &result)
     let state = self.state.withLock { $0 }
     await state.copy?.deleteUnlessNamed()
-    let success: DirectoryChangeResult = try result.get()
+    let success: Value = try result.get()
+    if let obstacle = state.obstacle {
+      await self.trash.ledger.observer.couldNotKeepFile(obstacle, writer: self.request.caller.path, in: self.filesystem)
+    }
     if let entry = state.keptEntry, let names = self.path?.components.dropLast(),
       let item = TrashItemLocation(entry, in: Array(names.dropFirst(self.filesystem.home.path.components.count)))
     {
@@ -102,7 +107,7 @@ final class Displacement: Sendable {
   }
 
   /// Returns true at most seven times: for a comparison, three copies, and three times to keep less.
-  private func prepareRetry(after result: inout DirectoryChangeResponse) async -> Bool {
+  private func prepareRetry<Value>(after result: inout Result<Value, FilesystemError>) async -> Bool {
     guard case .failure(let failure) = result else { return false }
     if let (comparison, renamed, key) = self.state.withLock({ $0.wantedComparison.take() }), case .keyOutdated = failure
     {
@@ -116,7 +121,8 @@ final class Displacement: Sendable {
       self.state.withLock { $0.remainingCopyCount -= 1 }
       do throws(FilesystemError) {
         let copy = try await self.trash.copyType.make(
-          of: entry, in: directory, isOptional: self.retention.mayDeleteInstead, self.trash, self.request)
+          of: entry, in: directory, isOptional: self.retention.mayDeleteInstead,
+          replacesContent: self.retention.cause == .truncation, self.trash, self.request)
         self.state.withLock { $0.copy = copy }
       } catch {
         result = .failure(error)
@@ -135,7 +141,7 @@ final class Displacement: Sendable {
       if state.hasMovedVersions, state.mayMoveVersions {
         state.mayMoveVersions = false
       } else if state.hasKeptFile, state.mayKeepFile, self.retention.mayDeleteInstead {
-        state.mayKeepFile = false
+        (state.mayKeepFile, state.obstacle) = (false, failure)
       } else {
         return false
       }
@@ -230,7 +236,7 @@ final class Displacement: Sendable {
   func displace(
     _ entry: DirectoryEntry, in directory: InodeState, by successor: Successor?, _ edit: inout Edit
   ) async throws(FilesystemError) -> [FileHistory.Item] {
-    self.state.withLock { $0.newItem = nil }
+    self.state.withLock { ($0.newItem, $0.keptEntry) = (nil, nil) }
     let former = try await edit.attributes(of: entry.fileID)
     var history = try await FileHistory(of: entry, in: directory, &edit)
     guard let successor, entry.type == .file, successor.attributes.type == .file,
@@ -245,7 +251,7 @@ final class Displacement: Sendable {
     if try await !self.isDuplicate(entry, of: successor, &edit) {
       var known: FileHistory = history
       known.add(successor.versions)
-      plan = try await self.plan(for: entry, as: .version, of: successor.name, known, in: directory, retention, &edit)
+      plan = try await self.plan(for: entry, replacedBy: successor, known, in: directory, retention, &edit)
     }
     if let plan, retention.cause != .restoration {
       try await history.thinBurst(at: plan.name.removalTimeMilliseconds, self.access, &edit)
@@ -304,8 +310,7 @@ final class Displacement: Sendable {
     let removed = TrashName(entry.name)
     var plan: Plan?
     if removed == nil {
-      plan = try await self.plan(
-        for: entry, as: .removed, of: entry.name, history, in: directory, self.retention, &edit)
+      plan = try await self.plan(for: entry, replacedBy: nil, history, in: directory, self.retention, &edit)
     }
     if entry.type == .directory {
       // The directory's record was read, and a new credential below gives it a new version.
@@ -359,18 +364,21 @@ final class Displacement: Sendable {
   ///
   /// - Throws: `keyOutdated` if ``run(_:)`` must copy the file first.
   private func plan(
-    for entry: DirectoryEntry, as kind: TrashName.Kind, of original: PathComponent, _ history: FileHistory,
-    in directory: InodeState, _ retention: Retention, _ edit: inout Edit
+    for entry: DirectoryEntry, replacedBy successor: Successor?, _ history: FileHistory, in directory: InodeState,
+    _ retention: Retention, _ edit: inout Edit
   ) async throws(FilesystemError) -> Plan? {
     let draft = try await edit.draft(entry.fileID)
     guard self.mayKeepFile else { return nil }
     let fate: Retention.Fate = try await self.fate(of: entry, history, by: retention, &edit)
     let state: State = self.state.withLock { $0 }
     guard fate != .delete, let seconds = try self.keptSeconds.get() else { return nil }
-    if kind == .version, self.retention.mayDeleteInstead, await self.wouldBlockSaves(draft, in: directory) {
-      return nil
+    if let successor, self.retention.mayDeleteInstead, retention.cause != .truncation {
+      let obstacle: FilesystemError? = await self.quotaBlockingSaves(draft, replacedBy: successor, in: directory)
+      self.state.withLock { $0.obstacle = obstacle }
+      if obstacle != nil { return nil }
     }
-    let name = self.newName(kind, of: original, for: seconds, after: history.versions)
+    let name: TrashName = self.newName(
+      successor == nil ? .removed : .version, of: successor?.name ?? entry.name, for: seconds, after: history.versions)
     guard name.encodedName != nil else {
       // Programs that replace a file, or work in a mounted folder, cannot ask for a permanent removal.
       let mayDelete = retention.cause == .removal ? retention.isForMount : retention.cause != .restoration
@@ -385,32 +393,38 @@ final class Displacement: Sendable {
       edit.addsOptionalItems = true
     }
     if fate == .keep { return Plan(name: name) }
-    // The inode of an open file is better than no version, or than a copy that lacks the last writes.
-    let needsCopy = draft.currentLinks?.count ?? 0 > 1 || retention.cause == .truncation
+    let mayCopy: Bool = state.copyFailure == nil && state.remainingCopyCount > 0
+    // The inode of a file that is only open is better than a copy that lacks the last writes.
+    let acceptsStaleCopy: Bool = !mayCopy && (draft.currentLinks?.count ?? 0 > 1 || retention.cause == .truncation)
     if let copy = state.copy, copy.original == entry.fileID,
-      needsCopy || copy.contentVersion == draft.currentContent?.plainVersion
+      acceptsStaleCopy || copy.contentVersion == draft.currentContent?.plainVersion
     {
       return Plan(name: name, copy: copy)
     }
-    if state.copyFailure == nil, state.remainingCopyCount > 0 {
+    if mayCopy {
       self.state.withLock { $0.fileToCopy = (entry, directory) }
-    } else if !needsCopy {
+    } else if retention.cause != .truncation {
+      // An inode that can still change is better than no version, and needs no space.
       return Plan(name: name)
     }
     throw state.copyFailure ?? .keyOutdated(entry.fileID)
   }
 
-  /// Whether keeping a version would leave no room for the next save. Across clusters, a save must fit beside the file
-  /// that it replaces, and only a member of the file's cluster can make room.
-  private func wouldBlockSaves(_ draft: Edit.RecordDraft, in directory: InodeState) async -> Bool {
+  /// The error that the next save would get if a version were kept. Across clusters, a new file must fit beside the
+  /// file that it replaces, and only a member of the file's cluster can make room.
+  private func quotaBlockingSaves(
+    _ draft: Edit.RecordDraft, replacedBy successor: Successor, in directory: InodeState
+  ) async -> FilesystemError? {
     let (file, core): (FileID, Filesystem) = (draft.fileID, self.filesystem)
     guard file.generation != directory.fileID.generation, file.generation != core.member?.generation,
-      let record = draft.old,
-      let quotas = try? await core.volumes.volume(of: file).quotas(
-        covering: file, owner: record.attributes.part.rules.owner, for: core.identity)
-    else { return false }
+      let record = draft.old
+    else { return nil }
+    let (owner, size): (TreePath, UInt64) = (record.attributes.part.rules.owner, record.countedByteCount)
+    let quotas: [Quota]? = try? await core.volumes.volume(of: file).quotas(
+      covering: file, owner: owner == successor.attributes.rules.owner ? owner : nil, for: core.identity)
     // This save and the next one both need room.
-    return quotas.contains { ($0.limit - min($0.limit, $0.used)) / 2 < record.countedByteCount }
+    return quotas?.first { ($0.limit - min($0.limit, $0.used)) / 2 < size }
+      .map { .sector(.quotaExceeded(ExceededQuota($0, growth: size, generation: file.generation))) }
   }
 
   private func fate(
@@ -474,7 +488,8 @@ final class Displacement: Sendable {
 
 extension Displacement.Successor {
   /// A file that exists, or that the edit has created.
-  init(_ file: FileID, named name: PathComponent, key: FileKey? = nil, _ edit: inout Edit) async throws(FilesystemError) {
+  init(_ file: FileID, named name: PathComponent, key: FileKey? = nil, _ edit: inout Edit) async throws(FilesystemError)
+  {
     let author: TreePath? = try await edit.draft(file).currentContent?.actingFor
     self.init(name: name, attributes: try await edit.attributes(of: file), author: author, key: key)
   }

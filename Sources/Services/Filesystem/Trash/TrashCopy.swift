@@ -12,9 +12,11 @@ protocol TrashCopy: Sendable {
 
   /// Copies a file. The caller must call ``deleteUnlessNamed()`` in the end.
   ///
+  /// - Parameter replacesContent: whether the file is about to be emptied. Then the copy belongs to this node until
+  ///   it has a name, so that the file's owner never pays twice.
   /// - Throws: `keyOutdated` if the file was removed meanwhile.
   static func make(
-    of entry: DirectoryEntry, in directory: InodeState, isOptional: Bool, _ trash: Trash,
+    of entry: DirectoryEntry, in directory: InodeState, isOptional: Bool, replacesContent: Bool, _ trash: Trash,
     _ request: OperationContext
   ) async throws(FilesystemError) -> Self
 

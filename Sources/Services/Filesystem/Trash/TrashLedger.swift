@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Sectors
+internal import Trust
 
 /// Learns of this process's changes to the trash.
 protocol TrashObserver: AnyObject, Sendable {
@@ -8,6 +9,8 @@ protocol TrashObserver: AnyObject, Sendable {
   func didRegisterTrash()
   /// A file has become an item, or a removed file has become a version.
   func didAdd(_ item: TrashItemLocation)
+  /// A change has deleted a file or its content, because keeping it has failed with this error.
+  func couldNotKeepFile(_ error: FilesystemError, writer: TreePath?, in filesystem: Filesystem) async
   /// Items were added, restored or deleted.
   func didChangeItems()
 }

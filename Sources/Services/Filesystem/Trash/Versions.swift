@@ -7,49 +7,7 @@ internal import Trust
 /// Maintains the versions of a file during operations that leave its name alone.
 struct Versions: Sendable {
   let filesystem: Filesystem
-  let trash: Trash
   let keys: KeyRotation
-
-  /// Keeps the content of a file before it is truncated. The caller must be permitted to write the file.
-  func keepBeforeTruncating(_ place: ResolvedPath, _ request: OperationContext) async throws(FilesystemError) {
-    let (trash, retention) = (self.trash, Retention(.truncation, request.replacementTrashPolicy, request))
-    // Most truncations end here, and need not wait for the directory.
-    guard let found = place.found?.entry, !found.name.isInTrash, let parent = place.parentWithinHome,
-      let record = try await self.filesystem.newestRecord(found.fileID),
-      retention.fate(of: trash.describe(Edit.RecordDraft(record), newestVersion: nil, for: request.caller)) != .delete,
-      case let displacement = await trash.displacement(at: place, retention, request), displacement.mayKeepFile
-    else { return }
-    let byteCount = 2 * self.filesystem.sectors.sectorSize
-    let change = DirectoryChangeRequest(operation: nil, estimatedByteCount: byteCount, droppable: request.droppable) {
-      edit throws(FilesystemError) in
-      edit.caller = request.caller
-      guard let entry = try await edit.entry(found.name, in: parent), entry.fileID == found.fileID else {
-        throw .keyOutdated(found.fileID)
-      }
-      let itself = Displacement.Successor(
-        name: entry.name, attributes: try await edit.attributes(of: entry.fileID), author: edit.actingFor)
-      var history = FileHistory(in: parent)
-      history.add(try await displacement.displace(entry, in: parent, by: itself, &edit))
-      if displacement.newItem != nil { try await history.store(in: entry, &edit) }
-      return nil
-    }
-    _ = try await displacement.run { () throws(FilesystemError) in
-      try await self.filesystem.commitDirectoryChange(parent, change)
-    }
-  }
-
-  /// Keeps the content of an open file before it is truncated, unless the file was removed.
-  func keepBeforeTruncating(_ file: OpenFile, _ request: OperationContext) async throws(FilesystemError) {
-    guard request.replacementTrashPolicy != .nothing, file.permitted.contains(.write) else { return }
-    try await WriteForwardingVolume.withLeaderForwarding { () async throws(FilesystemError) in
-      try await self.filesystem.retryingOutdatedKeys { () throws(FilesystemError) in
-        let place = try? await self.filesystem.resolvedPath(
-          of: FileReference(file.path, .init(file.fileID)), for: .principal(self.filesystem.identity.path),
-          follow: false, rotating: .ofDirectories)
-        if let place { try await self.keepBeforeTruncating(place, request) }
-      }
-    }
-  }
 
   /// Gives an item another time. A version stays one of its file.
   static func renameWithinTrash(

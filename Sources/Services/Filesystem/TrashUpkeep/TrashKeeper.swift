@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import GRPCProtobuf
 internal import SectorStore
 internal import Sectors
 package import Support
+internal import Trust
 
 /// Counts the items in the cluster's trash, and deletes expired ones, while this process leads.
 ///
@@ -17,6 +19,14 @@ package struct TrashKeeper: Sendable {
     func didRegisterTrash() { self.changeFlag.noteChange() }
 
     func didAdd(_ item: TrashItemLocation) { self.roomSearches.noteNewItem(item) }
+
+    func couldNotKeepFile(_ error: FilesystemError, writer: TreePath?, in filesystem: Filesystem) async {
+      let deletion: EarlyDeletion = EarlyDeletion(
+        itemCount: 1, limit: nil, writer: writer, refusal: error.status.message)
+      await WriteForwardingVolume.$forwardsToLeader.withValue(true) {
+        await self.earlyDeletions.add(deletion, in: filesystem)
+      }
+    }
 
     func didChangeItems() {
       self.roomSearches.forgetFailures()
@@ -66,7 +76,7 @@ package struct TrashKeeper: Sendable {
   ///
   /// - Parameters:
   ///   - reportExpired: called with the number of expired items that a check has deleted, if there were any.
-  ///   - reportEarly: called when this process has deleted items to make room, also as a follower.
+  ///   - reportEarly: called when this process has deleted items to make room, also as a follower or gateway.
   package func run(
     _ jobs: JobMonitor, reportExpired: (Int) -> Void, reportEarly: @escaping @Sendable (EarlyDeletion) -> Void
   ) async {

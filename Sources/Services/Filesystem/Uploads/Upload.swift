@@ -340,8 +340,10 @@ package struct Upload: Sendable {
   }
 
   /// Returns the complete content, with so little left to store that a commit has room for another upload.
-  mutating func completeContentForSharedCommit() async throws(FilesystemError) -> FileContentIO.ChangedContent {
-    if self.isSealed || self.buffer.count > Self.bufferByteCount / 4 {
+  mutating func completeContentForSharedCommit(
+    storesAll: Bool
+  ) async throws(FilesystemError) -> FileContentIO.ChangedContent {
+    if storesAll || self.isSealed || self.buffer.count > Self.bufferByteCount / 4 {
       try await self.sealBuffer()
       try await self.storePiece()
     }

@@ -12,7 +12,7 @@ struct UploadedCopy: TrashCopy {
   private let content: FileContentIO.ChangedContent
 
   static func make(
-    of entry: DirectoryEntry, in directory: InodeState, isOptional: Bool, _ trash: Trash,
+    of entry: DirectoryEntry, in directory: InodeState, isOptional: Bool, replacesContent: Bool, _ trash: Trash,
     _ request: OperationContext
   ) async throws(FilesystemError) -> UploadedCopy {
     let (filesystem, uploads) = (trash.filesystem, Uploads(core: trash.filesystem, trash: trash))
@@ -22,18 +22,26 @@ struct UploadedCopy: TrashCopy {
       var upload = try await uploads.beginNamelessUpload(like: entry.name, in: directory, request)
     else { throw .keyOutdated(entry.fileID) }
     upload.modificationTime = reader.info.modified
-    upload.announcedByteCount = reader.info.size
+    upload.announcedByteCount = reader.info.size - min(reader.info.holeBytes, reader.info.size)
     upload.pieceOwner = known.record.attributes.part.rules.owner
     upload.isOptionalOwnItem = isOptional && upload.pieceOwner == request.caller.path
+    if replacesContent { upload.pieceOwner = filesystem.identity.path }
     do throws(FilesystemError) {
       var offset: UInt64 = 0
       while offset < reader.info.size {
-        let bytes = try await reader.read(offset: offset, count: FileReads.readByteCountMax)
+        let extent: FileContentIO.DataOrHoleExtent = try await reader.dataOrHoleExtent(at: offset)
+        if extent.isHole {
+          try await upload.append(zeros: extent.end - offset)
+          offset = extent.end
+          continue
+        }
+        let bytes: [UInt8] = try await reader.read(offset: offset, count: Int(clamping: extent.end - offset))
         guard !bytes.isEmpty else { throw .contended }
         try await upload.append(bytes)
         offset += UInt64(bytes.count)
       }
-      let content = try await upload.completeContentForSharedCommit()
+      // In a directory's quota, the copy must fit beside the file. Otherwise it would take the new content's space.
+      let content = try await upload.completeContentForSharedCommit(storesAll: replacesContent)
       return UploadedCopy(
         original: entry.fileID, contentVersion: known.record.content.part.plainVersion,
         author: known.record.content.part.actingFor, upload: upload, content: content)

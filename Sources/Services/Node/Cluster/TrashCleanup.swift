@@ -7,6 +7,7 @@ internal import Support
 internal import Trust
 
 /// Counts the files in the cluster's trash, and removes those whose time is over, while this process leads the cluster.
+/// Every node, also a gateway, logs its early deletions here.
 struct TrashCleanup: ServiceLifecycle.Service {
   let filesystem: FilesystemParts
   let jobs: JobMonitor
@@ -19,6 +20,7 @@ struct TrashCleanup: ServiceLifecycle.Service {
       } reportEarly: { deletion in
         var metadata: Logger.Metadata = ["count": "\(deletion.itemCount)"]
         metadata["reason"] = .string(deletion.limit.map { "the limit for \($0) is reached" } ?? "the disk is full")
+        if let refusal = deletion.refusal { metadata["reason"] = "the previous content was not kept: \(refusal)" }
         metadata["writer"] = deletion.writer.map { .string($0.description) }
         self.logger.notice("deleted files from the trash early to make room", metadata: metadata)
       }

@@ -83,4 +83,21 @@ extension EverydayWork {
     try await self.ann.restoreVersion(self.path(items[0].name), inPlaceOf: self.path("letter"))
     #expect(try await self.text("letter") == "first")
   }
+
+  /// The version of an emptied file needs no spare space in its owner's quota. The empty file counts as one sector.
+  func emptiedAtQuota() async throws {
+    let text = String(repeating: "thesis", count: 50_000)
+    try await self.put(text, "thesis")
+    let store = try await self.owner.cluster(serving: self.folder.topology.storingDirectory)
+    try await store.setSpaceLimit(ofOwner: "/ann", to: 1 << 40)
+    try await eventually("the quota applies") { try await store.spaceLimits().map(\.isCounting) == [false] }
+    let used = try #require(try await store.spaceLimits().first).usedByteCount
+    try await store.setSpaceLimit(ofOwner: "/ann", to: used + (64 << 10))
+    try await self.ann.truncate(self.path("thesis"), to: 0)
+    try await store.setSpaceLimit(ofOwner: "/ann", to: nil)
+    let version = try #require(try await self.trashItems("thesis").first)
+    let isIntact = try await self.text(version.name) == text
+    #expect(isIntact)
+    #expect(try await self.ann.stat(self.path(version.name)).owner == "/ann")
+  }
 }

@@ -5,7 +5,7 @@ enum TopologyCheck: CaseIterable {
   // These come first, because they need a folder without other files.
   case quotaInFreeSpace, quotaList, quotaRefuses, savesAtQuota, quotaMakesRoom
   case route, plainClient, clusterOfPath, webDAV
-  case writes, renames, renameIntoSubfolder, hardLinks, symbolicLinks, trash, versions
+  case writes, renames, renameIntoSubfolder, hardLinks, symbolicLinks, trash, versions, emptiedAtQuota
   case removedOpenFile, replacedOpenFile, locks, watches, resumedWatches, leases
   case permissions, sealedReads, revokedKey, shares, publicLinks, newUser
   case restarts
@@ -29,6 +29,7 @@ enum TopologyCheck: CaseIterable {
     case .symbolicLinks: try await work.symbolicLinks()
     case .trash: try await work.trash()
     case .versions: try await work.versions()
+    case .emptiedAtQuota: try await work.emptiedAtQuota()
     case .removedOpenFile: try await work.removedOpenFile()
     case .replacedOpenFile: try await work.replacedOpenFile()
     case .locks: try await work.locks()
