@@ -24,24 +24,15 @@ struct LossCheck {
     let gone = self.before.entries.filter { entry in !self.after.entries.contains { $0.id == entry.id } }
     let needed: Int = used + quota.sectorCount(of: lost + gone) + self.temporarySectorCount
     return lost.compactMap { entry in
-      guard needed > quota.sectorCountMax, lost.contains(where: { $0.content == entry.content && quota.covers($0) })
-      else { return "a content was deleted in vain: \(entry)" }
-      guard !entry.isLive, entry.rights.owner != self.step.user, entry.id != self.step.replaced?.id else { return nil }
-      return self.ownItem(within: quota).map { "another user's item went before the writer's: \(entry) before \($0)" }
+      let isNeeded: Bool =
+        needed > quota.sectorCountMax && lost.contains { $0.content == entry.content && quota.covers($0) }
+      return isNeeded ? nil : "a content was deleted in vain: \(entry)"
     }
   }
 
   /// An open file counts beside its copy until it is closed.
   private var temporarySectorCount: Int {
     if case .putWhileOpen = self.step.action { self.step.replaced?.content.sectorCount ?? 0 } else { 0 }
-  }
-
-  /// An item of the writer that has stayed, although its deletion would have made room.
-  private func ownItem(within quota: Quota) -> Snapshot.Entry? {
-    self.before.entries.first {
-      $0.standing != .named && $0.isFile && $0.info.linkCount == 1 && $0.rights.owner == self.step.user
-        && quota.covers($0) && self.before[$0.directory]?.isLive != false && self.after[$0.path] != nil
-    }
   }
 
   private func isGivenUp(_ entry: Snapshot.Entry) -> Bool {

@@ -48,6 +48,26 @@ struct QuotaCommandTests {
       """)
   }
 
+  @Test("a short pipe spares another user's trash, but a redirected file does not")
+  func shortPipe() async throws {
+    try await self.limit("/limited-pipe")
+    try await self.bash.succeed(
+      """
+      btrpc chmod 777 /limited-pipe
+      btrpc trash keep /limited-pipe 1d
+      btrpc user add /piper --create-profile piper
+      head -c 1048576 large > full
+      btrpc --profile piper put full /limited-pipe/removed
+      btrpc --profile piper rm /limited-pipe/removed
+      for size in 0 300000; do
+        head -c $size large | (! btrpc put - /limited-pipe/new 2> error)
+        grep --quiet 'the limit of 1.0MB for /limited-pipe' error
+      done
+      btrpc put - /limited-pipe/new < full
+      btrpc quota set /limited-pipe off
+      """)
+  }
+
   @Test("a file that is larger than the whole limit does not cost the user the trash")
   func hopelessUpload() async throws {
     try await self.limit("/limited-trash")

@@ -163,6 +163,22 @@ extension Client {
       UploadSource(access: .fromAnyOffset, write: { _, _ in }))
   }
 
+  /// Writes all bytes of a pipe that has ended within one message. Like a longer pipe, it displaces only the caller's
+  /// own items in the trash.
+  func writeShortPipe(_ bytes: [UInt8], to path: String, _ writeMode: WriteMode, mode: FileMode) async throws
+    -> FileInfo
+  {
+    if bytes.isEmpty {
+      let source: UploadSource = UploadSource(access: .fromAnyOffset, write: { _, _ in })
+      return try await self.writeParts(to: path, writeMode, mode: mode, modified: nil, byteCount: nil, source)
+    }
+    var request: Blocktree_V1_WriteRequest = .init()
+    (request.header, request.data) = (.init(try self.treePath(path), writeMode, mode: mode, modified: nil), Data(bytes))
+    // The size of a single message counts as announced, unless the header announces less.
+    request.header.announcedByteCount = 0
+    return try await self.info(request)
+  }
+
   /// Writes the bytes of a sequence.
   @discardableResult
   public func write<Source: AsyncSequence & Sendable>(

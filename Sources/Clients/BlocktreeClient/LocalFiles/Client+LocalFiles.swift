@@ -146,7 +146,10 @@ extension Client {
     while writeMode.isRepeatable, byteCount <= Self.transferByteCountMax {
       guard let piece = try await source.next() else {
         let bytes = head.reduce(into: []) { $0 += $1.data }
-        let info = try await self.writeBytes(bytes, to: path, writeMode, mode: mode)
+        let info: FileInfo =
+          size == nil
+          ? try await self.writeShortPipe(bytes, to: path, writeMode, mode: mode)
+          : try await self.writeBytes(bytes, to: path, writeMode, mode: mode)
         progress?(UInt64(byteCount))
         return info
       }

@@ -128,7 +128,7 @@ extension Blocktree_V1_WriteRequest: FileChange, FileTargetCall, OpenFileMessage
     if self.appendsByPath, self.hasOperation { return try await self.sendInSession(over: connection, options) }
     let response = try await connection.filesystem.write(options: options) { stream in
       var request = self
-      request.header.announcedByteCount = UInt64(self.data.count)
+      if !self.header.hasAnnouncedByteCount { request.header.announcedByteCount = UInt64(self.data.count) }
       (request.header.endsExplicitly, request.totalByteCount) = (true, UInt64(self.data.count) &+ self.zeros)
       try await stream.write(request)
     }

@@ -138,7 +138,7 @@ package struct FileWrites: Sendable {
     change.finishTree()
     var edit = Edit(self.core, caller: request.caller)
     // More writes may follow, as when a program copies a large file into a mounted folder.
-    edit.roomRequest = RoomRequest(writer: request.caller.path, reach: .expendableItems)
+    edit.roomRequest = RoomRequest(writer: request.caller.path, reach: .deletableItems)
     if let lock { edit.requiredLocks = [lock] }
     try await edit.complete(request.identifiedOperation, about: state.fileID)
     try await step?(&edit)

@@ -379,8 +379,8 @@ extension FilesystemServiceHandler {
         takesName: header.replacesSymbolicLink, replaced: replaced, asked)
       upload.modificationTime = modified
       // The zeros can end within a sector, which is stored then.
-      upload.announcedByteCount =
-        UInt64(request.data.count) + min(request.zeros, UInt64(upload.change.content.sectorSize))
+      let size: UInt64 = UInt64(request.data.count) + min(request.zeros, UInt64(upload.change.content.sectorSize))
+      upload.announcedByteCount = header.hasAnnouncedByteCount ? min(header.announcedByteCount, size) : size
       do throws(FilesystemError) {
         try await upload.append(Array(request.data))
         try await upload.append(zeros: request.zeros)

@@ -108,6 +108,7 @@ package struct Creations: Sendable {
         ) {
           edit throws(FilesystemError) in
           edit.caller = request.caller
+          edit.roomRequest = RoomRequest(writer: request.caller.path, reach: .allItems)
           try await edit.requireSameName(parent, place.parentName)
           try edit.requirePermission([.write, .execute], in: parent, place.access)
           guard try await edit.entry(name, in: parent) == nil else { throw .alreadyExists }
@@ -141,6 +142,7 @@ package struct Creations: Sendable {
       ) {
         edit throws(FilesystemError) in
         edit.caller = request.caller
+        edit.roomRequest = RoomRequest(writer: request.caller.path, reach: .allItems)
         try await edit.requireSameName(parent, place.parentName)
         try edit.requirePermission([.write, .execute], in: parent, place.access)
         guard try await edit.entry(name, in: parent) == nil else { throw .alreadyExists }

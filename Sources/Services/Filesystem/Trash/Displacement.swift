@@ -13,7 +13,7 @@ internal import Trust
 final class Displacement: Sendable {
   private struct State {
     /// The file that the last attempt needed a copy of.
-    var fileToCopy: (entry: DirectoryEntry, directory: InodeState)?
+    var fileToCopy: (entry: DirectoryEntry, directory: InodeState, room: RoomRequest)?
     var copy: (any TrashCopy)?
     /// More than one, because the file can change during a copy.
     var remainingCopyCount: Int = 3
@@ -116,12 +116,12 @@ final class Displacement: Sendable {
       self.state.withLock { $0.compared = (ContentComparison.Stamp(renamed), duplicate) }
       return true
     }
-    if let (entry, directory) = self.state.withLock({ $0.fileToCopy.take() }), case .keyOutdated = failure {
+    if let (entry, directory, room) = self.state.withLock({ $0.fileToCopy.take() }), case .keyOutdated = failure {
       await self.state.withLock { $0.copy.take() }?.deleteUnlessNamed()
       self.state.withLock { $0.remainingCopyCount -= 1 }
       do throws(FilesystemError) {
         let copy = try await self.trash.copyType.make(
-          of: entry, in: directory, isOptional: self.retention.mayDeleteInstead,
+          of: entry, in: directory, room: room,
           replacesContent: self.retention.cause == .truncation, self.trash, self.request)
         self.state.withLock { $0.copy = copy }
       } catch {
@@ -393,6 +393,12 @@ final class Displacement: Sendable {
       edit.addsOptionalItems = true
     }
     if fate == .keep { return Plan(name: name) }
+    var room: RoomRequest = edit.effectiveRoomRequest
+    if draft.currentAttributes?.rules.owner != edit.caller.path {
+      room.reach = .allItems
+      // An upload's data, or a file from another directory, must not get the copy's reach.
+      if retention.cause != .upload, edit.directories.count == 1 { edit.roomRequest = room }
+    }
     let mayCopy: Bool = state.copyFailure == nil && state.remainingCopyCount > 0
     // The inode of a file that is only open is better than a copy that lacks the last writes.
     let acceptsStaleCopy: Bool = !mayCopy && (draft.currentLinks?.count ?? 0 > 1 || retention.cause == .truncation)
@@ -402,7 +408,7 @@ final class Displacement: Sendable {
       return Plan(name: name, copy: copy)
     }
     if mayCopy {
-      self.state.withLock { $0.fileToCopy = (entry, directory) }
+      self.state.withLock { $0.fileToCopy = (entry, directory, room) }
     } else if retention.cause != .truncation {
       // An inode that can still change is better than no version, and needs no space.
       return Plan(name: name)

@@ -16,7 +16,7 @@ protocol TrashCopy: Sendable {
   ///   it has a name, so that the file's owner never pays twice.
   /// - Throws: `keyOutdated` if the file was removed meanwhile.
   static func make(
-    of entry: DirectoryEntry, in directory: InodeState, isOptional: Bool, replacesContent: Bool, _ trash: Trash,
+    of entry: DirectoryEntry, in directory: InodeState, room: RoomRequest, replacesContent: Bool, _ trash: Trash,
     _ request: OperationContext
   ) async throws(FilesystemError) -> Self
 

@@ -57,12 +57,11 @@ package struct Upload: Sendable {
   var replacedContent: ContentComparison?
   /// The replaced content, if the complete upload has the same bytes and time.
   var duplicate: ContentComparison.Stamp?
-  /// The expected size without holes. If nil, the upload displaces only the items of ``reachWithoutSize``.
+  /// The expected size without holes. If nil, the upload displaces only the writer's own items.
   package var announcedByteCount: UInt64?
-  var reachWithoutSize: RoomRequest.Reach = .ownItems
+  /// The request of the operation that this upload is part of. If set, the size does not decide the reach.
+  var roomRequest: RoomRequest?
   var hasCheckedRoom: Bool = false
-  /// Whether this is a copy of the writer's file for the trash, without which the operation can still succeed.
-  var isOptionalOwnItem: Bool = false
   /// The owner whose quota covers the stored pieces; nil for the writer.
   var pieceOwner: TreePath?
   /// Whether the first piece has the full size, also on a slow link; nil until that matters.
@@ -436,11 +435,9 @@ extension RoomRequest {
     }
     // After more data than announced, the length is unknown again.
     let remaining: UInt64? = announced.flatMap { $0 >= stored ? ($0 - stored) * sectorSize : nil }
-    let reach: Reach = remaining == nil ? upload.reachWithoutSize : .allItems
-    self.init(
-      writer: upload.request.caller.path, reach: upload.isOptionalOwnItem ? .ownItems : reach,
-      isOptional: upload.isOptionalOwnItem)
-    self.protectedFiles = [upload.parent.fileID]
+    let reach: Reach = remaining == nil ? .ownItems : .allItems
+    self = upload.roomRequest ?? RoomRequest(writer: upload.request.caller.path, reach: reach)
+    self.protectedFiles.insert(upload.parent.fileID)
     if let file = upload.request.protectedFile { self.protectedFiles.insert(file) }
     let (keepsVersion, isRequired) = (upload.displacement.mayKeepFile, upload.request.defaultSecondsInTrash > 0)
     self.upload = UploadPart(

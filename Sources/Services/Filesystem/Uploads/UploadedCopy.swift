@@ -12,7 +12,7 @@ struct UploadedCopy: TrashCopy {
   private let content: FileContentIO.ChangedContent
 
   static func make(
-    of entry: DirectoryEntry, in directory: InodeState, isOptional: Bool, replacesContent: Bool, _ trash: Trash,
+    of entry: DirectoryEntry, in directory: InodeState, room: RoomRequest, replacesContent: Bool, _ trash: Trash,
     _ request: OperationContext
   ) async throws(FilesystemError) -> UploadedCopy {
     let (filesystem, uploads) = (trash.filesystem, Uploads(core: trash.filesystem, trash: trash))
@@ -24,7 +24,7 @@ struct UploadedCopy: TrashCopy {
     upload.modificationTime = reader.info.modified
     upload.announcedByteCount = reader.info.size - min(reader.info.holeBytes, reader.info.size)
     upload.pieceOwner = known.record.attributes.part.rules.owner
-    upload.isOptionalOwnItem = isOptional && upload.pieceOwner == request.caller.path
+    upload.roomRequest = room
     if replacesContent { upload.pieceOwner = filesystem.identity.path }
     do throws(FilesystemError) {
       var offset: UInt64 = 0

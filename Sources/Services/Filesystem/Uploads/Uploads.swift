@@ -155,7 +155,7 @@ package struct Uploads: Sendable {
     var upload = try await self.beginUpload(
       path, mode: mode, unix: unix, mustBeNew: true, takesName: takesName, request)
     // The file is opened for writing, so creating it may displace as much as those writes.
-    upload.reachWithoutSize = .expendableItems
+    upload.roomRequest = RoomRequest(writer: request.caller.path, reach: .deletableItems)
     do throws(FilesystemError) {
       try await prepare(upload.fileID)
       let info = try await upload.finish(modified: nil)

@@ -344,8 +344,8 @@ struct SpaceLimitTests {
       var shortage = Shortage()
       shortage.set(.quota(.owner(path("/ann").bytes)), missing: 1)
       var search = EvictionSearch(filesystem, for: shortage, writer: path("/bob"), timeout: .seconds(600))
-      var found = try await search.run()
-      let name = found.takeOldest(of: EvictionRank.allCases).flatMap { TrashName($0.item.name) }
+      var found = try await search.run()[.allItems] ?? EvictionCandidates()
+      let name = found.takeOldest().flatMap { TrashName($0.name) }
       #expect(name?.original.description == "own" && found.count == 0)
       try await filesystem.put("/shared/new", Self.bytes(4), as: Self.ann)
       let entries = try await filesystem.list(

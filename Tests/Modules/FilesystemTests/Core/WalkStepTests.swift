@@ -85,14 +85,14 @@ struct WalkStepTests {
       shortage.set(.disk, missing: 1)
       var search = EvictionSearch(filesystem, for: shortage, writer: nil, timeout: .seconds(600))
       var candidates = try await search.run()
-      let oldest = candidates.takeOldest(of: EvictionRank.allCases)
-      let item = try #require(oldest).item
+      let oldest = candidates[.allItems]?.takeOldest()
+      let item = try #require(oldest)
       let fileCount = try await Self.inCancelledTask { () -> Int in
         var examiner = EvictionExaminer(
           filesystem, for: RoomRequest(writer: nil, reach: .allItems), until: .now + .seconds(600))
-        let outcome = try await examiner.examine(item, checksRights: false, doomed: nil)
-        guard case .present(_, _, let contents, _) = outcome else { return 0 }
-        return contents.count
+        let outcome = try await examiner.examine(item, checksRights: false)
+        guard case .present(_, let contents) = outcome else { return 0 }
+        return contents.files.count
       }
       #expect(fileCount == 2)
     }

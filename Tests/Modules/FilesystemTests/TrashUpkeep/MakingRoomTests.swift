@@ -88,10 +88,10 @@ struct MakingRoomTests {
       _ = try await upload.finish(modified: nil)
     }
 
-    /// Appends to the file `log` as Bob. Returns false if a limit refuses it.
-    func append(_ size: Int) async throws -> Bool {
+    /// Appends to a file as Bob. Returns false if a limit refuses it.
+    func append(_ size: Int, to name: String = "log") async throws -> Bool {
       do throws(FilesystemError) {
-        _ = try await self.filesystem.write(Self.bytes(size)[...], to: path("/home/log"), at: nil, bob)
+        _ = try await self.filesystem.write(Self.bytes(size)[...], to: path("/home/\(name)"), at: nil, bob)
         return true
       } catch {
         guard case .sector(.quotaExceeded) = error else { throw error }
@@ -115,14 +115,14 @@ struct MakingRoomTests {
     }
   }
 
-  @Test("The writer's own items go first, and early deletions are counted")
-  func ownItemsFirst() async throws {
+  @Test("The oldest item goes first, whoever owns it, and early deletions are counted")
+  func oldestFirst() async throws {
     try await Home.with(limit: 10) { home in
       try await home.addItem("ann", 4, by: Self.ann)
       try await home.addItem("bob", 4, by: Self.bob)
       #expect(EarlyDeletionRecord(recentIn: home.filesystem) == nil)
       #expect(try await home.upload(5, announcing: 5))
-      #expect(try await home.items() == ["ann"])
+      #expect(try await home.items() == ["bob"])
       #expect(try await home.upload(10, announcing: 10))
       #expect(EarlyDeletionRecord(recentIn: home.filesystem)?.itemCount == 2)
     }
@@ -193,29 +193,37 @@ struct MakingRoomTests {
     }
   }
 
-  @Test("A write in place spares the items that other users have deleted")
+  @Test("A write in place takes what other users have deleted, unless it is private")
   func inPlace() async throws {
-    try await Home.with(limit: 9) { home in
-      try await home.addItem("ann", 4, by: Self.ann)
-      try await home.addItem("bob", 4, by: Self.bob)
+    try await Home.with(limit: 10) { home in
+      try await home.filesystem.makeDirectory("/home/ann", mode: 0o700, as: Self.ann)
+      for name in ["ann/private", "open"] { try await home.addItem(name, 4, by: Self.ann) }
       try await home.put("log", 1, by: Self.bob)
-      _ = try await home.filesystem.write(Home.bytes(4)[...], to: path("/home/log"), at: nil, Self.bob)
-      await #expect(throws: FilesystemError.self) {
-        _ = try await home.filesystem.write(Home.bytes(1)[...], to: path("/home/log"), at: nil, Self.bob)
-      }
-      #expect(try await home.items() == ["ann"])
+      #expect(try await home.append(4))
+      #expect(try await !home.append(1))
+      #expect(try await home.items(in: "/home/ann") == ["private"])
     }
   }
 
-  @Test("A writer's new version does not displace another owner's item")
-  func newVersion() async throws {
+  @Test("A new version has the reach of its upload", arguments: [nil, 4])
+  func newVersion(announced: Int?) async throws {
     try await Home.with(limit: 10) { home in
       try await home.addItem("ann", 4, by: Self.ann)
       try await home.put("new", 4, by: Self.bob)
-      var request = Self.bob
-      request.replacementTrashPolicy = .filesAndEmptyDirectories
-      #expect(try await home.upload(4, announcing: 4, by: request))
-      #expect(try await home.items() == ["ann"])
+      #expect(try await home.upload(4, announcing: announced, by: Home.keeping(Self.bob)))
+      #expect(try await home.items() == [announced == nil ? "ann" : "new"])
+    }
+  }
+
+  @Test("Only the copy of another user's content takes private items", arguments: [false, true])
+  func longCopy(isOwn: Bool) async throws {
+    try await Home.with(limit: 401) { home in
+      try await home.filesystem.makeDirectory("/home/ann", mode: 0o700, as: Self.ann)
+      try await home.addItem("ann/private", 200, by: Self.ann)
+      try await home.put("plan", 200, by: isOwn ? Self.bob : Self.ann)
+      _ = try await home.filesystem.truncate(path("/home/plan"), to: 0, Home.keeping(Self.bob))
+      #expect(try await home.items(in: "/home/ann") == (isOwn ? ["private"] : []))
+      #expect(try await home.items() == (isOwn ? [] : ["plan"]))
     }
   }
 
@@ -281,40 +289,17 @@ struct MakingRoomTests {
       return try #require(TrashItemLocation(.init(name: name, fileID: .rootDirectory, type: .file, key: nil), in: []))
     }
     var candidates = EvictionCandidates()
-    for time in (0...Int64(2 * EvictionCandidates.countMax)).reversed() {
-      candidates.collect(try item(2 * time), as: .other)
-    }
-    candidates.collect(try item(3), as: .olderVersion)
+    for time in (0...Int64(2 * EvictionCandidates.countMax)).reversed() { candidates.collect(try item(2 * time)) }
     candidates.finishSearch()
-    #expect(candidates.count == EvictionCandidates.countMax + 1)
+    #expect(candidates.count == EvictionCandidates.countMax)
     candidates.trim(to: 3)
-    for time: Int64 in [1, 5] { candidates.insert(try item(time), as: .other) }
-    candidates.insert(try item(9), as: .olderVersion)
+    for time: Int64 in [1, 5] { candidates.insert(try item(time)) }
     var times: [Int64] = []
-    while let next = candidates.takeOldest(of: [.olderVersion, .other]) { times.append(next.item.removalTime) }
-    #expect(times == [0, 1, 2, 3, 4] && candidates.needsSearch(for: [.other]))
+    while let next = candidates.takeOldest() { times.append(next.removalTime) }
+    #expect(times == [0, 1, 2, 4] && !candidates.isComplete)
   }
 
   // MARK: Writes from mounts
-
-  @Test("A write in place takes own items, then those that its writer deleted, then older versions")
-  func expendableItems() async throws {
-    try await Home.with(limit: 8) { home in
-      try await home.addItem("ann", 1, by: Self.ann)
-      for _ in 0..<3 { try await home.save("letter", by: Self.ann) }
-      try await home.put("deleted", 1, by: Self.ann)
-      try await home.discard("deleted", by: Self.bob)
-      try await home.addItem("bob", 1, by: Self.bob)
-      try await home.put("log", 2, by: Self.bob)
-      for left in [["ann", "deleted", "letter", "letter"], ["ann", "letter", "letter"], ["ann", "letter"]] {
-        #expect(try await home.append(1))
-        #expect(try await home.items() == left)
-      }
-      #expect(home.searchCount == 1)
-      #expect(try await !home.append(1))
-      #expect(try await home.items() == ["ann", "letter"])
-    }
-  }
 
   @Test("Creating a file for writing may displace as much as its writes, but an upload from a pipe may not")
   func creation() async throws {
@@ -329,8 +314,8 @@ struct MakingRoomTests {
     }
   }
 
-  @Test("A version stays if the write takes the only newer one")
-  func newerVersionGoesFirst() async throws {
+  @Test("A write spares another user's newest version of its file, even behind a newer one of its own")
+  func versionOfWrittenFile() async throws {
     try await Home.with(limit: 4) { home in
       try await home.save("letter", by: Self.ann)
       try await home.put("draft", 1, by: Self.bob)
@@ -339,10 +324,10 @@ struct MakingRoomTests {
       try await home.save("letter", by: Self.bob)
       try await home.put("log", 1, by: Self.bob)
       #expect(try await home.items() == ["letter", "letter"])
-      #expect(try await !home.append(2))
-      #expect(try await home.append(1))
-      #expect(try await !home.append(1))
+      #expect(try await home.append(1, to: "letter"))
+      #expect(try await !home.append(1, to: "letter"))
       #expect(try await home.items() == ["letter"])
+      #expect(try await home.append(1))
     }
   }
 
@@ -380,19 +365,29 @@ struct MakingRoomTests {
     }
   }
 
-  @Test("The writer's items go first, even if they are newer than the search", arguments: [false, true])
-  func newOwnItem(isMoved: Bool) async throws {
-    try await Home.with(limit: 6) { home in
-      for name in ["a", "b", "c", "d"] { try await home.addItem(name, 1, by: Self.ann) }
-      try await home.filesystem.makeDirectory("/home/bob", mode: 0o777, as: Self.bob)
-      try await home.save("bob/own", by: Self.bob)
+  @Test("One search serves writes of every reach")
+  func searchesOnceForAllReaches() async throws {
+    try await Home.with(limit: 4) { home in
+      for name in ["a", "b", "c"] { try await home.addItem(name, 1, by: Self.bob) }
+      try await home.put("log", 1, by: Self.bob)
+      try await home.filesystem.makeDirectory("/home/folder", as: Self.bob)
+      #expect(try await home.append(1))
+      #expect(try await home.upload(1, announcing: nil))
+      #expect(home.searchCount == 1)
+    }
+  }
+
+  @Test("The oldest item goes first, even if its folder has moved since the search", arguments: [false, true])
+  func movedFolder(isMoved: Bool) async throws {
+    try await Home.with(limit: 4) { home in
+      try await home.filesystem.makeDirectory("/home/ann", mode: 0o777, as: Self.ann)
+      for name in ["ann/a", "ann/b", "c"] { try await home.addItem(name, 1, by: Self.ann) }
       try await home.save("first", by: Self.bob)
-      try await home.discard("bob/own", by: Self.bob)
       if isMoved {
-        _ = try await home.filesystem.rename(path("/home/bob"), to: path("/home/moved"), noReplace: true, Self.bob)
+        _ = try await home.filesystem.rename(path("/home/ann"), to: path("/home/moved"), noReplace: true, Self.ann)
       }
       try await home.save("second", by: Self.bob)
-      #expect(try await home.items() == ["b", "c", "d"])
+      #expect(try await home.items() == ["c"])
       #expect(home.searchCount == (isMoved ? 2 : 1))
     }
   }

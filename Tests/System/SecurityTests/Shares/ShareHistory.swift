@@ -9,7 +9,7 @@ struct ShareHistory {
   private var edge: ShareEdgePromises
   private var kept: KeptItemPromises
   private var saves: SavePromises
-  private var vanishing: VanishingPromises
+  private let vanishing: VanishingPromises
   private var links: WebLinkPromises
 
   init(_ world: ShareWorld) {

@@ -9,16 +9,9 @@ struct VanishingPromises {
   typealias Entry = SharedTree.Entry
 
   let world: ShareWorld
-  /// The users who have deleted one of a file's names.
-  var removers: [FileID: Set<String>] = [:]
 
-  mutating func check(_ step: ShareStep) throws {
+  func check(_ step: ShareStep) throws {
     let command = step.command
-    if step.succeeded, let path = command.action == .delete ? command.path : command.displacedPath,
-      let file = step.before[path]
-    {
-      self.removers[file.info.id, default: []].insert(step.person)
-    }
     for item in Self.vanished(from: step.before, to: step.after) where item.path != command.path {
       // The items of a deleted directory are in the trash with it.
       guard let place = step.before.parent(of: item.path), !step.after.names(of: place).isEmpty else { continue }
@@ -85,9 +78,7 @@ struct VanishingPromises {
   /// Appends to a file until the quota of the whole tree refuses it, as a program in a mount does.
   func checkWritesAtQuota(in tree: inout SharedTree) async throws {
     let (world, items) = (self.world, tree.items)
-    let writer = world.pick(ShareWorld.people) { user in
-      items.contains { $0.info.owner != user && self.removers[$0.info.id]?.contains(user) == true }
-    }
+    let writer = world.pick(ShareWorld.people) { user in items.contains { $0.info.owner != user } }
     let (path, sector) = (world.root + "/log", [UInt8](repeating: 1, count: 4_096))
     world.log.append("\(writer) appends to \(path) at a full quota")
     try await world.client(writer).write(sector, to: path)
@@ -105,13 +96,7 @@ struct VanishingPromises {
         for item in Self.vanished(from: before, to: tree) {
           let isOwn = item.info.owner == writer
           world.count(isOwn ? .ownItemDisplaced : .foreignItemDisplaced)
-          let hasNewer = tree.items.contains { other in
-            Self.areNamesakes(other, item) && other.trash?.kind == .version
-              && other.trash?.removed.nanoseconds ?? 0 > item.trash?.removed.nanoseconds ?? 0
-          }
-          let isExpendable =
-            item.trash?.kind == .version ? hasNewer : self.removers[item.info.id]?.contains(writer) == true
-          let mayGo = isOwn || isExpendable && before.parent(of: item.path)?.mayRemoveFiles(writer) == true
+          let mayGo = isOwn || before.parent(of: item.path)?.mayRemoveFiles(writer) == true
           try world.require(mayGo && !isRefused, .vanishing, "the write has displaced \(item.path)")
         }
       }

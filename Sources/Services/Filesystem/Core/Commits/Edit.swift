@@ -124,7 +124,7 @@ struct Edit: Sendable {
   var leaseHolder: LeaseHolderID?
   /// The items in the trash that the commit may displace; nil for ``defaultRoomRequest``.
   var roomRequest: RoomRequest?
-  /// Whether the edit adds items to the trash that a retry can leave out. They must not displace other owners' items.
+  /// Whether the edit adds items to the trash that a retry can leave out.
   var addsOptionalItems: Bool = false
   /// Whether the commit may be combined with those of other edits: see ``CommitCombiner``.
   var mayShareCommit: Bool = false
@@ -154,16 +154,16 @@ struct Edit: Sendable {
 
   var actingFor: TreePath? { Self.actingFor(self.caller, self.filesystem.identity.path) }
 
-  /// By default, a client's edit is a complete change, and may displace all items. This process's own work, such as a
-  /// drain, takes many commits of which a later one may fail, so it displaces nothing.
+  /// This process's own work, such as a drain, takes many commits of which a later one may fail, so it displaces
+  /// nothing.
   var defaultRoomRequest: RoomRequest {
-    RoomRequest(writer: self.caller.path, reach: self.actingFor == nil ? .nothing : .allItems)
+    RoomRequest(writer: self.caller.path, reach: self.actingFor == nil ? .nothing : .deletableItems)
   }
 
   /// The items in the trash that the commit may displace. Inodes that the edit has read or changes are protected.
   var effectiveRoomRequest: RoomRequest {
     var request: RoomRequest = self.roomRequest ?? self.defaultRoomRequest
-    if self.addsOptionalItems, request.reach != .nothing { (request.reach, request.isOptional) = (.ownItems, true) }
+    if self.addsOptionalItems { request.isOptional = true }
     request.protectedFiles.formUnion(self.drafts.keys)
     request.protectedFiles.formUnion(self.directories.keys)
     request.protectedFiles.formUnion(self.recordsRead.keys)

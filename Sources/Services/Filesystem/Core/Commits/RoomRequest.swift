@@ -5,13 +5,34 @@ internal import Trust
 
 /// Says which items in the trash a change may displace if it does not fit.
 struct RoomRequest: Sendable {
-  enum Reach: Hashable, Sendable {
+  enum Reach: CaseIterable, Hashable, Sendable {
     case nothing
     /// For an upload of unknown length, which may be refused in the end.
     case ownItems
-    /// For a write to an open file or in place. Its length is unknown, too, but a mount has no other way to write.
-    case expendableItems
+    /// For all writes that name no other reach. A write in place may be one of many, of which a later one is refused.
+    case deletableItems
+    /// For a complete change of known size, which displaces nothing unless it then fits.
     case allItems
+
+    /// The only rule for which items a write may displace. Of those, the oldest goes first.
+    func includes(_ item: ItemFacts) -> Bool {
+      switch self {
+      case .nothing: false
+      case .ownItems: item.isOwn
+      case .deletableItems: item.isOwn || item.isDeletable && !item.isLastVersionOfWrittenFile
+      case .allItems: true
+      }
+    }
+  }
+
+  /// How an item in the trash relates to a write.
+  struct ItemFacts: Sendable {
+    /// Whether the writer owns the item, and all files in it.
+    let isOwn: Bool
+    /// Whether the writer could delete the item by hand.
+    let isDeletable: Bool
+    /// Whether the item is its owner's newest version of the file that is being written.
+    var isLastVersionOfWrittenFile: Bool = false
   }
 
   /// The upload that a change is part of.
@@ -34,7 +55,6 @@ struct RoomRequest: Sendable {
     }
   }
 
-  /// The principal whose items go first.
   let writer: TreePath?
   var reach: Reach
   /// Whether the change is retried in a smaller form if it does not fit, so that no write fails.

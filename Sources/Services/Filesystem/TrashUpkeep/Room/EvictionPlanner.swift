@@ -6,7 +6,7 @@ internal import Sectors
 internal import Transport
 internal import Trust
 
-/// Chooses items in the trash whose deletion is certain to end a shortage. Deletes nothing.
+/// Chooses the oldest items in a write's reach whose deletion is certain to end a shortage. Deletes nothing.
 ///
 /// It begins with the candidates of an earlier search, and searches again if they are not enough. The quota of an owner
 /// covers folders that are closed to the writer. Their items do not make room below that quota.
@@ -23,7 +23,7 @@ struct EvictionPlanner: Sendable {
   private struct LinkedFile: Sendable {
     var directories: [FileID] = []
     var items: [EvictionExaminer.Item] = []
-    var isRemovableByWriter: Bool = true
+    var isDeletable: Bool = true
     /// The spaces for which a step counts the file already.
     var countedSpaces: Set<Shortage.Space> = []
   }
@@ -36,9 +36,8 @@ struct EvictionPlanner: Sendable {
     var steps: [Step] = []
     var linkedFiles: [FileID: LinkedFile] = [:]
     var examined: Set<TrashItemLocation> = []
-    var doomed: Set<FileID> = []
     /// The candidates that a later plan may need. Those that get deleted are dropped then.
-    var retained: [(item: TrashItemLocation, rank: EvictionRank)] = []
+    var retained: [TrashItemLocation] = []
     /// The retained candidates that free nothing. A step can still take one, together with another name of its file.
     var useless: Set<TrashItemLocation> = []
   }
@@ -52,7 +51,6 @@ struct EvictionPlanner: Sendable {
   var ignoresOpenings: Bool = false
 
   private var searches: RoomSearches { self.maker.keeper.state.roomSearches }
-  private var stages: [[EvictionRank]] { EvictionRank.stages(for: self.request.reach) }
 
   /// - Parameter whole: the shortage of the whole write.
   init(_ maker: RoomMaker, _ request: RoomRequest, _ whole: Shortage) {
@@ -65,13 +63,13 @@ struct EvictionPlanner: Sendable {
   ///   cover only that, so that the work does not grow with the square of the upload's length.
   mutating func plan(piece: Shortage? = nil) async throws(FilesystemError) -> [Step]? {
     let key: RoomSearches.Key = RoomSearches.Key(writer: self.request.writer, spaces: Set(self.whole.missing.keys))
-    let start: ContinuousClock.Instant = .now
+    let (start, reach): (ContinuousClock.Instant, RoomRequest.Reach) = (.now, self.request.reach)
     if var found = self.searches.take(key) {
       defer { self.searches.keep(found, for: key) }
-      let isCovered: Bool = self.request.upload.map { found.candidates.coveredUploads.contains($0.file) } ?? false
-      let steps: [Step]? = try await self.choose(among: &found.candidates, isCovered ? piece ?? self.whole : self.whole)
-      if let steps { return steps }
-      if self.request.isOptional, !self.stages.joined().contains(where: found.candidates.mayLackItems) { return nil }
+      let isCovered: Bool = self.request.upload.map { found[reach].coveredUploads.contains($0.file) } ?? false
+      let shortage: Shortage = isCovered ? piece ?? self.whole : self.whole
+      if let steps = try await self.choose(among: &found[reach], areKept: true, shortage) { return steps }
+      if self.request.isOptional, found[reach].isComplete { return nil }
     }
     if self.searches.hasFailed(self.request, self.whole) { return nil }
     var found: RoomSearches.Found = try await self.searches.search { () async throws(FilesystemError) in
@@ -80,31 +78,43 @@ struct EvictionPlanner: Sendable {
       return try await search.run()
     }
     defer { self.searches.keep(found, for: key) }
-    if let steps = try await self.choose(among: &found.candidates, self.whole) { return steps }
+    if let steps = try await self.choose(among: &found[reach], areKept: false, self.whole) { return steps }
     if !self.hasSkippedProtectedItem { self.searches.noteFailure(self.request, self.whole, after: .now - start) }
     return nil
   }
 
-  /// Drops the candidates that turn out to be useless, and corrects the ranks of the others.
-  private mutating func choose(
-    among candidates: inout EvictionCandidates, _ shortage: Shortage
-  ) async throws(FilesystemError) -> [Step]? {
+  /// Drops the candidates that turn out to be useless.
+  ///
+  /// - Parameter areKept: whether the candidates are from an earlier search.
+  private mutating func choose(among candidates: inout EvictionCandidates, areKept: Bool, _ shortage: Shortage)
+    async throws(FilesystemError) -> [Step]?
+  {
     let deadline: ContinuousClock.Instant = .now + self.remainingTime
     var attempt: Attempt = Attempt(
       shortage: shortage, examiner: EvictionExaminer(self.maker.filesystem, for: self.request, until: deadline))
     defer {
-      for (item, rank) in attempt.retained.reversed() where !attempt.useless.contains(item) {
-        candidates.insert(item, as: rank)
-      }
+      for item in attempt.retained.reversed() where !attempt.useless.contains(item) { candidates.insert(item) }
       self.remainingTime = deadline - .now
     }
-    for stage in self.stages {
-      while !attempt.shortage.isEmpty, .now < deadline, let (item, rank) = candidates.takeOldest(of: stage) {
-        guard attempt.examined.insert(item).inserted else { continue }
-        await LongWork.pauseIfNeeded()
-        try await self.consider(item, ranked: rank, in: stage, &attempt, &candidates)
+    let checksRights: Bool = self.whole.missing.keys.contains(where: \.isOwnerQuota)
+    while !attempt.shortage.isEmpty, .now < deadline, let location = candidates.takeOldest() {
+      guard attempt.examined.insert(location).inserted else { continue }
+      await LongWork.pauseIfNeeded()
+      switch try? await attempt.examiner.examine(location, checksRights: checksRights) {
+      case .unusable?: break
+      // The item may still be the oldest, and only a search can find it.
+      case .moved?: if areKept { candidates.discard() }
+      case .protected?:
+        self.hasSkippedProtectedItem = true
+        attempt.retained.append(location)
+      case nil: attempt.retained.append(location)
+      case .present(let item, let contents)?:
+        // One user's quota must not cost the files of another.
+        guard contents.files.values.allSatisfy({ self.whole.concerns(owner: $0.inode.owner) }) else { continue }
+        attempt.retained.append(location)
+        guard contents.files.values.allSatisfy({ attempt.shortage.concerns(owner: $0.inode.owner) }) else { continue }
+        if try await !self.add(item, contents, to: &attempt) { attempt.useless.insert(location) }
       }
-      if candidates.needsSearch(for: stage) { break }
     }
     guard attempt.shortage.isEmpty else { return nil }
     if !self.ignoresOpenings, let upload = self.request.upload, upload.remainingByteCount > 0 {
@@ -113,55 +123,23 @@ struct EvictionPlanner: Sendable {
     return attempt.steps
   }
 
-  private mutating func consider(
-    _ location: TrashItemLocation, ranked rank: EvictionRank, in stage: [EvictionRank], _ attempt: inout Attempt,
-    _ candidates: inout EvictionCandidates
-  ) async throws(FilesystemError) {
-    let dependsOnRights: Bool = rank != .own && !stage.contains(.other)
-    let outcome: EvictionExaminer.Outcome? = try? await attempt.examiner.examine(
-      location, checksRights: dependsOnRights || self.whole.missing.keys.contains(where: \.isOwnerQuota),
-      doomed: stage == [.olderVersion] ? attempt.doomed : nil)
-    switch outcome {
-    case .unusable?: return
-    case .moved(let record)?:
-      guard !candidates.mayLackOwnItems, record.attributes.part.rules.owner == self.request.writer else { return }
-      candidates.mayLackOwnItems = !candidates.containsOwnItem(location.file)
-    case .present(_, let present, _, _)? where !stage.contains(present):
-      candidates.insert(location, as: present)
-      attempt.examined.remove(location)
-    case .present(let item, let present, let contents, let isRemovable)?:
-      // One user's quota must not cost the files of another.
-      guard contents.values.allSatisfy({ self.whole.concerns(owner: $0.inode.owner) }) else { return }
-      attempt.retained.append((location, present))
-      guard contents.values.allSatisfy({ attempt.shortage.concerns(owner: $0.inode.owner) }) else { return }
-      if try await !self.add(item, contents, isRemovableByWriter: isRemovable, to: &attempt) {
-        attempt.useless.insert(location)
-      }
-    case .protected?:
-      self.hasSkippedProtectedItem = true
-      attempt.retained.append((location, rank))
-    case nil: attempt.retained.append((location, rank))
-    }
-  }
-
   /// Adds a step for an item if deleting it reduces the shortage.
   ///
   /// - Returns: false if the item cannot help a later plan either.
-  private func add(
-    _ item: EvictionExaminer.Item, _ contents: [FileID: EvictionExaminer.Names], isRemovableByWriter: Bool,
-    to attempt: inout Attempt
-  ) async throws(FilesystemError) -> Bool {
-    let closed: Set<FileID> =
-      self.ignoresOpenings ? Set(contents.keys) : try await self.maker.filesNotOpen(among: Array(contents.keys))
+  private func add(_ item: EvictionExaminer.Item, _ contents: EvictionExaminer.Contents, to attempt: inout Attempt)
+    async throws(FilesystemError) -> Bool
+  {
+    let files: [FileID] = Array(contents.files.keys)
+    let closed: Set<FileID> = self.ignoresOpenings ? Set(files) : try await self.maker.filesNotOpen(among: files)
     var step = Step(items: [item])
-    var mayHelp: Bool = closed.count < contents.count
-    for (file, names) in contents where file.generation == self.maker.member.generation {
+    var mayHelp: Bool = closed.count < files.count
+    for (file, names) in contents.files where file.generation == self.maker.member.generation {
       await LongWork.pauseIfNeeded()
       var linked: LinkedFile = attempt.linkedFiles[file] ?? LinkedFile()
       linked.directories += names.directories
-      if !isRemovableByWriter { linked.isRemovableByWriter = false }
+      if !contents.isDeletable { linked.isDeletable = false }
       let freed: Freed = try await self.freed(of: names.inode, linked.directories, isOpen: !closed.contains(file))
-        .filter { !linked.countedSpaces.contains($0.key) && (linked.isRemovableByWriter || !$0.key.isOwnerQuota) }
+        .filter { !linked.countedSpaces.contains($0.key) && (linked.isDeletable || !$0.key.isOwnerQuota) }
       if self.whole.isReduced(by: freed) { mayHelp = true }
       if attempt.shortage.isReduced(by: freed) {
         step.freed.merge(freed) { UInt64(clamping: Int128($0) + Int128($1)) }
@@ -174,7 +152,6 @@ struct EvictionPlanner: Sendable {
     if step.freed.isEmpty { return mayHelp }
     attempt.shortage.subtract(step.freed)
     attempt.steps.append(step)
-    attempt.doomed.formUnion(step.items.map(\.entry.fileID))
     attempt.useless.subtract(step.items.map(\.location))
     return true
   }

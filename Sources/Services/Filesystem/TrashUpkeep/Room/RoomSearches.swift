@@ -16,10 +16,17 @@ final class RoomSearches: Sendable {
 
   /// The result of a search.
   struct Found: Sendable {
-    var candidates: EvictionCandidates
+    fileprivate var candidates: [RoomRequest.Reach: EvictionCandidates]
     fileprivate let expiry: ContinuousClock.Instant
     /// How many of this node's new items the candidates account for.
     fileprivate var newItemCount: Int
+
+    fileprivate var count: Int { self.candidates.values.reduce(0) { $0 + $1.count } }
+
+    subscript(reach: RoomRequest.Reach) -> EvictionCandidates {
+      get { self.candidates[reach] ?? EvictionCandidates() }
+      set { self.candidates[reach] = newValue }
+    }
   }
 
   private struct Kept: Sendable {
@@ -37,13 +44,13 @@ final class RoomSearches: Sendable {
     let expiry: ContinuousClock.Instant
   }
 
-  /// Until a result expires, a write can miss its writer's items that another node has moved to the trash.
+  /// Until a result expires, a write can miss items that another node has moved to the trash.
   private static let resultLifetimeMin: Duration = .seconds(60)
   /// How long the result of a slow search is kept, as a multiple of the time that the search has taken.
   private static let resultLifetimeToSearchRatio: Int = 20
   private static let resultCountMax: Int = 256
-  /// The most kept candidates of one rank in one result, and the most new items.
-  private static let keptPerRankMax: Int = 4_096
+  /// The most kept candidates of one reach in one result, and the most new items.
+  private static let keptPerReachMax: Int = 4_096
   /// The most candidates in all results. Each takes about 150 bytes.
   private static let keptCountMax: Int = 131_072
   /// The failure of a faster search is not cached.
@@ -64,11 +71,11 @@ final class RoomSearches: Sendable {
   // MARK: Results
 
   func search(
-    _ body: () async throws(FilesystemError) -> EvictionCandidates
+    _ body: () async throws(FilesystemError) -> [RoomRequest.Reach: EvictionCandidates]
   ) async throws(FilesystemError) -> Found {
     self.searchCount.add(1, ordering: .relaxed)
     let (start, newItemCount): (ContinuousClock.Instant, Int) = (.now, self.kept.withLock { $0.newItemCount })
-    let candidates: EvictionCandidates = try await body()
+    let candidates: [RoomRequest.Reach: EvictionCandidates] = try await body()
     let lifetime: Duration = max(Self.resultLifetimeMin, (.now - start) * Self.resultLifetimeToSearchRatio)
     return Found(candidates: candidates, expiry: .now + lifetime, newItemCount: newItemCount)
   }
@@ -81,8 +88,10 @@ final class RoomSearches: Sendable {
       var found: Found = kept.results.remove(at: index).found
       let count: Int = kept.newItemCount - found.newItemCount
       guard count <= kept.newItems.count else { return nil }
-      // The planner finds out the true rank of each item.
-      for item in kept.newItems.suffix(count) { found.candidates.insert(item, as: .own) }
+      // The planner drops the items that are out of reach.
+      for reach in RoomRequest.Reach.allCases where reach != .nothing {
+        for item in kept.newItems.suffix(count) { found.candidates[reach, default: EvictionCandidates()].insert(item) }
+      }
       found.newItemCount = kept.newItemCount
       return found
     }
@@ -91,20 +100,20 @@ final class RoomSearches: Sendable {
   /// Keeps a result for later commits.
   func keep(_ found: Found, for key: Key) {
     var found: Found = found
-    found.candidates.trim(to: Self.keptPerRankMax)
+    for reach in RoomRequest.Reach.allCases { found[reach].trim(to: Self.keptPerReachMax) }
     self.kept.withLock { kept in
       kept.results.removeAll { $0.key == key }
       kept.results.append((key, found))
-      var count: Int = kept.results.reduce(0) { $0 + $1.found.candidates.count }
+      var count: Int = kept.results.reduce(0) { $0 + $1.found.count }
       while count > Self.keptCountMax || kept.results.count > Self.resultCountMax {
-        count -= kept.results.removeFirst().found.candidates.count
+        count -= kept.results.removeFirst().found.count
       }
     }
   }
 
   func noteNewItem(_ item: TrashItemLocation) {
     self.kept.withLock { kept in
-      if kept.newItems.count >= Self.keptPerRankMax { kept.newItems.removeFirst() }
+      if kept.newItems.count >= Self.keptPerReachMax { kept.newItems.removeFirst() }
       kept.newItems.append(item)
       kept.newItemCount += 1
     }
