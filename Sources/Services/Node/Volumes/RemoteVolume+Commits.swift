@@ -263,11 +263,12 @@ extension RemoteVolume {
     }
   }
 
-  func filesNotOpen(among files: [FileID]) async throws(SectorError) -> [FileID] {
+  func filesNotOpen(among files: [FileID]) async throws(SectorError) -> [FileID]? {
     let request = Blocktree_V1_KeepLocksRequest.with { $0.queried = files.map(\.message) }
     let response = try await self.cluster.call(.read) { call in
       try await call.sectors.keepLocks(request, options: call.options)
     }
+    if response.assumesAllOpen { return nil }
     let notOpen: Set<Blocktree_V1_FileId> = Set(response.notOpen)
     return files.filter { notOpen.contains($0.message) }
   }

@@ -178,7 +178,7 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
       holders.isEmpty && isAboutOpenFiles ? [] : try await self.cluster.locks.renewLocksReturningLost(of: holders)
     let notOpen = try await self.filesNotOpen(request.queried, for: caller)
     return .with {
-      $0.notOpen = notOpen.map(\.message)
+      ($0.notOpen, $0.assumesAllOpen) = (notOpen?.map(\.message) ?? [], notOpen == nil)
       $0.lost = lost.map { Data($0.bytes) }
       $0.leaseMs = LockLimits.lease.milliseconds
     }
@@ -194,7 +194,8 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
     return .init()
   }
 
-  private func filesNotOpen(_ queried: [Blocktree_V1_FileId], for caller: VerifiedCredential) async throws -> [FileID] {
+  private func filesNotOpen(_ queried: [Blocktree_V1_FileId], for caller: VerifiedCredential) async throws -> [FileID]?
+  {
     if queried.isEmpty { return [] }
     guard queried.count <= LockLimits.renewedHoldersMax else {
       throw SectorError.tooLarge("queried", limit: LockLimits.renewedHoldersMax, found: queried.count)

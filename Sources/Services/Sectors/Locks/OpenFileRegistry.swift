@@ -9,12 +9,6 @@ package struct OpenFileRegistry: Sendable {
   let log: ClusterLog
   let state: LeaderState.Part<OpenInodes>
 
-  /// Whether this member has just begun to lead, and treats all files as open. Deleting a file frees no space then.
-  package var assumesAllFilesOpen: Bool {
-    let now = self.log.monotonicNow()
-    return self.state.withLock { inodes, _ in inodes.assumesAllOpen(at: now) }
-  }
-
   /// Whether a client may have a file open. Only the leader of the file's cluster knows for certain.
   package func mayBeOpen(_ file: FileID) -> Bool {
     guard file.generation == self.log.generation else { return true }
@@ -26,11 +20,13 @@ package struct OpenFileRegistry: Sendable {
   /// Whether a file may have been open recently, as the leader knows it.
   var wasAnyOpen: Bool { self.state.withLock { inodes, _ in inodes.anyOpenMark != nil } }
 
-  /// The files that no client has open.
+  /// The files that no client has open; nil while a new leader waits for the reports of open files.
   ///
   /// - Throws: `notLeader`.
-  package func filesNotOpen(among files: [FileID]) async throws(SectorError) -> [FileID] {
+  package func filesNotOpen(among files: [FileID]) async throws(SectorError) -> [FileID]? {
     try await self.log.requireLeadingTerm()
+    let now: ContinuousClock.Instant = self.log.monotonicNow()
+    if self.state.withLock({ inodes, _ in inodes.assumesAllOpen(at: now) }) { return nil }
     return files.filter { !self.mayBeOpen($0) }
   }
 

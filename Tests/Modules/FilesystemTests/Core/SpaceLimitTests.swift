@@ -3,8 +3,10 @@
 import Inodes
 import SectorStore
 import Sectors
+import Synchronization
 import TestClusters
 import TestDomains
+import TestSupport
 import Testing
 import Trust
 
@@ -202,7 +204,7 @@ struct SpaceLimitTests {
     }
   }
 
-  @Test("A new leader deletes nothing from the trash while that would free no space")
+  @Test("Under a new leader, a write waits until deleting from the trash frees space")
   func trashAfterElection() async throws {
     try await InProcessDomain.with { domain in
       try await domain.withGroup { group in
@@ -219,16 +221,14 @@ struct SpaceLimitTests {
           path("/home/removed"), expecting: .any, keeping: .withContents, filesystem.asOwner)
         try await group.keepOpen([OpenInode(home.fileID, opening: .random())], closed: [])
       }
-      // The clock stands still, so the new leader waits for reports of open files.
-      let now = ContinuousClock.now
-      try await domain.withGroup(uptime: { now }) { group in
+      let offset = Mutex(Duration.zero)
+      try await domain.withGroup(uptime: { .now + offset.withLock { $0 } }) { group in
         let filesystem = try await domain.filesystem(group)
-        try #require(filesystem.trashLedger.record != nil)
-        try await self.expectRefusal(by: "/home") { try await filesystem.put("/home/new", Self.bytes(4)) }
-        let entries = try await filesystem.list(
-          path("/home"), after: [], count: 10, withInfo: false, inTrash: true, for: InProcessDomain.owner
-        ).entries
-        #expect(entries.compactMap { $0.trash?.nameInDirectory.original.description } == ["removed"])
+        async let stored = filesystem.put("/home/new", Self.bytes(4))
+        try await eventually("the write is refused once") { filesystem.trashKeeper.searchCount > 0 }
+        offset.withLock { $0 = LockLimits.lease }
+        _ = try await stored
+        #expect(try await group.quotas.all().map(\.used) == [UInt64(4 * Self.sector)])
       }
     }
   }

@@ -382,7 +382,7 @@ struct GatedVolume: Volume {
     try self.gate.reach()
     try await self.base.openFiles.keepOpen(opened, closed: closed, for: self.caller, in: self.base)
   }
-  func filesNotOpen(among files: [FileID]) async throws(SectorError) -> [FileID] {
+  func filesNotOpen(among files: [FileID]) async throws(SectorError) -> [FileID]? {
     try self.gate.reach()
     if self.gate.hidesFacts.withLock({ $0 }) { throw .permissionDenied }
     return try await self.base.filesNotOpen(among: files)

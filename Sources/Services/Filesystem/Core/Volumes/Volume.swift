@@ -77,8 +77,8 @@ package protocol Volume: Sendable {
   /// well within `LockLimits.lease`, for at most `LockLimits.renewedHoldersMax` files in a call.
   func keepOpen(_ opened: [OpenInode], closed: [LockHolder]) async throws(SectorError)
   /// The files that no client has open, of at most `LockLimits.renewedHoldersMax`. Leaves out files that the leader
-  /// cannot or may not tell about.
-  func filesNotOpen(among files: [FileID]) async throws(SectorError) -> [FileID]
+  /// cannot or may not tell about. Nil while a new leader waits for the reports of open files.
+  func filesNotOpen(among files: [FileID]) async throws(SectorError) -> [FileID]?
   /// The disk usage of the member that answers.
   func usage() async throws(SectorError) -> VolumeUsage
   /// The format level of the cluster, as far as the answering member has applied its log. It never falls.
@@ -189,7 +189,7 @@ extension SectorCluster: Volume {
     try await self.openFiles.keepOpen(opened, closed: closed)
   }
 
-  package func filesNotOpen(among files: [FileID]) async throws(SectorError) -> [FileID] {
+  package func filesNotOpen(among files: [FileID]) async throws(SectorError) -> [FileID]? {
     try await self.openFiles.filesNotOpen(among: files)
   }
 

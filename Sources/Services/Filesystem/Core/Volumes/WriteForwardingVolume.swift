@@ -186,7 +186,7 @@ struct WriteForwardingVolume: Volume {
     }
   }
 
-  func filesNotOpen(among files: [FileID]) async throws(SectorError) -> [FileID] {
+  func filesNotOpen(among files: [FileID]) async throws(SectorError) -> [FileID]? {
     try await self.performHereOrAtLeader { volume throws(SectorError) in try await volume.filesNotOpen(among: files) }
   }
 

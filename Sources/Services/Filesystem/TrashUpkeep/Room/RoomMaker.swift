@@ -22,8 +22,11 @@ struct RoomMaker: Sendable {
   private static let freeDiskByteCountMax: UInt64 = 64 << 20
   /// After deleting this much for a full disk, check that space was freed. Other changes could hide less.
   private static let unconfirmedByteCountMax: UInt64 = 4 << 20
+  private static let newLeaderPause: Duration = .milliseconds(250)
 
   /// Makes room for a commit that was refused. Returns whether to retry it.
+  ///
+  /// Under a new leader, this waits for up to one lease, because deleting a file that may be open frees nothing.
   func makeRoom(for commit: Commit, _ request: RoomRequest, after error: FilesystemError) async -> Bool {
     // The trash of this cluster cannot make room in another one.
     guard commit.records.first?.fileID.generation == self.member.generation else { return false }
@@ -38,10 +41,15 @@ struct RoomMaker: Sendable {
     }
     guard request.reach != .nothing, self.keeper.ledger.record != nil else { return false }
     // A leader with a full disk hands over. Do not forward deletions then, because the new leader may have room.
-    let hasRoom: Bool? = await WriteForwardingVolume.$forwardsToLeader.withValue(quota != nil) {
-      try? await self.makeRoom(for: commit, request, exceeding: quota)
+    return await WriteForwardingVolume.$forwardsToLeader.withValue(quota != nil) {
+      let deadline: ContinuousClock.Instant = .now + LockLimits.lease + .seconds(2)
+      repeat {
+        do throws(FilesystemError) { return try await self.makeRoom(for: commit, request, exceeding: quota) } catch {
+          guard error == .contended else { return false }
+        }
+      } while (try? await Task.sleep(for: Self.newLeaderPause)) != nil && .now < deadline
+      return false
     }
-    return hasRoom ?? false
   }
 
   /// Makes room for one commit if the disk has refused changes of other processes, whose writers are unknown here.
@@ -156,8 +164,7 @@ struct RoomMaker: Sendable {
   }
 
   private func canReduce(_ shortage: Shortage) -> Bool {
-    if self.member.isLeading, self.member.openFiles.assumesAllFilesOpen { return false }
-    return shortage.missing[.disk] == nil
+    shortage.missing[.disk] == nil
       || self.member.isLeading && self.keeper.state.fullDisk.canFreeSpace(of: self.member)
   }
 
@@ -169,18 +176,22 @@ struct RoomMaker: Sendable {
   }
 
   /// The files of this cluster that are certainly not open. A follower asks the leader if necessary.
+  ///
+  /// - Throws: `contended` while a new leader does not know.
   func filesNotOpen(among files: [FileID]) async throws(FilesystemError) -> Set<FileID> {
     var closed: Set<FileID> = Set(files.filter { !self.member.openFiles.mayBeOpen($0) })
     defer { self.filesystem.refusedOpenFileRemovals.forget(closed) }
-    if self.member.isLeading { return closed }
     var unknown = files.filter { $0.generation == self.member.generation && !closed.contains($0) }[...]
     let volume = try await self.filesystem.volumes.volume(of: self.member.generation)
     while !unknown.isEmpty {
       let batch = Array(unknown.prefix(LockLimits.renewedHoldersMax))
       unknown.removeFirst(batch.count)
-      do { closed.formUnion(try await volume.filesNotOpen(among: batch)) } catch {
+      let answer: [FileID]?
+      do { answer = try await volume.filesNotOpen(among: batch) } catch {
         throw FilesystemError(error, sectorSize: volume.sectorSize)
       }
+      guard let answer else { throw .contended }
+      closed.formUnion(answer)
     }
     return closed
   }
