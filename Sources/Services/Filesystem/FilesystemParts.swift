@@ -132,8 +132,8 @@ final class FeatureState: FilesystemHooks {
   func makeRoom(for commit: Commit, _ request: RoomRequest, after error: FilesystemError, in core: Filesystem) async
     -> Bool
   {
-    guard let member = core.member else { return false }
-    let maker = RoomMaker(keeper: FilesystemParts(core: core, state: self).trashKeeper, member: member)
+    guard let generation = commit.records.first?.fileID.generation else { return false }
+    let maker = RoomMaker(keeper: FilesystemParts(core: core, state: self).trashKeeper, generation: generation)
     return await maker.makeRoom(for: commit, request, after: error)
   }
 
@@ -141,10 +141,8 @@ final class FeatureState: FilesystemHooks {
     async throws(FilesystemError)
   {
     guard let upload = request.upload else { return }
-    var maker: RoomMaker?
-    if let member = core.member, member.generation == upload.file.generation {
-      maker = RoomMaker(keeper: FilesystemParts(core: core, state: self).trashKeeper, member: member)
-    }
+    let maker: RoomMaker = RoomMaker(
+      keeper: FilesystemParts(core: core, state: self).trashKeeper, generation: upload.file.generation)
     let check: AnnouncedSizeCheck = AnnouncedSizeCheck(
       core: core, volume: try await core.volumes.volume(of: upload.file), maker: maker, request: request,
       upload: upload, owner: owner)

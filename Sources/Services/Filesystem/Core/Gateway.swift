@@ -38,11 +38,14 @@ extension Filesystem {
     return member.credentials.processes(in: directory).filter { $0.directory == directoryID }.map(\.process)
   }
 
+  /// The directory that a cluster serves, if it is known. For this process's cluster, that is the home.
+  func topDirectory(of generation: Generation) -> (path: TreePath, id: FileID)? {
+    generation == self.sectors.generation ? (self.home.path, self.home.fileID) : self.volumes.directory(of: generation)
+  }
+
   /// The members of this process's cluster, or of one directly below it; empty if they are unknown.
   func members(of generation: Generation) async -> [KnownProcess] {
-    let own: (path: TreePath, id: FileID)? =
-      generation == self.sectors.generation ? (self.home.path, self.home.fileID) : nil
-    guard let directory = own ?? self.volumes.directory(of: generation) else { return [] }
+    guard let directory = self.topDirectory(of: generation) else { return [] }
     return await self.processes(in: directory.path, directory.id).filter { $0.hosts(.sector) }
   }
 

@@ -372,11 +372,6 @@ final class Displacement: Sendable {
     let fate: Retention.Fate = try await self.fate(of: entry, history, by: retention, &edit)
     let state: State = self.state.withLock { $0 }
     guard fate != .delete, let seconds = try self.keptSeconds.get() else { return nil }
-    if let successor, self.retention.mayDeleteInstead, retention.cause != .truncation {
-      let obstacle: FilesystemError? = await self.quotaBlockingSaves(draft, replacedBy: successor, in: directory)
-      self.state.withLock { $0.obstacle = obstacle }
-      if obstacle != nil { return nil }
-    }
     let name: TrashName = self.newName(
       successor == nil ? .removed : .version, of: successor?.name ?? entry.name, for: seconds, after: history.versions)
     guard name.encodedName != nil else {
@@ -414,23 +409,6 @@ final class Displacement: Sendable {
       return Plan(name: name)
     }
     throw state.copyFailure ?? .keyOutdated(entry.fileID)
-  }
-
-  /// The error that the next save would get if a version were kept. Across clusters, a new file must fit beside the
-  /// file that it replaces, and only a member of the file's cluster can make room.
-  private func quotaBlockingSaves(
-    _ draft: Edit.RecordDraft, replacedBy successor: Successor, in directory: InodeState
-  ) async -> FilesystemError? {
-    let (file, core): (FileID, Filesystem) = (draft.fileID, self.filesystem)
-    guard file.generation != directory.fileID.generation, file.generation != core.member?.generation,
-      let record = draft.old
-    else { return nil }
-    let (owner, size): (TreePath, UInt64) = (record.attributes.part.rules.owner, record.countedByteCount)
-    let quotas: [Quota]? = try? await core.volumes.volume(of: file).quotas(
-      covering: file, owner: owner == successor.attributes.rules.owner ? owner : nil, for: core.identity)
-    // This save and the next one both need room.
-    return quotas?.first { ($0.limit - min($0.limit, $0.used)) / 2 < size }
-      .map { .sector(.quotaExceeded(ExceededQuota($0, growth: size, generation: file.generation))) }
   }
 
   private func fate(

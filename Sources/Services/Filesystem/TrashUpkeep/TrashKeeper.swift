@@ -107,7 +107,7 @@ package struct TrashKeeper: Sendable {
         last = nil
         continue
       }
-      await RoomMaker(keeper: self, member: member).makeRoomForUnknownWriters()
+      await RoomMaker(keeper: self, generation: member.generation).makeRoomForUnknownWriters()
       if self.ledger.hasChangeReport { self.state.changeFlag.noteChange() }
       let entersSites: Bool = siteCheck <= .now
       if let last, !entersSites, !self.isScanDue(after: last) { continue }

@@ -45,7 +45,7 @@ struct IdleUploadEviction {
     if missing.values.allSatisfy({ $0 <= 0 }) { return true }
     var chosen: [InodeRecord] = []
     for upload in idle where missing.values.contains(where: { $0 > 0 }) {
-      let changes: [QuotaScope: Int64] = try await quotas.quotaGrowth(of: DeletableInode(upload), keepingNamesIn: [])
+      let changes: [QuotaScope: Int64] = try await quotas.quotaGrowth(removing: upload.fileID)
       guard changes.contains(where: { $0.value < 0 && missing[$0.key, default: 0] > 0 }) else { continue }
       for (scope, change) in changes { missing[scope]? += Int128(change) }
       chosen.append(upload)

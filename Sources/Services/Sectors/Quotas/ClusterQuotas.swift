@@ -35,7 +35,7 @@ package struct ClusterQuotas: Sendable {
   }
 
   /// The bytes that a commit would add to each limit; negative where it frees space.
-  package func quotaGrowth(
+  func quotaGrowth(
     storing records: [InodeRecord], removing removals: Set<FileID>
   ) async throws(SectorError) -> [QuotaScope: Int64] {
     var changes: [(inode: UInt64, new: CountedInode?)] = records.map { ($0.fileID.inode.rawValue, CountedInode($0)) }
@@ -44,13 +44,9 @@ package struct ClusterQuotas: Sendable {
     return try await self.quotaGrowth(changes)
   }
 
-  /// The change for each limit if an inode keeps only the names in these directories. Without any, it is deleted.
-  package func quotaGrowth(
-    of inode: DeletableInode, keepingNamesIn directories: [FileID]
-  ) async throws(SectorError) -> [QuotaScope: Int64] {
-    let parents: [UInt64] = directories.filter { $0.generation == self.log.generation }.map(\.inode.rawValue)
-    let kept = CountedInode(inode: inode.counted.inode, parents: parents, usage: inode.counted.usage)
-    return try await self.quotaGrowth([(kept.inode, directories.isEmpty ? nil : kept)])
+  /// The change for each limit if an inode is deleted.
+  func quotaGrowth(removing file: FileID) async throws(SectorError) -> [QuotaScope: Int64] {
+    try await self.quotaGrowth([(file.inode.rawValue, nil)])
   }
 
   private func quotaGrowth(
@@ -236,6 +232,8 @@ extension QuotaError: StatusConvertible {
 extension InodeRecord {
   /// The bytes with which the inode counts towards limits on space.
   package var countedByteCount: UInt64 { CountedInode(self).usage.byteCount }
+  /// The directories whose limits count the inode. An unfinished upload counts in the directory that it is meant for.
+  package var countingDirectories: [FileID] { CommitPolicy.parentDirectories(of: self) }
 }
 
 extension CountedInode {

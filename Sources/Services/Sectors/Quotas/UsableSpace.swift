@@ -27,9 +27,8 @@ package struct UsableSpace: Sendable {
     var freed: [QuotaScope: UInt64] = [:]
     for file in try await cluster.openFiles.markedInodesNotOpen().prefix(Self.namelessInodesMax) where file != upload {
       guard let record = try await cluster.possiblyStaleRecord(file), record.links.part.count == 0 else { continue }
-      let inode: DeletableInode = DeletableInode(record)
-      self.unfinishedByteCount += inode.diskByteCount
-      for (scope, growth) in try await cluster.quotas.quotaGrowth(of: inode, keepingNamesIn: []) where growth < 0 {
+      self.unfinishedByteCount += DeletableInode(record).diskByteCount
+      for (scope, growth) in try await cluster.quotas.quotaGrowth(removing: file) where growth < 0 {
         freed[scope, default: 0] += growth.magnitude
       }
     }

@@ -40,7 +40,7 @@ struct RemoteFactsTests: TeamSuite {
     }
   }
 
-  /// The parent's node serves a storage-only site, and cannot make room there.
+  /// The parent's node serves a storage-only site.
   @Test("Versions never block a save in a site's top directory, and leave no marks", arguments: [false, true])
   func savesAcrossClusters(onlyStores: Bool) async throws {
     var rule = AttributeChange()
@@ -56,8 +56,92 @@ struct RemoteFactsTests: TeamSuite {
       }
       #expect(try await owner.read("/site/sheet") == 12)
       let kept = try await owner.kept(in: "/site", of: "sheet").keys.sorted()
-      #expect(onlyStores ? kept == [1, 2, 3] : kept.suffix(2) == [10, 11], "\(kept)")
+      #expect(kept.suffix(2) == [10, 11], "\(kept)")
     }
+  }
+
+  @Test(
+    "A site makes room in its parent's quota only below its directory, and only with facts", arguments: [false, true])
+  func roomInOlderFolder(isRefused: Bool) async throws {
+    try await DelegatedSite.with {
+      try await Self.keepTrash($0)
+      for directory in ["/other", "/site/old"] { try await $0.makeDirectory(directory) }
+      for file in ["/other/outside", "/site/old/inside"] { try await Self.addItem(file, $0) }
+    } _: { site in
+      try await Self.fill(site.root, for: "/owner")
+      site.rootGate.hidesFacts.withLock { $0 = isRefused }
+      #expect(try await Self.fits("/site/old/first", site.siteFilesystem) == !isRefused)
+      #expect(try await !Self.fits("/site/old/second", site.siteFilesystem))
+      let owner = Person("/owner", site.rootFilesystem)
+      #expect(try await owner.kept(in: "/other").count == 1)
+    }
+  }
+
+  @Test("The parent makes room for a storage-only site with the items of the cluster that is full")
+  func roomAtStorageOnlySite() async throws {
+    try await DelegatedSite.with(services: [.sector]) {
+      try await Self.keepTrash($0)
+      try await $0.makeDirectory("/site/old")
+      try await Self.addItem("/site/old/item", $0)
+    } _: { site in
+      let (files, owner) = (site.rootFilesystem, Person("/owner", site.rootFilesystem))
+      try await owner.mkdir("/site/new")
+      try await Self.addItem("/site/new/item", files)
+      for cluster in [site.root, site.site] { try await Self.fill(cluster, for: "/owner") }
+      #expect(try await Self.fits("/site/new/first", files))
+      #expect(try await !Self.fits("/site/new/second", files))
+      #expect(try await owner.kept(in: "/site/old").count == 1)
+      #expect(try await Self.fits("/beside", files))
+      #expect(try await owner.kept(in: "/site/old").isEmpty)
+    }
+  }
+
+  @Test("A gateway makes room for concurrent writers and long uploads")
+  func roomAtGateway() async throws {
+    try await self.with { ann, _, _, domain in
+      let (group, gateway) = (ann.filesystem.group, try await self.gateway(to: ann.filesystem, Gate(), domain))
+      let content = [UInt8](repeating: 1, count: 600 * 4_096)
+      for (name, size) in [("a", 4), ("b", 4), ("large", 600)] {
+        try await ann.filesystem.put("/p/\(name)", Array(content.prefix(size * 4_096)), as: ann.request)
+        try await ann.remove("/p/\(name)")
+      }
+      try await Self.fill(group, for: "/ann")
+      try await withThrowingDiscardingTaskGroup { tasks in
+        for number in 0..<8 { tasks.addTask { try await gateway.put("/p/new\(number)", [2], as: ann.request) } }
+      }
+      var upload = try await gateway.beginUpload(
+        path("/p/long"), mode: Mode(truncating: 0o644), mustBeNew: true, ann.request)
+      upload.announcedByteCount = UInt64(content.count)
+      try await upload.append(content)
+      _ = try await upload.finish(modified: nil)
+      #expect(try await ann.kept(in: "/p").isEmpty)
+    }
+  }
+
+  private static func keepTrash(_ filesystem: Filesystem) async throws {
+    var rule = AttributeChange()
+    rule.trash = try TrashRule(keptSeconds: 86_400)
+    for directory in ["/", "/site"] {
+      _ = try await filesystem.setAttributes(path(directory), follow: true, rule, filesystem.asOwner)
+    }
+  }
+
+  private static func addItem(_ file: String, _ filesystem: Filesystem) async throws {
+    try await filesystem.put(file, [1])
+    try await Person("/owner", filesystem).remove(file)
+  }
+
+  private static func fits(_ file: String, _ filesystem: Filesystem) async throws -> Bool {
+    do { try await filesystem.put(file, [2]) } catch FilesystemError.sector(.quotaExceeded) { return false }
+    return true
+  }
+
+  /// Limits a user to the space in use.
+  private static func fill(_ cluster: SectorCluster, for user: String) async throws {
+    try await cluster.formatLevels.raiseAsOnlyMember(to: .quotas)
+    try await cluster.quotas.setQuota(ofOwner: path(user), limit: 1 << 40)
+    try await cluster.countAll()
+    try await cluster.quotas.setQuota(ofOwner: path(user), limit: #require(try await cluster.quotas.all().first).used)
   }
 
   private static func limit(_ directory: FileID, to sectorCount: UInt64, in cluster: SectorCluster) async throws {

@@ -343,7 +343,8 @@ struct SpaceLimitTests {
       // Otherwise, many older files of other owners would hide those of the owner.
       var shortage = Shortage()
       shortage.set(.quota(.owner(path("/ann").bytes)), missing: 1)
-      var search = EvictionSearch(filesystem, for: shortage, writer: path("/bob"), timeout: .seconds(600))
+      let maker = RoomMaker(keeper: filesystem.trashKeeper, generation: .root, timeout: .seconds(600))
+      var search = EvictionSearch(maker, for: shortage, writer: path("/bob"))
       var found = try await search.run()[.allItems] ?? EvictionCandidates()
       let name = found.takeOldest().flatMap { TrashName($0.name) }
       #expect(name?.original.description == "own" && found.count == 0)

@@ -68,7 +68,8 @@ struct WalkStepTests {
         try await Self.inCancelledTask {
           var shortage = Shortage()
           shortage.set(.disk, missing: 1)
-          var search = EvictionSearch(filesystem, for: shortage, writer: nil, timeout: .seconds(600))
+          let maker = RoomMaker(keeper: filesystem.trashKeeper, generation: .root, timeout: .seconds(600))
+          var search = EvictionSearch(maker, for: shortage, writer: nil)
           _ = try await search.run()
         }
       }
@@ -83,7 +84,8 @@ struct WalkStepTests {
     try await self.withTree { filesystem in
       var shortage = Shortage()
       shortage.set(.disk, missing: 1)
-      var search = EvictionSearch(filesystem, for: shortage, writer: nil, timeout: .seconds(600))
+      let maker = RoomMaker(keeper: filesystem.trashKeeper, generation: .root, timeout: .seconds(600))
+      var search = EvictionSearch(maker, for: shortage, writer: nil)
       var candidates = try await search.run()
       let oldest = candidates[.allItems]?.takeOldest()
       let item = try #require(oldest)

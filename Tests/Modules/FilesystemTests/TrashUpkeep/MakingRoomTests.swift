@@ -254,6 +254,22 @@ struct MakingRoomTests {
     }
   }
 
+  @Test("A moved folder displaces items only if its contents fit all quotas that it enters", arguments: [4, 5])
+  func movedIntoQuotas(size: Int) async throws {
+    try await Home.with(limit: 6) { home in
+      let files = home.filesystem
+      let inner = try await files.makeDirectory("/home/inner")
+      try await home.addItem("inner/item", 5, by: files.asOwner)
+      try await home.group.quotas.setQuota(below: inner.fileID, path: path("/home/inner"), limit: 9 * 4_096)
+      try await home.group.countAll()
+      try await files.makeDirectory("/tree")
+      try await files.put("/tree/file", Home.bytes(size))
+      let moved = try? await files.rename(path("/tree"), to: path("/home/inner/tree"), noReplace: true, files.asOwner)
+      #expect((moved != nil) == (size == 4))
+      #expect(try await home.items(in: "/home/inner").isEmpty == (size == 4))
+    }
+  }
+
   @Test("A search that times out plans no deletions")
   func timeout() async throws {
     try await Home.with(limit: 10) { home in
@@ -261,7 +277,7 @@ struct MakingRoomTests {
       var shortage = Shortage()
       shortage.set(.disk, missing: 1)
       for (seconds, stepCount) in [(0, nil), (600, 1)] as [(Int, Int?)] {
-        let maker = RoomMaker(keeper: home.filesystem.trashKeeper, member: home.group, timeout: .seconds(seconds))
+        let maker = RoomMaker(keeper: home.filesystem.trashKeeper, generation: .root, timeout: .seconds(seconds))
         var planner = EvictionPlanner(maker, RoomRequest(writer: nil, reach: .allItems), shortage)
         let steps = try await planner.plan()
         #expect(steps?.count == stepCount)

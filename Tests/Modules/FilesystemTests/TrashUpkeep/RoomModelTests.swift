@@ -108,7 +108,7 @@ private struct RoomModel {
   }
 }
 
-/// Two users who write at random below nested quotas. Each name is used once.
+/// Two users who write at random below nested quotas, for some seeds through a gateway. Each name is used once.
 private struct RoomWorld {
   enum Outcome { case fitted, displaced, refused }
   private enum Action: CaseIterable {
@@ -142,7 +142,12 @@ private struct RoomWorld {
       let mode: UInt32 = user != nil ? 0o700 : directory.hasSuffix("/sticky") ? 0o1777 : 0o777
       try await member.makeDirectory(directory, mode: mode, as: user.map { Person($0, member).request })
     }
-    self.filesystem = member
+    let gateway = try await FilesystemParts(
+      gatewayTo: GatedVolume(base: group, gate: Gate(), caller: process.credential), signatures: group.signatures,
+      identity: process.credential, keys: process.keys, pool: domain.pool, home: nil, volumes: InProcessVolumes(),
+      neighbours: RemoteLookups(), now: { clock.now }
+    ).core
+    self.filesystem = seed.isMultiple(of: 3) ? gateway : member
   }
 
   /// Sets quotas that are full, or nearly.

@@ -32,8 +32,6 @@ struct TopologyTests {
     Difference(check: .hardLinks, topologies: [.siteTop], reason: .crossGeneration, text: "work in a subfolder"),
     Difference(
       check: .renameIntoSubfolder, topologies: [.siteTop], reason: .crossGeneration, text: "work in a subfolder"),
-    Difference(
-      check: .quotaMakesRoom, topologies: Self.storedElsewhere, reason: .limitReached, text: "also from the trash"),
     Difference(check: .leases, topologies: Self.storedElsewhere.union([.siteTop]), text: "no lease"),
     Difference(check: .quotaList, topologies: [.olderFolder], text: "lists no quota"),
     Difference(

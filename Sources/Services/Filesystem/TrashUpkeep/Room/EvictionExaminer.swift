@@ -67,7 +67,7 @@ struct EvictionExaminer: Sendable {
       return contents.isProtected ? .protected : .unusable
     }
     var facts: RoomRequest.ItemFacts = .init(
-      isOwn: contents.files.values.allSatisfy { $0.inode.owner == writer?.bytes }, isDeletable: contents.isDeletable)
+      isOwn: contents.files.values.allSatisfy { $0.inode.owner == writer }, isDeletable: contents.isDeletable)
     if dependsOnRights, !facts.isOwn {
       facts.isLastVersionOfWrittenFile = try await self.isLastVersionOfWrittenFile(entry, in: directory)
     }

@@ -33,6 +33,7 @@ struct EvictionPlanner: Sendable {
     /// The space that the steps leave missing.
     var shortage: Shortage
     var examiner: EvictionExaminer
+    var quotas: QuotaLookup
     var steps: [Step] = []
     var linkedFiles: [FileID: LinkedFile] = [:]
     var examined: Set<TrashItemLocation> = []
@@ -62,39 +63,38 @@ struct EvictionPlanner: Sendable {
   /// - Parameter piece: the shortage of one commit of an upload. After a plan for the whole upload, the next plans
   ///   cover only that, so that the work does not grow with the square of the upload's length.
   mutating func plan(piece: Shortage? = nil) async throws(FilesystemError) -> [Step]? {
-    let key: RoomSearches.Key = RoomSearches.Key(writer: self.request.writer, spaces: Set(self.whole.missing.keys))
+    let key: RoomSearches.Key = RoomSearches.Key(
+      generation: self.maker.generation, writer: self.request.writer, spaces: Set(self.whole.missing.keys))
     let (start, reach): (ContinuousClock.Instant, RoomRequest.Reach) = (.now, self.request.reach)
     if var found = self.searches.take(key) {
       defer { self.searches.keep(found, for: key) }
-      let isCovered: Bool = self.request.upload.map { found[reach].coveredUploads.contains($0.file) } ?? false
-      let shortage: Shortage = isCovered ? piece ?? self.whole : self.whole
-      if let steps = try await self.choose(among: &found[reach], areKept: true, shortage) { return steps }
-      if self.request.isOptional, found[reach].isComplete { return nil }
+      if let steps = try await self.choose(from: &found, isKept: true, piece: piece) { return steps }
+      if self.request.isOptional, found.candidates[reach]?.isComplete == true { return nil }
     }
-    if self.searches.hasFailed(self.request, self.whole) { return nil }
+    if self.searches.hasFailed(key, reach, self.whole) { return nil }
     var found: RoomSearches.Found = try await self.searches.search { () async throws(FilesystemError) in
-      var search: EvictionSearch = EvictionSearch(
-        self.maker.filesystem, for: self.whole, writer: self.request.writer, timeout: self.maker.timeout)
+      var search: EvictionSearch = EvictionSearch(self.maker, for: self.whole, writer: self.request.writer)
       return try await search.run()
     }
     defer { self.searches.keep(found, for: key) }
-    if let steps = try await self.choose(among: &found[reach], areKept: false, self.whole) { return steps }
-    if !self.hasSkippedProtectedItem { self.searches.noteFailure(self.request, self.whole, after: .now - start) }
+    if let steps = try await self.choose(from: &found, isKept: false, piece: nil) { return steps }
+    if !self.hasSkippedProtectedItem { self.searches.noteFailure(key, reach, self.whole, after: .now - start) }
     return nil
   }
 
-  /// Drops the candidates that turn out to be useless.
-  ///
-  /// - Parameter areKept: whether the candidates are from an earlier search.
-  private mutating func choose(among candidates: inout EvictionCandidates, areKept: Bool, _ shortage: Shortage)
+  /// Drops the candidates that turn out to be useless. `isKept` means that they are from an earlier search.
+  private mutating func choose(from found: inout RoomSearches.Found, isKept: Bool, piece: Shortage?)
     async throws(FilesystemError) -> [Step]?
   {
+    var candidates: EvictionCandidates = found.candidates.removeValue(forKey: self.request.reach) ?? .init()
+    let isCovered: Bool = self.request.upload.map { candidates.coveredUploads.contains($0.file) } ?? false
     let deadline: ContinuousClock.Instant = .now + self.remainingTime
     var attempt: Attempt = Attempt(
-      shortage: shortage, examiner: EvictionExaminer(self.maker.filesystem, for: self.request, until: deadline))
+      shortage: isCovered ? piece ?? self.whole : self.whole,
+      examiner: EvictionExaminer(self.maker.filesystem, for: self.request, until: deadline), quotas: .init(self.maker))
     defer {
       for item in attempt.retained.reversed() where !attempt.useless.contains(item) { candidates.insert(item) }
-      self.remainingTime = deadline - .now
+      (found.candidates[self.request.reach], self.remainingTime) = (candidates, deadline - .now)
     }
     let checksRights: Bool = self.whole.missing.keys.contains(where: \.isOwnerQuota)
     while !attempt.shortage.isEmpty, .now < deadline, let location = candidates.takeOldest() {
@@ -103,7 +103,7 @@ struct EvictionPlanner: Sendable {
       switch try? await attempt.examiner.examine(location, checksRights: checksRights) {
       case .unusable?: break
       // The item may still be the oldest, and only a search can find it.
-      case .moved?: if areKept { candidates.discard() }
+      case .moved?: if isKept { candidates.discard() }
       case .protected?:
         self.hasSkippedProtectedItem = true
         attempt.retained.append(location)
@@ -133,13 +133,15 @@ struct EvictionPlanner: Sendable {
     let closed: Set<FileID> = self.ignoresOpenings ? Set(files) : try await self.maker.filesNotOpen(among: files)
     var step = Step(items: [item])
     var mayHelp: Bool = closed.count < files.count
-    for (file, names) in contents.files where file.generation == self.maker.member.generation {
+    for (file, names) in contents.files where file.generation == self.maker.generation {
       await LongWork.pauseIfNeeded()
       var linked: LinkedFile = attempt.linkedFiles[file] ?? LinkedFile()
       linked.directories += names.directories
       if !contents.isDeletable { linked.isDeletable = false }
-      let freed: Freed = try await self.freed(of: names.inode, linked.directories, isOpen: !closed.contains(file))
-        .filter { !linked.countedSpaces.contains($0.key) && (linked.isDeletable || !$0.key.isOwnerQuota) }
+      // An item stays if the effect is unknown, as for a file with another name outside this node's home.
+      guard var freed = try? await self.freed(of: names.inode, linked, isOpen: !closed.contains(file), &attempt.quotas)
+      else { return true }
+      freed = freed.filter { !linked.countedSpaces.contains($0.key) && (linked.isDeletable || !$0.key.isOwnerQuota) }
       if self.whole.isReduced(by: freed) { mayHelp = true }
       if attempt.shortage.isReduced(by: freed) {
         step.freed.merge(freed) { UInt64(clamping: Int128($0) + Int128($1)) }
@@ -156,21 +158,21 @@ struct EvictionPlanner: Sendable {
     return true
   }
 
-  /// The space that is freed when an inode loses one name in each of some directories.
+  /// The space that is freed when an inode loses the names that were found so far.
   private func freed(
-    of inode: DeletableInode, _ directories: [FileID], isOpen: Bool
+    of inode: DeletableInode, _ linked: LinkedFile, isOpen: Bool, _ quotas: inout QuotaLookup
   ) async throws(FilesystemError) -> Freed {
     var remaining: [FileID] = inode.directories
-    for directory in directories {
+    for directory in linked.directories {
       if let index = remaining.firstIndex(of: directory) { remaining.remove(at: index) }
     }
     // An open file keeps its space after it has lost its last name.
     if remaining.isEmpty, isOpen { return [:] }
     var freed: Freed = remaining.isEmpty ? [.disk: inode.diskByteCount] : [:]
-    let growth = try await self.maker.askMember { member throws(SectorError) in
-      try await member.quotas.quotaGrowth(of: inode, keepingNamesIn: remaining)
+    let kept: Set<QuotaScope> = try await quotas.scopes(of: inode.owner, in: remaining)
+    for scope in try await quotas.scopes(of: inode.owner, in: inode.directories).subtracting(kept) {
+      freed[.quota(scope)] = inode.countedByteCount
     }
-    for (scope, count) in growth where count < 0 { freed[.quota(scope)] = count.magnitude }
     return freed
   }
 }

@@ -7,9 +7,11 @@ internal import Trust
 
 /// Finds the items in the trash that may reduce a shortage. A removed directory is one item, with all of its contents.
 ///
-/// It judges an item by its own record and its directory. ``EvictionExaminer`` reads the rest, and decides.
+/// It visits only the directories that this node serves, and judges an item by its record and its directory.
+/// ``EvictionExaminer`` reads the rest, and decides.
 struct EvictionSearch: Sendable {
   private let filesystem: Filesystem
+  private let generation: Generation
   private let shortage: Shortage
   private let writer: TreePath?
   private let deadline: ContinuousClock.Instant
@@ -17,14 +19,15 @@ struct EvictionSearch: Sendable {
 
   static let depthMax: Int = TreePath.byteCountMax / 2
 
-  init(_ filesystem: Filesystem, for shortage: Shortage, writer: TreePath?, timeout: Duration) {
-    (self.filesystem, self.shortage, self.writer, self.deadline) = (filesystem, shortage, writer, .now + timeout)
+  init(_ maker: RoomMaker, for shortage: Shortage, writer: TreePath?) {
+    (self.filesystem, self.generation, self.deadline) = (maker.filesystem, maker.generation, .now + maker.timeout)
+    (self.shortage, self.writer) = (shortage, writer)
   }
 
   /// The items that were found in time. One search serves all reaches, because a mount alternates between them.
   mutating func run() async throws(FilesystemError) -> [RoomRequest.Reach: EvictionCandidates] {
     var roots: Set<[PathComponent]> = []
-    for space in self.shortage.missing.keys { roots.insert(try await self.root(of: space)) }
+    for space in self.shortage.missing.keys { roots.insert(await self.root(of: space)) }
     for root in roots where !roots.contains(where: { $0 != root && root.starts(with: $0) }) {
       guard let directory = try await VisitedDirectory.at(root, for: self.writer, in: self.filesystem) else { continue }
       try await self.search(directory)
@@ -35,41 +38,60 @@ struct EvictionSearch: Sendable {
     return self.candidates
   }
 
-  /// The path below the home of the directory that contains all items in a space.
-  private func root(of space: Shortage.Space) async throws(FilesystemError) -> [PathComponent] {
+  /// The path below the home of a directory that contains this node's items in a space. A quota can be above the home.
+  private func root(of space: Shortage.Space) async -> [PathComponent] {
     let core: Filesystem = self.filesystem
-    guard case .quota(.directory(let inode)) = space,
-      case let directory = FileID(generation: core.sectors.generation, inode: InodeNumber(inode)),
-      let parent = try await core.newestRecord(directory)?.links.part.parents.first,
-      let path = try await core.currentPathBelowHome(of: directory, in: parent)
-    else { return [] }
+    var path: TreePath = core.topDirectory(of: self.generation)?.path ?? core.home.path
+    if case .quota(.directory(let inode)) = space,
+      case let directory = FileID(generation: self.generation, inode: InodeNumber(inode)),
+      let parent = try? await core.newestRecord(directory)?.links.part.parents.first,
+      let limited = try? await core.currentPathBelowHome(of: directory, in: parent)
+    {
+      path = limited
+    }
     return Array(path.components.dropFirst(core.home.path.components.count))
   }
 
   private mutating func search(_ directory: VisitedDirectory) async throws(FilesystemError) {
-    guard directory.names.count < Self.depthMax,
-      directory.attributes.servedByGeneration == nil || directory.names.isEmpty
-    else { return }
+    guard directory.names.count < Self.depthMax else { return }
     var scan: DirectoryScan = DirectoryScan(directory.state)
     while let page = try await self.filesystem.nextPage(of: &scan) {
-      for entry in page.entries where entry.type != .credential {
+      let entries: [DirectoryEntry] = page.entries.filter { $0.fileID.generation == self.generation }
+      let items: [DirectoryEntry] = entries.filter { $0.name.isInTrash && $0.type != .credential }
+      for start in stride(from: 0, to: items.count, by: EntryBatch.entryCountMax) where .now < self.deadline {
         try await WalkStep.begin()
-        if .now >= self.deadline { return }
+        let batch: EntryBatch = await EntryBatch(
+          reading: Array(items[start...].prefix(EntryBatch.entryCountMax)), of: page.known.record, verifies: false,
+          in: self.filesystem)
         // Skip entries that are damaged or unreachable: they cannot be deleted.
-        try? await self.search(entry, in: directory)
+        for item in batch.items { try? await self.collect(item.entry, item.record, in: directory) }
       }
+      for entry in entries where entry.type == .directory && !entry.name.isInTrash && .now < self.deadline {
+        try await WalkStep.begin()
+        try? await self.enter(entry, from: directory)
+      }
+      if .now >= self.deadline { return }
     }
   }
 
-  private mutating func search(_ entry: DirectoryEntry, in directory: VisitedDirectory) async throws(FilesystemError) {
-    guard let item = TrashItemLocation(entry, in: directory.names) else {
-      guard entry.type == .directory, try await !StagingMark.isStagingDirectory(entry, in: self.filesystem),
-        let inner = try await directory.enter(entry, in: self.filesystem)
-      else { return }
-      return try await self.search(inner)
+  private mutating func enter(_ entry: DirectoryEntry, from parent: VisitedDirectory) async throws {
+    guard try await !StagingMark.isStagingDirectory(entry, in: self.filesystem),
+      let directory = try await parent.enter(entry, in: self.filesystem)
+    else { return }
+    if directory.attributes.servedByGeneration != nil {
+      let path: TreePath = try TreePath(self.filesystem.home.path.components + directory.names)
+      let nodes: [KnownProcess] = await self.filesystem.processes(in: path, entry.fileID)
+      if nodes.contains(where: { $0.services.contains(.filesystem) }) { return }
     }
-    guard let record = try await self.filesystem.newestRecord(entry.fileID),
-      case let owner = record.attributes.part.rules.owner, self.shortage.concerns(owner: owner.bytes)
+    try await self.search(directory)
+  }
+
+  private mutating func collect(_ entry: DirectoryEntry, _ known: InodeRecord?, in directory: VisitedDirectory)
+    async throws(FilesystemError)
+  {
+    let record: InodeRecord? = if let known { known } else { try await self.filesystem.newestRecord(entry.fileID) }
+    guard let record, let item = TrashItemLocation(entry, in: directory.names),
+      case let owner = record.attributes.part.rules.owner, self.shortage.concerns(owner: owner)
     else { return }
     let facts: RoomRequest.ItemFacts = .init(
       isOwn: owner == self.writer, isDeletable: directory.permitsRemoving(record))

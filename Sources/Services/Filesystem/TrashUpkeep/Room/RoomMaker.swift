@@ -9,10 +9,13 @@ internal import Trust
 ///
 /// It plans for the whole write, but deletes only as much as the refused commit needs. So a client that announces a
 /// large upload and then stops displaces items only in proportion to the data that it has sent.
+///
+/// Any node makes room in a quota, with the items below its home. Only a cluster's leader makes room on the disk.
 struct RoomMaker: Sendable {
   let keeper: TrashKeeper
   var filesystem: Filesystem { self.keeper.filesystem }
-  let member: SectorCluster
+  /// The cluster that stores the written files.
+  let generation: Generation
   /// The time for finding items, and again for examining them. A client is waiting meanwhile.
   var timeout: Duration = .seconds(10)
 
@@ -24,22 +27,27 @@ struct RoomMaker: Sendable {
   private static let unconfirmedByteCountMax: UInt64 = 4 << 20
   private static let newLeaderPause: Duration = .milliseconds(250)
 
+  /// Nil unless this node is a member of that cluster.
+  var member: SectorCluster? { self.filesystem.member.flatMap { $0.generation == self.generation ? $0 : nil } }
+  /// Only a member knows whether its cluster has never had a trash.
+  var mayFindItems: Bool { self.member == nil || self.keeper.ledger.record != nil }
+  private var leader: SectorCluster? { self.member.flatMap { $0.isLeading ? $0 : nil } }
+  private var freeDiskByteCount: UInt64? { self.leader.map { VolumeUsage($0.status()).freeBytes } }
+
   /// Makes room for a commit that was refused. Returns whether to retry it.
   ///
   /// Under a new leader, this waits for up to one lease, because deleting a file that may be open frees nothing.
   func makeRoom(for commit: Commit, _ request: RoomRequest, after error: FilesystemError) async -> Bool {
-    // The trash of this cluster cannot make room in another one.
-    guard commit.records.first?.fileID.generation == self.member.generation else { return false }
     let quota: ExceededQuota?
     switch error {
     case .sector(.quotaExceeded(let exceeded)): quota = exceeded
     case .diskFull, .sector(.diskFull):
-      self.keeper.state.fullDisk.noteRefusalsHandled(of: self.member)
-      guard self.member.isLeading else { return false }
+      if let member { self.keeper.state.fullDisk.noteRefusalsHandled(of: member) }
+      guard self.leader != nil else { return false }
       quota = nil
     default: return false
     }
-    guard request.reach != .nothing, self.keeper.ledger.record != nil else { return false }
+    guard request.reach != .nothing, self.mayFindItems else { return false }
     // A leader with a full disk hands over. Do not forward deletions then, because the new leader may have room.
     return await WriteForwardingVolume.$forwardsToLeader.withValue(quota != nil) {
       let deadline: ContinuousClock.Instant = .now + LockLimits.lease + .seconds(2)
@@ -55,13 +63,14 @@ struct RoomMaker: Sendable {
   /// Makes room for one commit if the disk has refused changes of other processes, whose writers are unknown here.
   func makeRoomForUnknownWriters() async {
     let monitor = self.keeper.state.fullDisk
-    guard monitor.hasUnhandledRefusals(of: self.member) else { return }
+    guard let member, monitor.hasUnhandledRefusals(of: member) else { return }
     // A refusal may still be on its way to a writer in this process.
     try? await Task.sleep(for: .seconds(1))
-    guard monitor.hasUnhandledRefusals(of: self.member) else { return }
-    defer { monitor.noteRefusalsHandled(of: self.member) }
+    guard monitor.hasUnhandledRefusals(of: member) else { return }
+    defer { monitor.noteRefusalsHandled(of: member) }
     let demand = SpaceDemand(diskByteCount: self.diskByteCount(for: Upload.bufferByteCount))
-    _ = try? await self.evict(for: demand, of: demand, RoomRequest(writer: nil, reach: .allItems), exceeding: nil)
+    let request: RoomRequest = RoomRequest(writer: nil, reach: .allItems)
+    _ = try? await self.evict(for: demand, of: demand, QuotaLookup(self), request, exceeding: nil)
   }
 
   /// - Parameter quota: the limit that has refused the commit; nil for the disk.
@@ -73,31 +82,32 @@ struct RoomMaker: Sendable {
     }
     var needed: UInt64 = self.diskByteCount(for: byteCount)
     if quota == nil {
-      guard let free = try? await self.member.usage().freeBytes, free < Self.freeDiskByteCountMax else { return false }
+      guard let free = self.freeDiskByteCount, free < Self.freeDiskByteCountMax else { return false }
       // The free space was not enough, whatever the estimate says: other commits need space, too.
       needed = max(needed, free + UInt64(max(byteCount, 1)))
     }
     let removals: Set<FileID> = try await self.filesNotOpen(among: commit.removals)
-    let growth = try await self.askMember { member throws(SectorError) in
-      try await member.quotas.quotaGrowth(storing: commit.records, removing: removals)
-    }
-    var demand = SpaceDemand(growth: growth, diskByteCount: needed)
+    var quotas: QuotaLookup = QuotaLookup(self)
+    var demand: SpaceDemand = SpaceDemand(diskByteCount: needed)
+    demand.growth = try await quotas.growth(storing: commit.records, removing: removals, exceeding: quota)
     var whole = demand
     if let upload = request.upload, let piece = commit.records.first(where: { $0.fileID == upload.file }),
       piece.links.part.count == 0
     {
-      whole.addRest(
-        of: upload, after: piece,
-        replacing: upload.inheritsOwner ? try await upload.replacedFile(in: self.filesystem) : nil)
+      let replaced: InodeRecord? = upload.inheritsOwner ? try await upload.replacedFile(in: self.filesystem) : nil
+      if let replaced {
+        try await quotas.scopes(of: replaced.attributes.part.rules.owner, in: [upload.directory.fileID])
+      }
+      whole.addRest(of: upload, after: piece, replacing: replaced)
       // Each refusal by the disk can cause a change of leaders, so make room for as much again as has arrived.
       if quota == nil { demand.diskByteCount += min(upload.remainingByteCount, piece.countedByteCount) }
     }
-    return try await self.evict(for: demand, of: whole, request, exceeding: quota)
+    return try await self.evict(for: demand, of: whole, quotas, request, exceeding: quota)
   }
 
   /// The free disk space at which the store accepts a commit of this size.
   private func diskByteCount(for byteCount: Int) -> UInt64 {
-    let status = self.member.store.diskSpaceStatus
+    guard let status = self.member?.store.diskSpaceStatus else { return 0 }
     let reserve: Int = status.reserveBytes < status.reserveBytesMax / 4 * 3 ? status.reserveBytesMax : 0
     // The store gives at most half of its free slots to a commit.
     return UInt64(2 * byteCount + reserve) + Self.diskMarginByteCount
@@ -105,21 +115,23 @@ struct RoomMaker: Sendable {
 
   /// Deletes items until `demand` fits, but only if `whole` can fit. Returns whether `demand` fits.
   private func evict(
-    for demand: SpaceDemand, of whole: SpaceDemand, _ request: RoomRequest, exceeding quota: ExceededQuota?
+    for demand: SpaceDemand, of whole: SpaceDemand, _ quotas: QuotaLookup, _ request: RoomRequest,
+    exceeding quota: ExceededQuota?
   ) async throws(FilesystemError) -> Bool {
     let searches = self.keeper.state.roomSearches
     let space: Shortage.Space = quota.map { .quota($0.scope) } ?? .disk
-    guard !Task.isCancelled, self.member.freeze == .open, await searches.lock(space) else { return false }
-    defer { searches.unlock(space) }
+    if let member, member.freeze != .open { return false }
+    guard !Task.isCancelled, await searches.lock(space, in: self.generation) else { return false }
+    defer { searches.unlock(space, in: self.generation) }
     // Another change may have made room meanwhile.
-    let piece: Shortage = try await self.shortage(for: demand)
+    let piece: Shortage = try await self.shortage(for: demand, quotas)
     if piece.isEmpty { return true }
-    let total = try await self.shortage(for: whole)
+    let total: Shortage = try await self.shortage(for: whole, quotas)
     guard self.canReduce(total) else { return false }
     var planner = EvictionPlanner(self, request, total)
     guard let steps = try await planner.plan(piece: piece) else { return false }
     var itemCount = 0
-    let fits: Bool? = try? await self.perform(steps, until: demand, deletedCount: &itemCount)
+    let fits: Bool? = try? await self.perform(steps, until: demand, quotas, deletedCount: &itemCount)
     if itemCount > 0 {
       let deletion = EarlyDeletion(itemCount: itemCount, limit: quota?.path, writer: request.writer)
       await self.keeper.state.earlyDeletions.add(deletion, in: self.filesystem)
@@ -130,20 +142,21 @@ struct RoomMaker: Sendable {
 
   /// Deletes the items of a plan until a demand fits. Returns whether it fits.
   private func perform(
-    _ steps: [EvictionPlanner.Step], until demand: SpaceDemand, deletedCount: inout Int
+    _ steps: [EvictionPlanner.Step], until demand: SpaceDemand, _ quotas: QuotaLookup, deletedCount: inout Int
   ) async throws(FilesystemError) -> Bool {
-    var shortage = try await self.shortage(for: demand)
-    var (usedBefore, unconfirmed): (UInt64, UInt64) = (self.member.status().usedBytes, 0)
+    var shortage: Shortage = try await self.shortage(for: demand, quotas)
+    var unconfirmed: UInt64 = 0
     var batch: [EvictionExaminer.Item] = []
     for step in steps where shortage.isReduced(by: step.freed) {
       guard self.canReduce(shortage) else { return false }
       batch += step.items
       if shortage.missing[.disk] != nil { unconfirmed += min(step.freed[.disk] ?? 0, Self.unconfirmedByteCountMax) }
       shortage.subtract(step.freed)
-      if unconfirmed >= (shortage.isEmpty ? 1 : Self.unconfirmedByteCountMax) {
+      if let member, unconfirmed >= (shortage.isEmpty ? 1 : Self.unconfirmedByteCountMax) {
+        let usedBefore: UInt64 = member.status().usedBytes
         try await self.delete(exchange(&batch, with: []), deletedCount: &deletedCount)
-        await self.keeper.state.fullDisk.confirmFreedSpace(of: self.member, usedBefore: usedBefore)
-        (usedBefore, unconfirmed) = (self.member.status().usedBytes, 0)
+        await self.keeper.state.fullDisk.confirmFreedSpace(of: member, usedBefore: usedBefore)
+        unconfirmed = 0
       }
     }
     try await self.delete(batch, deletedCount: &deletedCount)
@@ -164,31 +177,24 @@ struct RoomMaker: Sendable {
   }
 
   private func canReduce(_ shortage: Shortage) -> Bool {
-    shortage.missing[.disk] == nil
-      || self.member.isLeading && self.keeper.state.fullDisk.canFreeSpace(of: self.member)
+    shortage.missing[.disk] == nil || self.leader.map { self.keeper.state.fullDisk.canFreeSpace(of: $0) } == true
   }
 
-  private func shortage(for demand: SpaceDemand) async throws(FilesystemError) -> Shortage {
-    try await self.askMember { member throws(SectorError) in
-      let free: UInt64? = member.isLeading ? try await member.usage().freeBytes : nil
-      return demand.shortage(quotas: try await member.quotas.all(), freeDiskByteCount: free)
-    }
+  private func shortage(for demand: SpaceDemand, _ quotas: QuotaLookup) async throws(FilesystemError) -> Shortage {
+    demand.shortage(quotas: try await quotas.present(), freeDiskByteCount: self.freeDiskByteCount)
   }
 
-  /// The files of this cluster that are certainly not open. A follower asks the leader if necessary.
+  /// The files of the cluster that are certainly not open. Asks the leader if necessary.
   ///
   /// - Throws: `contended` while a new leader does not know.
   func filesNotOpen(among files: [FileID]) async throws(FilesystemError) -> Set<FileID> {
-    var closed: Set<FileID> = Set(files.filter { !self.member.openFiles.mayBeOpen($0) })
+    var closed: Set<FileID> = Set(files.filter { self.member?.openFiles.mayBeOpen($0) == false })
     defer { self.filesystem.refusedOpenFileRemovals.forget(closed) }
-    var unknown = files.filter { $0.generation == self.member.generation && !closed.contains($0) }[...]
-    let volume = try await self.filesystem.volumes.volume(of: self.member.generation)
-    while !unknown.isEmpty {
-      let batch = Array(unknown.prefix(LockLimits.renewedHoldersMax))
-      unknown.removeFirst(batch.count)
-      let answer: [FileID]?
-      do { answer = try await volume.filesNotOpen(among: batch) } catch {
-        throw FilesystemError(error, sectorSize: volume.sectorSize)
+    let unknown: [FileID] = files.filter { $0.generation == self.generation && !closed.contains($0) }
+    for start in stride(from: 0, to: unknown.count, by: LockLimits.renewedHoldersMax) {
+      let batch: [FileID] = Array(unknown[start...].prefix(LockLimits.renewedHoldersMax))
+      let answer: [FileID]? = try await self.ask { volume throws(SectorError) in
+        try await volume.filesNotOpen(among: batch)
       }
       guard let answer else { throw .contended }
       closed.formUnion(answer)
@@ -196,10 +202,9 @@ struct RoomMaker: Sendable {
     return closed
   }
 
-  /// Calls the sector service, and converts its errors.
-  func askMember<Value>(
-    _ body: (SectorCluster) async throws(SectorError) -> Value
-  ) async throws(FilesystemError) -> Value {
-    do { return try await body(self.member) } catch { throw FilesystemError(error, sectorSize: self.member.sectorSize) }
+  /// Calls the cluster's sector service, and converts its errors.
+  func ask<Value>(_ body: (any Volume) async throws(SectorError) -> Value) async throws(FilesystemError) -> Value {
+    let volume: any Volume = try await self.filesystem.volumes.volume(of: self.generation)
+    do { return try await body(volume) } catch { throw FilesystemError(error, sectorSize: volume.sectorSize) }
   }
 }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import DequeModule
+internal import Inodes
 internal import Support
 internal import Trust
 
@@ -10,23 +11,19 @@ internal import struct Synchronization.Atomic
 /// commits, and adds the items that this node moves to the trash meanwhile.
 final class RoomSearches: Sendable {
   struct Key: Hashable, Sendable {
+    let generation: Generation
     let writer: TreePath?
     let spaces: Set<Shortage.Space>
   }
 
   /// The result of a search.
   struct Found: Sendable {
-    fileprivate var candidates: [RoomRequest.Reach: EvictionCandidates]
+    var candidates: [RoomRequest.Reach: EvictionCandidates]
     fileprivate let expiry: ContinuousClock.Instant
     /// How many of this node's new items the candidates account for.
     fileprivate var newItemCount: Int
 
     fileprivate var count: Int { self.candidates.values.reduce(0) { $0 + $1.count } }
-
-    subscript(reach: RoomRequest.Reach) -> EvictionCandidates {
-      get { self.candidates[reach] ?? EvictionCandidates() }
-      set { self.candidates[reach] = newValue }
-    }
   }
 
   private struct Kept: Sendable {
@@ -38,7 +35,7 @@ final class RoomSearches: Sendable {
   }
 
   private struct Failure: Sendable {
-    let writer: TreePath?
+    let key: Key
     let reach: RoomRequest.Reach
     let shortage: Shortage
     let expiry: ContinuousClock.Instant
@@ -60,7 +57,7 @@ final class RoomSearches: Sendable {
   private static let failureCountMax: Int = 256
   private static let pollInterval: Duration = .milliseconds(20)
 
-  private let lockedSpaces: Mutex<Set<Shortage.Space>> = Mutex([])
+  private let lockedSpaces: Mutex<[Generation: Set<Shortage.Space>]> = Mutex([:])
   private let failures: Mutex<[Failure]> = Mutex([])
   private let kept: Mutex<Kept> = Mutex(Kept())
   private let searchCount: Atomic<UInt64> = Atomic(0)
@@ -100,7 +97,7 @@ final class RoomSearches: Sendable {
   /// Keeps a result for later commits.
   func keep(_ found: Found, for key: Key) {
     var found: Found = found
-    for reach in RoomRequest.Reach.allCases { found[reach].trim(to: Self.keptPerReachMax) }
+    for reach in RoomRequest.Reach.allCases { found.candidates[reach]?.trim(to: Self.keptPerReachMax) }
     self.kept.withLock { kept in
       kept.results.removeAll { $0.key == key }
       kept.results.append((key, found))
@@ -122,33 +119,33 @@ final class RoomSearches: Sendable {
   // MARK: Locks
 
   /// Waits until no other change makes room in a space. Returns false if the task was cancelled.
-  func lock(_ space: Shortage.Space) async -> Bool {
-    while !self.lockedSpaces.withLock({ $0.insert(space).inserted }) {
+  func lock(_ space: Shortage.Space, in generation: Generation) async -> Bool {
+    while !self.lockedSpaces.withLock({ $0[generation, default: []].insert(space).inserted }) {
       guard (try? await Task.sleep(for: Self.pollInterval)) != nil else { return false }
     }
     return true
   }
 
-  func unlock(_ space: Shortage.Space) { self.lockedSpaces.withLock { _ = $0.remove(space) } }
+  func unlock(_ space: Shortage.Space, in generation: Generation) {
+    self.lockedSpaces.withLock { _ = $0[generation]?.remove(space) }
+  }
 
   // MARK: Failures
 
   /// Whether a recent search for the same writer has failed to find as much space, or less.
-  func hasFailed(_ request: RoomRequest, _ shortage: Shortage) -> Bool {
+  func hasFailed(_ key: Key, _ reach: RoomRequest.Reach, _ shortage: Shortage) -> Bool {
     self.failures.withLock { failures in
       failures.removeAll { $0.expiry <= .now }
-      return failures.contains { failure in
-        failure.writer == request.writer && failure.reach == request.reach && shortage.isAtLeast(failure.shortage)
-      }
+      return failures.contains { $0.key == key && $0.reach == reach && shortage.isAtLeast($0.shortage) }
     }
   }
 
-  func noteFailure(_ request: RoomRequest, _ shortage: Shortage, after duration: Duration) {
+  func noteFailure(_ key: Key, _ reach: RoomRequest.Reach, _ shortage: Shortage, after duration: Duration) {
     guard duration >= Self.cachedDurationMin else { return }
     let expiry: ContinuousClock.Instant = .now + duration * Self.lifetimeToSearchRatio
     self.failures.withLock { failures in
       if failures.count >= Self.failureCountMax { failures.removeFirst() }
-      failures.append(Failure(writer: request.writer, reach: request.reach, shortage: shortage, expiry: expiry))
+      failures.append(Failure(key: key, reach: reach, shortage: shortage, expiry: expiry))
     }
   }
 

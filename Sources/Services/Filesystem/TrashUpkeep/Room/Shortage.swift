@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import SectorStore
+internal import Trust
 
 /// The bytes that must be freed before a write fits.
 struct Shortage: Hashable, Sendable {
@@ -30,7 +31,7 @@ struct Shortage: Hashable, Sendable {
   func isAtLeast(_ other: Shortage) -> Bool { other.missing.allSatisfy { self.missing[$0.key] ?? 0 >= $0.value } }
 
   /// Whether files of an owner can count towards a space that is short.
-  func concerns(owner: [UInt8]) -> Bool {
-    self.missing.keys.contains { if case .quota(.owner(let limited)) = $0 { limited == owner } else { true } }
+  func concerns(owner: TreePath) -> Bool {
+    self.missing.keys.contains { if case .quota(.owner(let limited)) = $0 { limited == owner.bytes } else { true } }
   }
 }
