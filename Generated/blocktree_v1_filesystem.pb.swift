@@ -1383,7 +1383,8 @@ public nonisolated struct Blocktree_V1_TrashItem: Sendable {
   /// Time of the removal.
   public var removedNs: Int64 = 0
 
-  /// Time when the item will be deleted, unless the trash rule changes.
+  /// Time when the item expires, unless the trash rule changes. It can go sooner: when space runs out, the oldest items
+  /// are deleted, and versions that their author replaced are thinned out.
   public var keptUntilNs: Int64 = 0
 
   /// Whether the item is a removed file or a former version.
@@ -1814,6 +1815,9 @@ public nonisolated struct Blocktree_V1_ReplacedFile: Sendable {
   /// the new file keeps them.
   public var version: UInt64 = 0
 
+  /// Only for COPY, without an id or token: whether the path must be free. If it is not, the error is ALREADY_EXISTS.
+  public var isAbsent: Bool = false
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -1996,7 +2000,8 @@ public nonisolated struct Blocktree_V1_WriteHeader: @unchecked Sendable {
   /// Clears the value of `known`. Subsequent reads from it will return its default value.
   public mutating func clearKnown() {_uniqueStorage()._known = nil}
 
-  /// For REPLACE_UNCHANGED: the file that the caller expects to replace.
+  /// For REPLACE_UNCHANGED, and optionally for COPY: the file that the caller expects to replace. Releases up to 1.4
+  /// refuse a COPY that has this field or `replaced_token`, with INVALID_REQUEST about "replaced".
   public var replaced: Blocktree_V1_ReplacedFile {
     get {_storage._replaced ?? Blocktree_V1_ReplacedFile()}
     set {_uniqueStorage()._replaced = newValue}
@@ -2051,9 +2056,9 @@ public nonisolated struct Blocktree_V1_WriteHeader: @unchecked Sendable {
     set {_uniqueStorage()._endsExplicitly = newValue}
   }
 
-  /// Only for REPLACE_UNCHANGED: the `FileInfo.content_token` that the file must have. Earlier releases refuse a token
-  /// alone with INVALID_REQUEST about "replaced". To let them check the id and version instead, also set `replaced`,
-  /// which must have a `file_id` then.
+  /// Only for REPLACE_UNCHANGED and COPY: the `FileInfo.content_token` that the file must have. Earlier releases refuse
+  /// a token alone with INVALID_REQUEST about "replaced". To let them check the id and version instead, also set
+  /// `replaced`, which must have a `file_id` then.
   public var replacedToken: String {
     get {_storage._replacedToken}
     set {_uniqueStorage()._replacedToken = newValue}
@@ -3553,8 +3558,8 @@ public nonisolated struct Blocktree_V1_StatFilesystemResponse: Sendable {
   /// write, its owner's limit replaces the caller's. Empty from earlier releases.
   public var limits: [Blocktree_V1_SpaceLimit] = []
 
-  /// Number of items in the trash that were deleted before their time to make room. The count returns to 0 after seven
-  /// days without such a deletion. 0 if the node does not know.
+  /// Number of items in the trash that were deleted before their time to make room, or that did not fit into the trash.
+  /// The count returns to 0 after seven days without such a deletion. 0 if the node does not know.
   public var earlyDeletedItems: UInt64 = 0
 
   /// Time of the last of these deletions; 0 if `early_deleted_items` is 0.
@@ -6571,7 +6576,7 @@ nonisolated extension Blocktree_V1_FileStretch: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Blocktree_V1_ReplacedFile: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ReplacedFile"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}version\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}version\0\u{3}is_absent\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -6581,6 +6586,7 @@ nonisolated extension Blocktree_V1_ReplacedFile: SwiftProtobuf.Message, SwiftPro
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularMessageField(value: &self._fileID) }()
       case 2: try { try decoder.decodeSingularUInt64Field(value: &self.version) }()
+      case 3: try { try decoder.decodeSingularBoolField(value: &self.isAbsent) }()
       default: break
       }
     }
@@ -6597,12 +6603,16 @@ nonisolated extension Blocktree_V1_ReplacedFile: SwiftProtobuf.Message, SwiftPro
     if self.version != 0 {
       try visitor.visitSingularUInt64Field(value: self.version, fieldNumber: 2)
     }
+    if self.isAbsent != false {
+      try visitor.visitSingularBoolField(value: self.isAbsent, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_ReplacedFile, rhs: Blocktree_V1_ReplacedFile) -> Bool {
     if lhs._fileID != rhs._fileID {return false}
     if lhs.version != rhs.version {return false}
+    if lhs.isAbsent != rhs.isAbsent {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -722,6 +722,10 @@ public nonisolated struct Blocktree_V1_KeptNote: Sendable {
   /// Whether the inode had other names.
   public var hadOtherNames: Bool = false
 
+  /// Whether the item is a version that its author has replaced, without a change of the file's owner. Other versions
+  /// are thinned out only if their file has 256. Earlier releases ignore this field, and can drop it.
+  public var mayBeThinned: Bool = false
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -1735,7 +1739,7 @@ nonisolated extension Blocktree_V1_KeptNotes: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Blocktree_V1_KeptNote: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".KeptNote"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}number\0\u{1}people\0\u{3}was_shared\0\u{3}had_other_names\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}number\0\u{1}people\0\u{3}was_shared\0\u{3}had_other_names\0\u{3}may_be_thinned\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1747,6 +1751,7 @@ nonisolated extension Blocktree_V1_KeptNote: SwiftProtobuf.Message, SwiftProtobu
       case 2: try { try decoder.decodeRepeatedMessageField(value: &self.people) }()
       case 3: try { try decoder.decodeSingularBoolField(value: &self.wasShared) }()
       case 4: try { try decoder.decodeSingularBoolField(value: &self.hadOtherNames) }()
+      case 5: try { try decoder.decodeSingularBoolField(value: &self.mayBeThinned) }()
       default: break
       }
     }
@@ -1765,6 +1770,9 @@ nonisolated extension Blocktree_V1_KeptNote: SwiftProtobuf.Message, SwiftProtobu
     if self.hadOtherNames != false {
       try visitor.visitSingularBoolField(value: self.hadOtherNames, fieldNumber: 4)
     }
+    if self.mayBeThinned != false {
+      try visitor.visitSingularBoolField(value: self.mayBeThinned, fieldNumber: 5)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1773,6 +1781,7 @@ nonisolated extension Blocktree_V1_KeptNote: SwiftProtobuf.Message, SwiftProtobu
     if lhs.people != rhs.people {return false}
     if lhs.wasShared != rhs.wasShared {return false}
     if lhs.hadOtherNames != rhs.hadOtherNames {return false}
+    if lhs.mayBeThinned != rhs.mayBeThinned {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -846,6 +846,10 @@ public nonisolated struct Blocktree_V1_KeepLocksResponse: Sendable {
   /// The files in `queried` that no client has open. Empty from earlier releases.
   public var notOpen: [Blocktree_V1_FileId] = []
 
+  /// With `queried`: whether the leader is new, and treats all files as open until one lease has passed. `not_open` is
+  /// empty then. False from earlier releases.
+  public var assumesAllOpen: Bool = false
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -2792,7 +2796,7 @@ nonisolated extension Blocktree_V1_OpenInode: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Blocktree_V1_KeepLocksResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".KeepLocksResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}lost\0\u{3}lease_ms\0\u{3}not_open\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}lost\0\u{3}lease_ms\0\u{3}not_open\0\u{3}assumes_all_open\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2803,6 +2807,7 @@ nonisolated extension Blocktree_V1_KeepLocksResponse: SwiftProtobuf.Message, Swi
       case 1: try { try decoder.decodeRepeatedBytesField(value: &self.lost) }()
       case 2: try { try decoder.decodeSingularUInt32Field(value: &self.leaseMs) }()
       case 3: try { try decoder.decodeRepeatedMessageField(value: &self.notOpen) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.assumesAllOpen) }()
       default: break
       }
     }
@@ -2818,6 +2823,9 @@ nonisolated extension Blocktree_V1_KeepLocksResponse: SwiftProtobuf.Message, Swi
     if !self.notOpen.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.notOpen, fieldNumber: 3)
     }
+    if self.assumesAllOpen != false {
+      try visitor.visitSingularBoolField(value: self.assumesAllOpen, fieldNumber: 4)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -2825,6 +2833,7 @@ nonisolated extension Blocktree_V1_KeepLocksResponse: SwiftProtobuf.Message, Swi
     if lhs.lost != rhs.lost {return false}
     if lhs.leaseMs != rhs.leaseMs {return false}
     if lhs.notOpen != rhs.notOpen {return false}
+    if lhs.assumesAllOpen != rhs.assumesAllOpen {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
