@@ -21,7 +21,7 @@ PATTERNS = ["*", "a*", "[ab]*", "?1"]
 
 
 class Reference(LocalFileSystem):
-    """The local filesystem, with the intended differences that docs/python.md lists."""
+    """The local filesystem, with the intended differences that the package's README lists."""
 
     is_copying = False
 
