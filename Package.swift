@@ -282,8 +282,8 @@ package.targets += folder(
     .target(
       name: "Web",
       dependencies: [
-        "Administration", "BlocktreeClient", "CLinux", "CZlib", "Support", "Trees", "Trust", .httpTypes, .hummingbird,
-        .hummingbirdTLS,
+        "Administration", "BlocktreeClient", "CLinux", "CZlib", "Support", "Transport", "Trees", "Trust", .httpTypes,
+        .hummingbird, .hummingbirdTLS,
         .lifecycle, .logging, .nioCore, .nioHTTP1, .nioPosix, .nioSSL, .asn1, .crypto, .x509,
       ],
       exclude: ["Assets/Browser"], swiftSettings: settings, plugins: ["AssetsPlugin"]),

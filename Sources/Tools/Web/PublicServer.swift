@@ -3,6 +3,7 @@
 package import BlocktreeClient
 internal import NIOCore
 internal import Support
+internal import Transport
 internal import Trees
 
 /// Serves the page, WebDAV and links over HTTPS, to the logins of a ``LoginStore``.
@@ -113,11 +114,14 @@ package struct PublicServer: Sendable {
     return origin
   }
 
-  /// Replaces the address that stands for all interfaces with that of the first network.
+  /// The host to listen on if the user names only a port.
+  package static var defaultHost: String { MachineNetwork.current().isIPv6Only ? "::" : "0.0.0.0" }
+
+  /// Replaces the address that stands for all interfaces with the one that a node would publish.
   private static func reachableHost(_ host: String) -> String {
     guard ["0.0.0.0", "::"].contains(host) else { return host }
-    let addresses = ((try? System.enumerateDevices()) ?? []).compactMap { $0.address?.ipAddress }
-    return addresses.first { !$0.contains(":") && !AccessGuard.isThisMachine($0) } ?? "localhost"
+    return DetectedAddress(connectedFrom: nil, in: .current(), allowsIPv6: host == "::").host
+      ?? MachineNetwork.hostName.flatMap { HostAndPort($0)?.host } ?? "localhost"
   }
 
   // MARK: Certificates

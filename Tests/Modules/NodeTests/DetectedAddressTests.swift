@@ -2,10 +2,10 @@
 
 import TestSupport
 import Testing
-import Transport
 import Trust
 
 @testable import Node
+@testable import Transport
 
 @Suite("A detected address follows the machine")
 struct DetectedAddressTests {

@@ -5,6 +5,7 @@ internal import FoundationEssentials
 internal import Inodes
 internal import JSONSyntax
 internal import Support
+internal import Transport
 internal import Trust
 
 /// The state that a node stores in `node.json`, and reads at its start. The same file may contain settings, which

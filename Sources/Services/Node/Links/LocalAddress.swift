@@ -71,11 +71,8 @@ enum LocalAddress {
   static func advertised(for address: ListenAddress) throws(NodeError) -> NetworkAddress {
     var host = address.host
     if address.isWildcard {
-      var buffer = [CChar](repeating: 0, count: 256)
-      guard gethostname(&buffer, buffer.count - 1) == 0 else {
-        throw NodeError.systemError("gethostname", "\(address)")
-      }
-      host = String(decoding: buffer.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
+      guard let name: String = MachineNetwork.hostName else { throw .systemError("gethostname", "\(address)") }
+      host = name
     }
     do { return try NetworkAddress(host: host, port: address.port) } catch {
       throw .setting("advertise", expected: NetworkAddress.form)

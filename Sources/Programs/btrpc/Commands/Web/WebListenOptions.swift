@@ -12,8 +12,8 @@ internal import Web
 struct WebListenOptions: ParsableArguments {
   @Option(
     help: ArgumentHelp(
-      "Serve the users with a login over HTTPS, at this address; :PORT for all IPv4 addresses.", valueName: "host:port"
-    ))
+      "Serve the users with a login over HTTPS, at this address; :PORT for all IPv4 addresses (IPv6 if there are none).",
+      valueName: "host:port"))
   var listen: String?
 
   @Option(
@@ -43,8 +43,9 @@ struct WebListenOptions: ParsableArguments {
 
   /// Nil without `--listen`.
   var address: HostAndPort? {
-    let defaultHost = self.behindProxy ? "127.0.0.1" : "0.0.0.0"
-    return self.listen.flatMap { HostAndPort($0.hasPrefix(":") ? defaultHost + $0 : $0) }
+    guard let listen, listen.hasPrefix(":") else { return self.listen.flatMap { HostAndPort($0) } }
+    let host: HostAndPort = HostAndPort(host: self.behindProxy ? "127.0.0.1" : PublicServer.defaultHost, port: nil)
+    return HostAndPort("\(host)\(listen)")
   }
 
   func validate() throws {

@@ -2,10 +2,11 @@
 
 private import Glibc
 internal import NIOCore
+internal import Support
 
 /// The IP addresses of this machine at one moment.
-struct MachineNetwork: Sendable {
-  struct Address: Sendable {
+package struct MachineNetwork: Sendable {
+  package struct Address: Sendable {
     var host: String
     var interface: String
     /// The metric of the interface's default route for this kind of address; nil without such a route.
@@ -13,21 +14,47 @@ struct MachineNetwork: Sendable {
     /// False for an address that is link-local, temporary, deprecated, or not confirmed yet.
     var isLasting: Bool = true
 
-    var isIPv6: Bool { self.host.contains(":") }
+    package var isIPv6: Bool { self.host.contains(":") }
+    var isLoopback: Bool { self.host.hasPrefix("127.") || self.host == "::1" }
   }
 
   /// The addresses of connected interfaces, in the kernel's order.
-  var addresses: [Address]
+  package var addresses: [Address]
+
+  /// Whether other machines can reach this one over IPv6, but not over IPv4.
+  package var isIPv6Only: Bool {
+    Set(self.addresses.filter { $0.isLasting && !$0.isLoopback }.map(\.isIPv6)) == [true]
+  }
+
+  /// The name that a server publishes if no address is detected; nil after a failure, which is then in `errno`.
+  package static var hostName: String? {
+    var buffer: [CChar] = [CChar](repeating: 0, count: 256)
+    guard gethostname(&buffer, buffer.count - 1) == 0 else { return nil }
+    return String(decoding: buffer.prefix { $0 != 0 }.map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self)
+  }
 
   /// `IFF_LOWER_UP`: the interface is up, and has a carrier.
   private static let connectedFlag: UInt32 = 0x1_0000
   /// `IFA_F_TEMPORARY`, `IFA_F_DADFAILED`, `IFA_F_DEPRECATED` and `IFA_F_TENTATIVE`.
   private static let transientFlags: UInt32 = 0x01 | 0x08 | 0x20 | 0x40
+  private static let tableByteCountMax: Int = 1 << 20
+
+  private struct ReadFailure: SystemCallFailure {
+    static func systemError(_: String, _: String) -> ReadFailure { ReadFailure() }
+  }
 
   /// Empty if the kernel does not answer.
-  static func current() -> MachineNetwork {
+  package static func current() -> MachineNetwork {
+    MachineNetwork(Self.connectedAddresses(), table: Self.readTable)
+  }
+
+  private static func readTable(_ name: String) -> String {
     // The systemd unit hides `/proc/net`, but not `/proc/self/net`.
-    MachineNetwork(Self.connectedAddresses()) { (try? OwnerOnlyFiles.readText("/proc/self/net/\($0)")) ?? "" }
+    let file: Int32 = open("/proc/self/net/\(name)", O_RDONLY | O_CLOEXEC)
+    guard file >= 0 else { return "" }
+    defer { close(file) }
+    let bytes: [UInt8]? = try? DurableFile<ReadFailure>.readAll(file, name, limit: Self.tableByteCountMax)
+    return String(decoding: bytes ?? [], as: UTF8.self)
   }
 
   private static func connectedAddresses() -> [Address] {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /// An address that was found on the machine, not chosen by a person. Decides which address replaces it.
-struct DetectedAddress: Codable, Hashable, Sendable {
+package struct DetectedAddress: Codable, Hashable, Sendable {
   private enum Kind {
     case ipv4, localIPv6, globalIPv6
 
@@ -9,20 +9,24 @@ struct DetectedAddress: Codable, Hashable, Sendable {
   }
 
   /// The value of `advertise` that asks for detection.
-  static let setting: [String] = ["auto"]
+  package static let setting: [String] = ["auto"]
 
   /// Nil until the machine has had an address.
-  var host: String?
+  package var host: String?
   /// The interface of the first address. Another one only stands in while this one has no address.
   var interface: String?
   /// False on a VPN or a second network, whose machines may be unable to reach other interfaces.
-  var followsDefaultRoute: Bool = true
+  var followsDefaultRoute: Bool
+
+  package init(host: String? = nil, interface: String? = nil, followsDefaultRoute: Bool = true) {
+    (self.host, self.interface, self.followsDefaultRoute) = (host, interface, followsDefaultRoute)
+  }
 
   /// Returns an address of the same kind: from the first interface, or else from the default route. Prefers the
   /// present address, which also stays if there is no other.
   ///
   /// - Parameter allowsIPv6: whether the process listens for IPv6, too.
-  func following(_ network: MachineNetwork, allowsIPv6: Bool) -> DetectedAddress {
+  package func following(_ network: MachineNetwork, allowsIPv6: Bool) -> DetectedAddress {
     let former: String? = self.host.flatMap { allowsIPv6 || !$0.contains(":") ? $0 : nil }
     // Other machines may be unable to reach another kind, and after a boot any kind can appear first.
     let usable: [MachineNetwork.Address] = network.addresses.filter {
@@ -47,7 +51,7 @@ struct DetectedAddress: Codable, Hashable, Sendable {
 
 extension DetectedAddress {
   /// - Parameter host: this machine's end of a connection to the domain; nil to use the default route.
-  init(connectedFrom host: String?, in network: MachineNetwork, allowsIPv6: Bool) {
+  package init(connectedFrom host: String?, in network: MachineNetwork, allowsIPv6: Bool) {
     let own: MachineNetwork.Address? = network.addresses.first { $0.host == host }
     let start: DetectedAddress = DetectedAddress(
       host: host, interface: own?.interface, followsDefaultRoute: own.map { $0.defaultRouteMetric != nil } ?? true)
