@@ -35,6 +35,22 @@ package enum Signals {
     }
   }
 
+  /// Lets the usual signals end the program even if it is process 1, as in a container. Call this first.
+  package static func enableTermination() {
+    for number in [SIGINT, SIGTERM, SIGHUP, SIGQUIT] where !self.isIgnored(number) { self.terminate(on: number) }
+  }
+
+  /// Stops handling a signal, so that it ends the program at once. Use this instead of `SIG_DFL`.
+  ///
+  /// Linux discards signals with the default action for process 1. That process exits with 128 plus the number instead.
+  package static func terminate(on number: Int32) {
+    if getpid() == 1 {
+      _ = blocktree_handle_signal(number) { number, _, _ in _exit(128 + number) }
+    } else {
+      signal(number, SIG_DFL)
+    }
+  }
+
   /// Whether the program ignores a signal, for example because it was started so.
   package static func isIgnored(_ number: Int32) -> Bool { blocktree_is_ignored(number) != 0 }
 }

@@ -111,6 +111,7 @@ struct Btrpc: AsyncParsableCommand {
   }
 
   static func main() async {
+    Signals.enableTermination()
     // Ignore these signals: the failed write reports a closed pipe or an exceeded file size limit.
     signal(SIGPIPE, SIG_IGN)
     signal(SIGXFSZ, SIG_IGN)

@@ -27,7 +27,7 @@ enum Interruption {
       group.cancelAll()
       guard let number else { return }
       // A second signal ends the program at once.
-      signal(number, SIG_DFL)
+      Signals.terminate(on: number)
       Task {
         try? await Task.sleep(for: .seconds(11))
         self.end(by: number)
@@ -44,7 +44,7 @@ enum Interruption {
   private static func end(by number: Int32) {
     UnfinishedFiles.discardAll {
       // End by the same signal, so that the parent process sees the cause.
-      signal(number, SIG_DFL)
+      Signals.terminate(on: number)
       kill(getpid(), number)
       // The signal may take a moment to arrive. Do nothing else until then.
       while true { sleep(1) }

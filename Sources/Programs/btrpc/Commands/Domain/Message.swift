@@ -319,7 +319,7 @@ private enum MessageCommandRunner {
   static func endAll(on signals: AsyncStream<ReceivedSignal>) async throws {
     for await received in signals {
       // A second signal must end this program at once.
-      signal(received.number, SIG_DFL)
+      Signals.terminate(on: received.number)
       // A terminal has already sent the signal to the commands.
       if !received.isFromKernel { ChildProcessTree.signal(received.number) }
       throw ExitCode(128 + received.number)
