@@ -5,6 +5,7 @@ internal import BlocktreeClient
 internal import CommandParsing
 private import Glibc
 internal import Node
+internal import Signals
 
 /// The command line of the daemon, and of the tools that create one.
 @main
@@ -29,13 +30,14 @@ struct BTNode: AsyncParsableCommand {
       """,
     version: "btnode \(Release.name)",
     subcommands: [
-      Setup.self, Init.self, Request.self, Join.self, Run.self, Renew.self, Restore.self, Rejoin.self,
+      Setup.self, Init.self, Request.self, Join.self, Run.self, Health.self, Renew.self, Restore.self, Rejoin.self,
       Reattach.self, DiscardStore.self, Demo.self,
     ])
 
   /// Like ArgumentParser's own function, but prints a failure as one line with the exit status 1. The status for wrong
   /// usage is 64, even if the error is found only when the command runs.
   static func main() async {
+    Signals.enableTermination()
     // The reader of our output may exit early. That must not end this program by a signal.
     signal(SIGPIPE, SIG_IGN)
     OpenFileLimit.raise()
@@ -55,11 +57,7 @@ struct BTNode: AsyncParsableCommand {
       Output.line(Self.fullMessage(for: error))
       Self.failIfOutputIsLost()
     } catch let error where error is NodeError || error is InvitationError {
-      // Some of the text may come from an untrusted server.
-      let shown = "\(error)".unicodeScalars.filter {
-        $0 == "\n" || ![.control, .format].contains($0.properties.generalCategory)
-      }
-      Output.error("btnode: \(String(String.UnicodeScalarView(shown)))")
+      Output.note("\(error)")
       Glibc.exit(1)
     } catch {
       guard Self.exitCode(for: error) == .validationFailure,

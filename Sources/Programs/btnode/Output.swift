@@ -11,6 +11,14 @@ enum Output {
 
   static func error(_ text: String) { self.write(text + "\n", to: STDERR_FILENO) }
 
+  /// Writes to standard error, after the program's name. Drops control characters, which may come from a server.
+  static func note(_ text: String) {
+    let shown: String.UnicodeScalarView = text.unicodeScalars.filter {
+      $0 == "\n" || ![.control, .format].contains($0.properties.generalCategory)
+    }
+    self.error("btnode: \(String(shown))")
+  }
+
   /// Why output was lost, unless its reader has merely left. The command finishes its work first, and then fails.
   static var failure: String? { self.firstFailure.withLock { $0 } }
 

@@ -23,6 +23,9 @@ struct Setup: AsyncParsableCommand {
 
       If you are root, and systemd and the Blocktree package are installed, the node starts now and at every boot. \
       Otherwise, the output shows the command that starts it. The output also shows how to do the same setup by hand.
+
+      A repeated setup names the node that it finds, changes nothing, and exits with status 1. A script can skip the \
+      command if DIR/credential exists.
       """)
 
   @Option(
@@ -81,7 +84,7 @@ struct Setup: AsyncParsableCommand {
 
   func run() async throws {
     let setup = NodeSetup(directory: self.directory, listen: self.listen, advertise: self.advertise)
-    if let ticket = try self.readTicket() {
+    if let ticket = try self.readTicket(setup) {
       try await self.join(ticket, setup)
     } else {
       try await self.createDomain(setup)
@@ -91,8 +94,10 @@ struct Setup: AsyncParsableCommand {
   // MARK: The question
 
   /// The code that was typed at the prompt or given as an option; nil for a new domain.
-  private func readTicket() throws -> InvitationTicket? {
+  private func readTicket(_ setup: NodeSetup) throws -> InvitationTicket? {
     if self.new || self.rootKey.path != nil { return nil }
+    // Do not stop here: a code may be for a further node, or renew the credential of this one.
+    for node in setup.existingNodes { Output.note("\(node)") }
     // On standard input, other users of the machine cannot see the code.
     if let code { return try Self.ticket(code == "-" ? BoundedInput.readLine(STDIN_FILENO) ?? "" : code) }
     guard isatty(STDIN_FILENO) == 1 else {

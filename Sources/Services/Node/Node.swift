@@ -26,6 +26,7 @@ package struct Node: Sendable {
   let systemdNotifier: SystemdNotifier?
   /// Nil when tracing is off.
   let traces: TraceRecorder?
+  private let healthSocket: HealthSocket = HealthSocket()
 
   /// The identity and addresses of a node that serves.
   package struct ReadinessReport: Sendable {
@@ -88,7 +89,7 @@ package struct Node: Sendable {
     let wasReady = Atomic(false)
     let tellReady: @Sendable (ReadinessReport) -> Void = { ready in
       let addresses = ready.addresses.map(\.description).joined(separator: " ")
-      self.systemdNotifier?.notify(.ready("serving \(ready.process) at \(addresses)"))
+      self.reportStarted("serving \(ready.process) at \(addresses)")
       if !wasReady.exchange(true, ordering: .relaxed) { whenReady(ready) }
     }
     // Run once for each credential, because a renewed one needs a restart.
@@ -117,6 +118,7 @@ package struct Node: Sendable {
     let result: Result<Void, any Error>
     let (metrics, start) = (NodeMetrics.makeRegistry(), NodeMetrics.StartTime())
     let life = Task { await self.systemdNotifier?.notifyWatchdog(of: eventLoops) }
+    let health: Task<Void, Never>? = self.healthSocket.start(in: self.directory, eventLoops, end, logger: self.logger)
     let export = Task { await self.exportTraces(of: identity.credential.domainPath, over: eventLoops) }
     do {
       let known = KnownProcesses(storedState, members: MemberListFile.read(self.directory))
@@ -141,8 +143,10 @@ package struct Node: Sendable {
       result = .failure(error)
     }
     life.cancel()
+    health?.cancel()
     export.cancel()
     await life.value
+    await health?.value
     await export.value
     try? await eventLoops.shutdownGracefully()
     try? await pool.shutdownGracefully()
@@ -210,10 +214,15 @@ package struct Node: Sendable {
 
   private static let generationClaimRetryInterval = Duration.seconds(1)
 
-  /// Reports that the process waits for other processes before it can serve, which may take any time. The service
-  /// manager then considers the start complete.
+  /// Reports that the process waits for other processes before it can serve, which may take any time.
   func reportWaiting(_ message: Logger.Message, metadata: Logger.Metadata) {
     self.logger.notice(message, metadata: metadata)
-    self.systemdNotifier?.notify(.ready(message.description))
+    self.reportStarted(message.description)
+  }
+
+  /// Tells the service manager and `btnode health` that the start is complete, and what the node is doing.
+  private func reportStarted(_ status: String) {
+    self.healthSocket.setStatus(status)
+    self.systemdNotifier?.notify(.ready(status))
   }
 }

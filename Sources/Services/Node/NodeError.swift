@@ -10,6 +10,10 @@ package import Trust
 package enum NodeError: Error, Sendable {
   /// `init` and `request` need a directory that does not exist, or is empty.
   case directoryInUse(String)
+  /// The directory has a node, so it needs no setup.
+  case alreadySetUp(ExistingNode)
+  /// An invitation's code is not valid, perhaps because this node has joined with it.
+  case codeUsed(ExistingNode)
   /// A file exists where `init` and `request` make a node's directory.
   case inTheWay(String)
   /// Another process is making a node here.
@@ -62,6 +66,8 @@ package enum NodeError: Error, Sendable {
   /// Another process runs with the same keys and store, at this address if it is known.
   case runsTwice(TreePath, at: NetworkAddress?)
   case cannotListen(String, why: String)
+  /// The node in this directory has failed `btnode health`.
+  case unhealthy(String, why: String)
   /// systemd did not start this unit.
   case unitNotStarted(String)
   case system(call: String, path: String, code: Int32, text: String)
@@ -71,6 +77,10 @@ extension NodeError: CustomStringConvertible {
   package var description: String {
     switch self {
     case .directoryInUse(let path): "\(path) is not empty; choose another directory"
+    case .alreadySetUp(let node): "\(node); nothing was changed; if it is not running, start it: \(node.startCommand)"
+    case .codeUsed(let node):
+      "this code was used, withdrawn, or has expired; if it was for \(node.name.path), that node only needs to run: "
+        + node.startCommand
     case .inTheWay(let path): "\(path) is not a directory; move it away, or choose another path"
     case .beingMade(let path): "another process is creating a node at \(path)"
     case .inUse(let path): "\(path) is in use by another running node, or by 'btnode restore'"
@@ -132,6 +142,7 @@ extension NodeError: CustomStringConvertible {
         + "copies; stop one of the two, and remove its directory; a second node needs its own keys ('btnode "
         + "request', 'btrpc node add', 'btnode join')"
     case .cannotListen(let address, let why): "cannot listen on \(address): \(why)"
+    case .unhealthy(let path, let why): "the node in \(path) is not healthy: \(why)"
     case .unitNotStarted(let unit): "\(unit) did not start; for the reason, see 'systemctl status \(unit)'"
     case .system(let call, let path, _, let text): "\(path): \(call): \(text)"
     }

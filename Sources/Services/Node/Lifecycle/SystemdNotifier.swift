@@ -71,12 +71,11 @@ package struct SystemdNotifier: Sendable {
     }
   }
 
-  /// Reports that the process is alive, twice per watchdog interval, until the task is cancelled. It reports nothing
-  /// while an event loop is stuck, because the process then answers no calls.
+  /// Reports that the process is alive, twice per watchdog interval, until the task is cancelled.
   func notifyWatchdog(of eventLoops: any EventLoopGroup) async {
     guard let watchdogTimeout else { return }
     while !Task.isCancelled {
-      for loop in eventLoops.makeIterator() { try? await loop.submit {}.get() }
+      await eventLoops.waitUntilResponsive()
       self.notify(.alive)
       try? await Task.sleep(for: watchdogTimeout / 2)
     }

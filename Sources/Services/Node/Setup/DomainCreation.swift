@@ -78,6 +78,7 @@ package struct DomainCreation: Sendable {
     guard FormatLevel(rawValue: self.formatLevel) != nil else {
       throw NodeError.setting("format-level", expected: "a number from 1 to \(Self.formatLevelMax)")
     }
+    try ExistingNode.requireNone(in: directory)
     let listen = try LocalAddress.withChosenPort(self.listen)
     let address = try self.advertise ?? LocalAddress.advertised(for: listen)
     let folder: String = URL(filePath: directory.path).resolvingSymlinksInPath().path

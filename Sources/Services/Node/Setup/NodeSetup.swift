@@ -32,6 +32,15 @@ package struct NodeSetup: Sendable {
     package let address: NetworkAddress
   }
 
+  /// The nodes in the chosen directory, or else in the default location.
+  package var existingNodes: [ExistingNode] {
+    if let nodeDirectoryPath { return ExistingNode(in: NodeDirectory(nodeDirectoryPath)).map { [$0] } ?? [] }
+    guard let parent: String = Self.defaultParent, let names: [String] = try? OwnerOnlyFiles.list(parent) else {
+      return []
+    }
+    return names.sorted().compactMap { ExistingNode(in: NodeDirectory("\(parent)/\($0)")) }
+  }
+
   // MARK: A new domain
 
   /// How many days a new domain keeps removed and replaced files.
@@ -43,6 +52,8 @@ package struct NodeSetup: Sendable {
     _ processName: String, user: String, dns: String?, rootKeyPath: String? = nil
   ) async throws -> (Outcome, DomainCreation.Result) {
     let directory = try self.chooseDirectory(for: processName)
+    // Check this before the port, which that node may be using.
+    try ExistingNode.requireNone(in: directory)
     let own: ProcessAddresses = try self.chooseAddresses(connectedFrom: nil)
     var creation = DomainCreation(
       listen: own.listen, advertise: own.advertised, processName: processName, userName: user, dns: dns, isClosed: true,
@@ -57,7 +68,12 @@ package struct NodeSetup: Sendable {
   /// Joins a domain with a code. After an interruption, repeating it with the same code continues.
   package func join(_ ticket: InvitationTicket) async throws -> (Outcome, JoinPackage) {
     let guest = InvitationJoiner(ticket)
-    let introduction = try await guest.introduction()
+    let introduction: InvitationJoiner.Introduction
+    do { introduction = try await guest.introduction() } catch InvitationError.notOpen(let address) {
+      // Only the inviter can tell a used code from one that completes or renews an existing node.
+      if let node: ExistingNode = self.existingNodes.last { throw NodeError.codeUsed(node) }
+      throw InvitationError.notOpen(address)
+    }
     guard introduction.isProcess else { throw InvitationError.otherKind(isProcess: false) }
     let directory = try self.chooseDirectory(for: introduction.path.components.last.map { "\($0)" } ?? "")
     let joined = try Self.addressesOfJoinedProcess(in: directory, introduction)
@@ -79,7 +95,7 @@ package struct NodeSetup: Sendable {
     in directory: NodeDirectory, _ introduction: InvitationJoiner.Introduction
   ) throws -> ProcessAddresses? {
     guard OwnerOnlyFiles.exists(directory.credential) else { return nil }
-    let present = try? CredentialFile(bytes: try OwnerOnlyFiles.read(directory.credential)).claims.domainPath
+    let present: DomainPath? = ExistingNode(in: directory)?.name
     let storedState = try StoredNodeState(readingFrom: directory.stateFile)
     guard let present, present.domain == introduction.root.domain, present.path == introduction.path
     else { throw NodeError.directoryInUse(directory.path) }
@@ -88,18 +104,18 @@ package struct NodeSetup: Sendable {
 
   // MARK: Defaults
 
+  /// The folder for nodes' directories; nil without a home directory.
+  private static var defaultParent: String? {
+    if SystemdUnit.isAvailable { return SystemdUnit.dataDirectory }
+    let environment: [String: String] = ProcessInfo.processInfo.environment
+    if let data: String = environment["XDG_DATA_HOME"], data.hasPrefix("/") { return "\(data)/blocktree" }
+    return environment["HOME"].flatMap { $0.hasPrefix("/") ? "\($0)/.local/share/blocktree" : nil }
+  }
+
   func chooseDirectory(for name: String) throws -> NodeDirectory {
     if let nodeDirectoryPath { return NodeDirectory(nodeDirectoryPath) }
     let name = SystemdUnit.isValidName(name) ? name : "node"
-    let environment = ProcessInfo.processInfo.environment
-    let parent: String
-    if SystemdUnit.isAvailable {
-      parent = SystemdUnit.dataDirectory
-    } else if let data = environment["XDG_DATA_HOME"], data.hasPrefix("/") {
-      parent = "\(data)/blocktree"
-    } else if let home = environment["HOME"], home.hasPrefix("/") {
-      parent = "\(home)/.local/share/blocktree"
-    } else {
+    guard let parent: String = Self.defaultParent else {
       throw NodeError.setting("dir", expected: "set, as there is no home directory")
     }
     do {
