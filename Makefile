@@ -18,7 +18,7 @@ MOUNT_TEST_PACKAGES := bonnie++ dbench stress-ng
 LINT_PACKAGES := git protobuf-compiler python3 python3-venv
 PACKAGE_PACKAGES := dpkg-dev git python3 xz-utils
 PACKAGE_TEST_PACKAGES := debootstrap gcc libc6-dev systemd-container
-IMAGE_TEST_PACKAGES := curl debootstrap iproute2 iptables netavark podman runc
+IMAGE_TEST_PACKAGES := curl debootstrap iproute2 iptables netavark podman python3-dotenv python3-yaml runc
 BENCH_PACKAGES := curl golang-go golang-google-grpc-dev openssl
 CLUSTER_BENCH_PACKAGES := golang-etcd-server-dev golang-go golang-google-grpc-dev openssl python3 python3-venv
 # sshd is only unpacked, so the library that it needs, libwrap0, is listed here.
@@ -212,7 +212,7 @@ package: ## Makes a Debian package, an archive for other systems, and their chec
 	$(build-shipped) btnode btrpc
 	scripts/package $(SHIPPED) .build/shipped/checkouts .build/package
 
-# The base of the container image. Empty for the default in packaging/Containerfile.
+# The base of the container image. Empty for a Debian that fits this machine's C library.
 BASE ?=
 
 .PHONY: image
