@@ -3,6 +3,8 @@
 internal import ArgumentParser
 private import Glibc
 internal import Node
+private import Support
+private import Trust
 
 /// The option for the place of a new domain's root key.
 struct RootKeyDestination: ParsableArguments {
@@ -27,11 +29,17 @@ struct RootKeyDestination: ParsableArguments {
     }
     // This fails on exFAT, where the mount decides the owner.
     if let user = OwnerProfileInstaller.sudoUser { _ = lchown(path, user.number, .max) }
-    var (key, node): (stat, stat) = (stat(), stat())
-    let isOnSameDisk: Bool = stat(path, &key) == 0 && stat(directory.path, &node) == 0 && key.st_dev == node.st_dev
     return """
       \(path) is the only copy of the root key. Keep it offline, with a second copy in another place.
       Its holder controls the domain, and you need it to restore a backup.
-      """ + (isOnSameDisk ? "\nWarning: the key is on the node's own disk. Was the stick mounted?" : "")
+      """ + Self.warning(aboutKeyAt: path, besides: directory)
+  }
+
+  private static func warning(aboutKeyAt path: String, besides directory: NodeDirectory) -> String {
+    if FilesystemType.isInMemory(path) {
+      return "\nWarning: the key is only in memory, and a restart deletes it. Copy it now. Was the stick mounted?"
+    }
+    guard let disk = FilesystemID.of(path), disk == FilesystemID.of(directory.path) else { return "" }
+    return "\nWarning: the key is on the node's own disk. Was the stick mounted?"
   }
 }

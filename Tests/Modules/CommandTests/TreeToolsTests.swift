@@ -208,6 +208,7 @@ struct TreeToolsTests {
       export BLOCKTREE_PROFILE=$other/profile; unset SUDO_USER SUDO_UID
       ends 0 btnode setup --new --dir node --listen 127.0.0.1:0; test -s $other/profile/profile.json -a ! -e node/profile
       ends 64 btnode setup --new --dir second --root-key-to -
+      ends 0 btnode init --dir third --listen 127.0.0.1:1 --root-key-to $other/key.pem; grep 'only in memory' out
       """)
   }
 
