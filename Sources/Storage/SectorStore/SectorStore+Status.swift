@@ -38,6 +38,9 @@ extension SectorStore {
   /// The damage because of which the store refuses all calls; nil if it works, or failed for another reason.
   package var fatalDamage: DamagePlace? { self.live.fatalDamage.withLock { $0 } }
 
+  /// Whether the data files are on a btrfs mirror, but lack the checksums with which it repairs them.
+  package var disablesMirrorRepair: Bool { self.sectors.disablesMirrorRepair }
+
   package func status() -> StoreStatus {
     let (error, usage) = self.checkpoints.withLock { ($0.lastError, $0.storeDiskUsage) }
     let (queuedCount, queuedBytes) = self.queue.withLock { ($0.count, $0.byteCount) }

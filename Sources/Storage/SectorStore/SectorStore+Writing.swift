@@ -8,6 +8,7 @@ extension SectorStore {
   /// The main function of the writing thread.
   func runWriter(_ writer: Writer) {
     var writer = writer
+    writer.waitForSpace = { [weak self] attempt in self?.waitForSpace(attempt) }
     let logBytes = self.configuration.logSegmentBytes / 4
     loop: while true {
       switch self.queue.wait({ $0.next(batchBytes: self.configuration.batchBytesMax, logBytes: logBytes) }) {
@@ -109,6 +110,23 @@ extension SectorStore {
     self.queue.withLock { $0.putBack(work) }
     self.owner.withLock { $0 }?.ranOutOfSpace()
   }
+
+  /// Blocks the writing thread until an attempt returns true, or the store ends. Tells the owner of the wait.
+  private func waitForSpace(_ attempt: () -> Bool) {
+    let owner: (any LogOwner)? = self.owner.withLock { $0 }
+    let wasWaiting: Bool = self.isWaitingForSpace.exchange(true, ordering: .relaxed)
+    owner?.ranOutOfSpace()
+    while !attempt() {
+      guard self.queue.withLock({ $0.phase == .open }) else { return }
+      self.queue.wait(nanoseconds: Self.spaceRetryNanoseconds) { $0.phase != .open }
+    }
+    // Writes that were put back end their wait when they are durable.
+    guard !wasWaiting else { return }
+    self.isWaitingForSpace.store(false, ordering: .relaxed)
+    owner?.foundSpace()
+  }
+
+  private static let spaceRetryNanoseconds: UInt64 = 250_000_000
 
   /// Applies entries that are in the log. Returns false if this would have to wait and `mayWait` is false.
   @discardableResult

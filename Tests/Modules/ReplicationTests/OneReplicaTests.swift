@@ -142,6 +142,23 @@ struct OneReplicaTests {
     _ = try await self.commit(put(2, 1, blocks: sectors), member)
   }
 
+  @Test("A member continues after an overwrite has found no space", arguments: [SimulatedDisk.Target.data, .log])
+  func fullCopyOnWriteDisk(_ target: SimulatedDisk.Target) async throws {
+    let (member, _) = try self.makeMember()
+    defer { member.kill() }
+    try await member.bootstrap()
+    try await eventually("it leads") { member.isLeading }
+    _ = try await self.commit(put(1, 1, blocks: [0: 1]), member)
+    let life = try member.alive()
+    member.disk.refuseWrites(target)
+    _ = try life.driver.propose(put(2, 1, blocks: [0: 2]))
+    life.driver.flush()
+    try await eventually("it cannot write") { !life.driver.status.isWritable }
+    member.disk.refuseWrites(nil)
+    try await eventually("the change is applied") { try life.store.record(2) != nil }
+    try await eventually("it takes changes again") { life.driver.status.isWritable }
+  }
+
   @Test("Files can be removed on a full disk, using a reserve that only removals and starts may use")
   func removalOnFullDisk() async throws {
     let (member, _) = try self.makeMember(.init(store: { $0.diskReserveBytes = 4 << 20 }))

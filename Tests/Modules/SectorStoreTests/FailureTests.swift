@@ -120,6 +120,35 @@ struct FailureTests {
     #expect(try bench.sectors(4, 99..<101) == [4, nil])
   }
 
+  @Test(
+    "A change waits if an overwrite finds no space, and is durable afterwards", .timeLimit(.minutes(15)),
+    arguments: [SimulatedDisk.Target.data, .log])
+  func fullCopyOnWriteDisk(_ target: SimulatedDisk.Target) async throws {
+    let bench = try Bench()
+    let store = bench.store
+    _ = try await store.commit(Bench.put(1, 1, [0: 1]))
+    bench.disk.refuseWrites(target)
+    let pending = try store.enqueue(Bench.put(1, 2, [1: 2]))
+    try await eventually("the write waits") { store.diskSpaceStatus.isWriteWaitingForSpace }
+    #expect(try bench.sectors(1, 0..<2) == [1, nil])
+    bench.disk.refuseWrites(nil)
+    _ = try await pending.waitUntilApplied()
+    #expect(!store.diskSpaceStatus.isWriteWaitingForSpace)
+    _ = try await store.commit(Bench.put(1, 3, [2: 3]))
+
+    // Closing ends a wait.
+    bench.disk.refuseWrites(target)
+    _ = try store.enqueue(Bench.put(2, 1, [0: 4]))
+    await #expect(throws: StoreError.failed("noSpace")) { try await store.close() }
+    bench.disk.refuseWrites(nil)
+    bench.disk.restart()
+    let second = try SectorStore.open(
+      at: Bench.directory, PowerLossRun.configuration(), files: bench.disk, index: bench.index)
+    defer { second.stopWithoutCheckpoint() }
+    let blocks = try second.readBlocksSynchronously(inode: 1, level: 0, indexes: 0..<3)
+    #expect([blocks[0]?.first, blocks[1]?.first, blocks[2]?.first] == [1, 2, 3])
+  }
+
   @Test("New data does not get the reserve when a quota is used up, and removals need only a little space")
   func quota() async throws {
     let bench = try Bench {

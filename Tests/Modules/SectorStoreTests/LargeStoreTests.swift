@@ -114,8 +114,8 @@ struct LargeStoreTests {
     #expect(try store.sectorCount(of: 1, before: 1_000, adding: [0, 1]) == 8)
   }
 
-  @Test("A scrub reads each block from the disk once, cached or not", arguments: [false, true])
-  func scrub(isCached: Bool) throws {
+  @Test("A scrub reads each block from the disk once, cached or not", arguments: [false, true], [false, true])
+  func scrub(isCached: Bool, hasDirectReads: Bool) throws {
     func bytesFromDisk(_ body: () throws -> Void) rethrows -> Int {
       func count() -> Int {
         let text = (try? String(contentsOfFile: "/proc/thread-self/io", encoding: .utf8)) ?? ""
@@ -126,8 +126,9 @@ struct LargeStoreTests {
       return count() - before
     }
     let (scratch, size) = (try Scratch(), 16 << 20)
+    let layer: any FileLayer = hasDirectReads ? HostFiles() : BlockDiscardingFiles(store: "/elsewhere")
     let files = try DataFiles(
-      files: HostFiles(), directory: scratch.path, prefix: "sectors", slotBytes: 4_096, fileBytes: size,
+      files: layer, directory: scratch.path, prefix: "sectors", slotBytes: 4_096, fileBytes: size,
       growthBytes: size)
     try files.grow(by: 1, reserved: 0)
     let file = try #require(files.locationWithRemainingSlots(of: 0)).file
@@ -144,7 +145,7 @@ struct LargeStoreTests {
       }
     }
     #expect(scrubbed < size * 6 / 5)
-    if files.openUncached(0) != nil { #expect(scrubbed >= min(plain, size)) }
+    #expect(scrubbed >= min(plain, size))
   }
 
   @Test("Salvage accepts the page that SQLite leaves unused in an index above 1 GiB")

@@ -20,7 +20,8 @@ struct UncachedWriteTests {
     let tested = try String(contentsOfFile: "/proc/mounts", encoding: .utf8).split(separator: "\n")
       .map { $0.split(separator: " ").map(String.init) }.filter { ["ext2", "ext3", "ext4", "xfs"].contains($0[2]) }
     #expect(
-      (UncachedFile(path) != nil) == (tested.contains { device($0[1]) == device(path) } && getpagesize() == 4_096))
+      (UncachedFile(path)?.allowsWrites == true)
+        == (tested.contains { device($0[1]) == device(path) } && getpagesize() == 4_096))
   }
 
   @Test("Reads see a long run across two files, and its unsynced neighbours")

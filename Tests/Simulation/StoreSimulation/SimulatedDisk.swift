@@ -48,6 +48,7 @@ package final class SimulatedDisk: FileLayer, Sendable {
     var shortWrites = false
     var scrubMicroseconds: UInt32 = 0
     var hanging: Target?
+    var refused: Target?
     var ignored: Target?
     var failingSync: Target?
     var operationCount = 0
@@ -81,6 +82,8 @@ package final class SimulatedDisk: FileLayer, Sendable {
 
   /// Blocks writes of this kind until called with nil.
   package func hangWrites(_ target: Target?) { self.state.withLock { $0.hanging = target } }
+  /// Makes writes of this kind find no space until called with nil, like overwrites on a full copy-on-write disk.
+  package func refuseWrites(_ target: Target?) { self.state.withLock { $0.refused = target } }
   /// Makes syncs of this kind report success without doing anything.
   package func ignoreSyncs(_ target: Target?) { self.state.withLock { $0.ignored = target } }
   /// Makes the next sync of this kind fail and lose its data.
@@ -259,6 +262,7 @@ package final class SimulatedDisk: FileLayer, Sendable {
     var count = bytes.count
     do throws(FileError) {
       return try self.withPower(boot: file.boot) { state throws(FileError) in
+        if state.refused == file.target { throw .noSpace }
         if state.shortWrites, count > 1, state.generator.bool() {
           count = Int.random(in: 1..<count, using: &state.generator)
         }

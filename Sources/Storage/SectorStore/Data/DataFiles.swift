@@ -45,6 +45,11 @@ final class DataFiles: Sendable {
     self.opened.withLock { $0.files.isEmpty ? 0 : ($0.files.count - 1) * self.slotsPerFile + $0.lastFileSlotCount }
   }
 
+  /// Asks only the oldest and the newest file, because a store can have thousands.
+  var disablesMirrorRepair: Bool {
+    self.opened.withLock { [$0.files.first, $0.files.last] }.contains { $0?.disablesMirrorRepair == true }
+  }
+
   /// Adds at least `count` slots, durably. Throws if that would leave less than `reserved` bytes free on the disk.
   ///
   /// - Parameter isMinimal: whether to add no more than `count` slots.
@@ -212,11 +217,15 @@ final class DataFiles: Sendable {
       let piece = UnsafeMutableRawBufferPointer(rebasing: buffer[first..<first + (next - start) * self.slotBytes])
       var uncachedCount: Int?
       if bypassesCache {
-        // A cached copy may be the damaged one. But Linux keeps large pages that reach beyond the range.
-        place.file.dropPageCache(byteCount: piece.count, at: place.offset)
         uncachedCount = self.openUncached(place.number)?.read(into: piece, at: place.offset)
-        // Otherwise, Linux would read ahead, and the next call would drop those bytes and read them again.
-        if uncachedCount == nil { place.file.prefetch(byteCount: piece.count, at: place.offset) }
+        if uncachedCount == nil {
+          place.file.dropPageCache(byteCount: 0, at: 0)
+          // Otherwise, Linux would read ahead, and the next call would drop those bytes and read them again.
+          place.file.prefetch(byteCount: piece.count, at: place.offset)
+        } else {
+          // A cached copy may be the damaged one.
+          place.file.dropPageCache(byteCount: piece.count, at: place.offset)
+        }
       }
       guard let count = try? uncachedCount ?? place.file.readAll(into: piece, at: place.offset) else { return start }
       for position in start..<next {

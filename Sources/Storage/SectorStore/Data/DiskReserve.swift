@@ -160,6 +160,7 @@ private final class ReserveReleasingFile: StoreFile {
 
   func deallocate(_ range: Range<UInt64>) throws(FileError) { try self.file.deallocate(range) }
   var isSparse: Bool { self.file.isSparse }
+  var disablesMirrorRepair: Bool { self.file.disablesMirrorRepair }
   func isAllocatedElseDeallocate(_ range: Range<UInt64>) -> Bool { self.file.isAllocatedElseDeallocate(range) }
 
   /// Does not use the reserve: only data files are allocated, and the writing thread decides whether they may use it.

@@ -61,25 +61,28 @@ package protocol StoreFile: AnyObject, Sendable {
   /// Asks the disk to start writing unsynced bytes, without waiting for the end. It may wait for the disk's queue. This
   /// is a hint: it makes nothing durable, and ``sync()`` still reports every error.
   func beginSync()
-  /// Allocates disk space for a range and extends the file if it is shorter, so that writes there never lack space. If
-  /// this fails, the range may have lost its disk space, so it must not contain data.
+  /// Allocates disk space for a range and extends the file if it is shorter, so that the first write there has space.
+  /// If this fails, the range may have lost its disk space, so it must not contain data.
   func allocate(_ range: Range<UInt64>) throws(FileError)
   /// Releases the disk space of a range, which then reads as zeros. Throws if the filesystem does not support this.
   func deallocate(_ range: Range<UInt64>) throws(FileError)
   /// Whether a part of the file has no disk space.
   var isSparse: Bool { get }
+  /// Whether the filesystem has several copies of the file, but lacks the checksums that tell which one is intact.
+  var disablesMirrorRepair: Bool { get }
   /// Whether all disk space of a range is allocated. If not, the call may release the space of the whole range, so the
   /// range must not contain data.
   func isAllocatedElseDeallocate(_ range: Range<UInt64>) -> Bool
   func size() throws(FileError) -> UInt64
-  /// Drops cached copies of synced bytes, so that the next read comes from the disk. Unsynced bytes stay. This is a
-  /// hint: it does nothing if the system does not support it.
+  /// Drops cached copies of synced bytes, so that the next read comes from the disk. A `byteCount` of 0 means all.
+  /// This is a hint: unsynced bytes stay, and so do large pages that reach beyond the range.
   func dropPageCache(byteCount: Int, at offset: UInt64)
   /// Asks the system to read these bytes into its cache, and none beyond them. This is a hint, too.
   func prefetch(byteCount: Int, at offset: UInt64)
 }
 
 extension StoreFile {
+  package var disablesMirrorRepair: Bool { false }
   package func beginSync() {}
   package func dropPageCache(byteCount: Int, at offset: UInt64) {}
   package func prefetch(byteCount: Int, at offset: UInt64) {}

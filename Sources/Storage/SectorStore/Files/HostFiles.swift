@@ -8,26 +8,10 @@ package struct HostFiles: FileLayer {
 
   package func makeDirectory(_ path: String) throws(FileError) {
     if Glibc.mkdir(path, 0o700) != 0, errno != EEXIST { throw FileError(errno, "mkdir") }
-    Self.disableCopyOnWrite(path)
-  }
-
-  /// Makes btrfs overwrite in place the files that are created in this directory from now on. Its normal copy-on-write
-  /// needs free space even to overwrite, and the store has its own checksums. Other filesystems do not need this.
-  private static func disableCopyOnWrite(_ directory: String) {
-    guard let descriptor = try? self.descriptor(directory, O_RDONLY | O_DIRECTORY) else { return }
+    guard let descriptor = try? Self.descriptor(path, O_RDONLY | O_DIRECTORY) else { return }
     defer { close(descriptor) }
-    var flags: CLong = 0
-    guard ioctl(descriptor, Self.ioctlGetFlags, &flags) == 0, flags & Self.noCopyOnWriteFlag == 0 else { return }
-    flags |= Self.noCopyOnWriteFlag
-    _ = ioctl(descriptor, Self.ioctlSetFlags, &flags)
+    BtrfsFile(descriptor)?.chooseCopyOnWrite()
   }
-
-  /// FS_IOC_GETFLAGS of <linux/fs.h>.
-  private static let ioctlGetFlags: CUnsignedLong = 0x8008_6601
-  /// FS_IOC_SETFLAGS of <linux/fs.h>.
-  private static let ioctlSetFlags: CUnsignedLong = 0x4008_6602
-  /// FS_NOCOW_FL of <linux/fs.h>.
-  private static let noCopyOnWriteFlag: CLong = 0x0080_0000
 
   package func list(_ directory: String) throws(FileError) -> [String] {
     guard let stream = opendir(directory) else { throw FileError(errno, "opendir") }
@@ -173,11 +157,14 @@ private final class HostFile: StoreFile {
   func beginSync() { _ = syncFileRange?(self.descriptor, 0, 0, startWriteFlag) }
 
   func allocate(_ range: Range<UInt64>) throws(FileError) {
-    while true {
+    let step: UInt64 = BtrfsFile(self.descriptor) == nil ? .max : BtrfsFile.extentBytesMax
+    var start: UInt64 = range.lowerBound
+    while start < range.upperBound {
+      let count: UInt64 = min(step - start % step, range.upperBound - start)
       // The C library writes zeros if the filesystem cannot allocate.
-      let code = posix_fallocate(self.descriptor, off_t(range.lowerBound), off_t(range.upperBound - range.lowerBound))
-      if code == 0 { return }
-      if code == EINTR { continue }
+      let code = posix_fallocate(self.descriptor, off_t(start), off_t(count))
+      if code == 0 { start += count }
+      if code == 0 || code == EINTR { continue }
       // Filesystems keep what they have allocated until the space ran out.
       try? self.deallocate(range)
       throw FileError(code, "fallocate")
@@ -191,6 +178,8 @@ private final class HostFile: StoreFile {
       if errno != EINTR { throw FileError(errno, "fallocate") }
     }
   }
+
+  var disablesMirrorRepair: Bool { BtrfsFile(self.descriptor)?.disablesMirrorRepair ?? false }
 
   var isSparse: Bool { (try? self.status()).map { UInt64($0.st_blocks) * 512 < UInt64($0.st_size) } ?? false }
 

@@ -46,7 +46,7 @@ extension SegmentedLog.DurableSegment {
   /// Reads this part of the segment from the disk, and returns the offsets of damaged frames. Of consecutive damaged
   /// frames, only the first is returned. Unreadable bytes count as zeros. Offset 0 is the segment's header.
   func damagedOffsets() -> [Int] {
-    self.file.dropPageCache(byteCount: self.end, at: 0)
+    self.file.dropPageCache(byteCount: 0, at: 0)
     let bytes = self.read()
     return bytes.withUnsafeBytes { self.damagedOffsets($0) }
   }

@@ -166,11 +166,12 @@ package struct SegmentedLog: Sendable {
     try self.ensureSpace(byteCount: Self.frameBytes(payload: 0))
     self.forgetEntries(from: index)
     self.addFrame(.truncation, index: index, term: self.lastTerm, payload: [])
-    try self.sync()
     self.lastTerm = index > self.firstIndex ? try self.term(of: LogIndex(index.rawValue - 1)) : 0
+    try self.sync()
   }
 
-  /// Writes the appended frames and waits until they are durable. After a failure, the log must not be used any more.
+  /// Writes the appended frames and waits until they are durable. After `noSpace`, the frames stay for another call.
+  /// After any other failure, the log must not be used any more.
   package mutating func sync() throws(FileError) {
     let tail = self.segments[self.segments.count - 1]
     let byteCount = self.unwrittenFrames.bytes.count
@@ -178,7 +179,10 @@ package struct SegmentedLog: Sendable {
     // Write whole pages, so that the kernel need not read their old contents. The next batch overwrites the zeros.
     let padded = min((self.end + byteCount + 4_095) & ~4_095, tail.byteCount) - self.end
     self.unwrittenFrames.bytes.append(contentsOf: repeatElement(0, count: padded - byteCount))
-    try tail.file.writeAll(self.unwrittenFrames.bytes, at: UInt64(self.end))
+    do throws(FileError) { try tail.file.writeAll(self.unwrittenFrames.bytes, at: UInt64(self.end)) } catch {
+      self.unwrittenFrames.bytes.removeLast(padded - byteCount)
+      throw error
+    }
     try tail.file.sync()
     self.end += byteCount
     self.unwrittenFrames.bytes.removeAll(keepingCapacity: true)

@@ -19,6 +19,8 @@ struct Writer: Sendable {
   private(set) var lentSlots: SlotNumbers = SlotNumbers()
   /// Holds the slots that this store shares with the store that replaces it.
   var successorSnapshot: StoreSnapshot?
+  /// Repeats an attempt until it returns true, or the store ends. Nil during recovery, when the free slots are unknown.
+  var waitForSpace: (@Sendable (_ attempt: () -> Bool) -> Void)?
 
   /// Entries that were accepted but are not in the log yet.
   private var staged: [Staged] = []
@@ -197,18 +199,16 @@ struct Writer: Sendable {
   /// that.
   mutating func copyBlocksFromLog() throws(StoreError) {
     guard !self.blocksOnlyInLog.isEmpty else { return }
-    do throws(FileError) {
-      for item in self.blocksOnlyInLog {
+    try self.finishDespiteFullDisk { writer throws(FileError) in
+      for item in writer.blocksOnlyInLog {
         if item.level == 0 {
-          try self.sectorWriter.add(item.bytes, runs: item.runs)
+          try writer.sectorWriter.add(item.bytes, runs: item.runs)
         } else {
-          try self.nodeWriter.add(item.bytes, runs: item.runs)
+          try writer.nodeWriter.add(item.bytes, runs: item.runs)
         }
       }
-      try self.sectorWriter.flushWithoutSync()
-      try self.nodeWriter.flushWithoutSync()
-    } catch {
-      throw .failed("\(error)")
+      try writer.sectorWriter.flushWithoutSync()
+      try writer.nodeWriter.flushWithoutSync()
     }
     self.blocksOnlyInLog.removeAll(keepingCapacity: true)
     let index = self.log.lastIndex
@@ -296,10 +296,32 @@ struct Writer: Sendable {
     for item in self.staged {
       try self.log.append(LogEntry(index: item.entry.index, term: item.entry.term, payload: item.payload))
     }
-    do throws(FileError) { try self.log.sync() } catch { throw .failed("\(error)") }
+    try self.syncLog()
     for item in self.staged { self.passToApplier(item.entry) }
     self.resetStaging()
     return true
+  }
+
+  /// Makes the appended frames durable. Throws if the store cannot continue.
+  mutating func syncLog() throws(StoreError) {
+    try self.finishDespiteFullDisk { writer throws(FileError) in try writer.log.sync() }
+  }
+
+  /// Repeats a write that cannot be taken back until the disk has space for it. With copy-on-write, even a write to
+  /// allocated space can find the disk full.
+  private mutating func finishDespiteFullDisk(_ write: (inout Writer) throws(FileError) -> Void) throws(StoreError) {
+    var failure: FileError?
+    do throws(FileError) { return try write(&self) } catch { failure = error }
+    if failure == .noSpace, let waitForSpace = self.waitForSpace {
+      waitForSpace {
+        // The store may have filled the disk itself, and only this thread can release its space.
+        _ = self.releaseFreeSlotSpace(self.configuration.logSegmentBytes)
+        failure = nil
+        do throws(FileError) { try write(&self) } catch { failure = error }
+        return failure != .noSpace
+      }
+    }
+    if let failure { throw .failed("\(failure)") }
   }
 
   private mutating func resetStaging() {
@@ -315,8 +337,10 @@ struct Writer: Sendable {
       throw .failed("applied entries were taken back")
     }
     do throws(FileError) { try self.log.truncate(from: index) } catch {
-      if error == .noSpace { throw .noSpace }
-      throw .failed("\(error)")
+      guard error == .noSpace else { throw .failed("\(error)") }
+      try self.syncLog()
+      // Unless the log had no space for a new segment, that has completed the truncation.
+      if index < self.log.nextIndex { throw .noSpace }
     }
     // Release the slots only now: the log must never refer to slots with other contents.
     try self.release(self.applier.state.withLock { $0.truncate(from: index) })

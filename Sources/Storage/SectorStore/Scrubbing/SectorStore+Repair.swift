@@ -174,7 +174,10 @@ extension SectorStore {
     do throws(StoreError) {
       highest = try self.runOnWriterThread { (writer) throws(StoreError) in
         do throws(FileError) { return try writer.log.closeReturningHighestIndex(segment: segment) } catch {
-          throw error == .noSpace ? .noSpace : .failed("\(error)")
+          guard error == .noSpace else { throw .failed("\(error)") }
+          // A new segment may still lack the hard state.
+          try writer.syncLog()
+          throw .noSpace
         }
       }
     } catch {
