@@ -9,9 +9,9 @@ BUILD_PACKAGES := g++ git libc-ares-dev libnghttp2-dev libsqlite3-dev pkg-config
 SHIPPED_PACKAGES := $(BUILD_PACKAGES) binutils
 # `make test` needs these for the C client and its summary. Debian 12, Debian 13 and Ubuntu 24.04 must all have them.
 TEST_PACKAGES := gcc libprotobuf-c-dev libssl-dev openssl protobuf-c-compiler python3
-SYSTEM_TEST_PACKAGES := cadaver chromium curl dnsmasq-base dpkg-dev e2fsprogs fio fuse3 golang-goprotobuf-dev \
-	groff-base iproute2 jq libgrpc++-dev libvips-tools litmus mount nftables nghttp2-client protobuf-compiler \
-	protobuf-compiler-grpc python3-venv rclone rsync ruby-grpc sqlite3 zsh
+SYSTEM_TEST_PACKAGES := btrfs-progs cadaver chromium curl dnsmasq-base dpkg-dev e2fsprogs fio fuse3 \
+	golang-goprotobuf-dev groff-base iproute2 jq libgrpc++-dev libvips-tools litmus mount nftables nghttp2-client \
+	protobuf-compiler protobuf-compiler-grpc python3-venv rclone rsync ruby-grpc sqlite3 zsh
 # For generating and compiling the Go client.
 GO_PACKAGES := golang-go golang-google-grpc-dev golang-google-protobuf-dev
 MOUNT_TEST_PACKAGES := bonnie++ dbench stress-ng

@@ -162,6 +162,13 @@ struct DiagnosisTests {
       diagnosis([2], lostFiles: ["1:9"]), [(.warning, "the last backup at /2 is incomplete: it lacks data of 1:9")])
   }
 
+  @Test("A store that a btrfs mirror cannot repair is a problem")
+  func unprotectedStore() {
+    self.expect(
+      Self.diagnosis(Self.members { $1.disk.disablesMirrorRepair = $0 == 2 }),
+      [(.warning, "btrfs cannot repair the store of /node2, because copy-on-write is off")])
+  }
+
   @Test("a failing job is named with its process, its start, and its error if known", arguments: ["", "no room"])
   func failingJob(error: String) {
     var job: Blocktree_V1_ClusterFailingJob = Blocktree_V1_ClusterFailingJob()

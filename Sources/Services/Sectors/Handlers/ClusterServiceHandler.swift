@@ -66,6 +66,7 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
     self.transfers?.addReports(to: &response)
     response.release = self.releaseVersion
     response.disk.filesystemID = Data(self.filesystemID)
+    response.disk.disablesMirrorRepair = self.cluster.store.disablesMirrorRepair
     response.capabilities = Capabilities.current.rawValue
     response.clockMs = Int64(clamping: self.nowMilliseconds())
     if let maintenance {

@@ -117,6 +117,24 @@ extension Diagnosis {
     }
   }
 
+  /// Stores that a btrfs mirror cannot repair.
+  static func unprotectedStores(_ facts: DomainFacts) -> [Finding] {
+    facts.processes.compactMap { process -> Finding? in
+      guard let status = process.status, status.disk.disablesMirrorRepair else { return nil }
+      return Finding(
+        .warning, [process.name], "btrfs cannot repair the store of \(process.name), because copy-on-write is off",
+        "stop the node, rewrite its files with this command, which needs 2 GB of free space, and start it again",
+        "(cd DIR/generation-\(status.generation) && flock --verbose -n lock sh -ec '\(self.rewriteScript)')")
+    }
+  }
+
+  /// Only a new file can get checksums. Each file is replaced atomically, and the newest data file comes last, so the
+  /// finding stays after an interruption. Direct writes keep the extents small. The node allocates a new reserve.
+  private static let rewriteScript: String = """
+    umask 077; chattr -C . log data; rm -f copy reserve-*; for f in store index.sqlite* log/* data/*; do \
+    dd if=$f of=copy bs=256K oflag=direct conv=sparse,fsync status=none; chown --reference=$f copy; mv copy $f; done
+    """
+
   /// A disk is nearly full if less than this is free, or less than a twentieth of the space that the process can use.
   private static let freeBytesMin: UInt64 = 1 << 30
   /// If writes fail with less free space than this, the disk is full. With more, it is not responding.

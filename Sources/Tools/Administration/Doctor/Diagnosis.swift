@@ -105,6 +105,7 @@ package struct Diagnosis: Sendable {
       ("operating.md#renew-certificates", self.certificates(facts) + EndingCredential.findings(facts)),
       ("disks.md#too-little-room-to-catch-up", self.membersWithoutRoom(facts, clusters)),
       ("disks.md#a-full-disk", self.disks(facts)),
+      ("disks.md#btrfs", self.unprotectedStores(facts)),
       ("quotas.md#at-the-limit", self.exceededSpaceLimits(facts)),
       ("quotas.md#the-trash-makes-room", self.earlyDeletions(facts)),
       ("backups.md#when-something-is-wrong", self.backups(facts)),
