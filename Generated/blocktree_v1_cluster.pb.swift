@@ -700,8 +700,13 @@ public nonisolated struct Blocktree_V1_ClusterDisk: Sendable {
   public var logBytes: UInt64 = 0
 
   /// Identifies the filesystem that holds the store, until the machine restarts: the first 16 bytes of the SHA-256 of
-  /// Linux's boot id, followed by the device number in decimal. Empty if unknown, and from earlier releases.
+  /// Linux's boot id, followed by the device number in decimal, or on btrfs by the 16 bytes of its UUID. Empty if
+  /// unknown, and from earlier releases.
   public var filesystemID: Data = Data()
+
+  /// Whether the store is on btrfs with redundant data, such as a mirror, but has copy-on-write turned off. btrfs then
+  /// has no checksums, and cannot repair one copy from another. False from earlier releases.
+  public var disablesMirrorRepair: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -1720,7 +1725,7 @@ nonisolated extension Blocktree_V1_ClusterCatchUp: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Blocktree_V1_ClusterDisk: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ClusterDisk"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}used_bytes\0\u{3}allocated_bytes\0\u{3}free_bytes\0\u{3}log_bytes\0\u{3}filesystem_id\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}used_bytes\0\u{3}allocated_bytes\0\u{3}free_bytes\0\u{3}log_bytes\0\u{3}filesystem_id\0\u{3}disables_mirror_repair\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1733,6 +1738,7 @@ nonisolated extension Blocktree_V1_ClusterDisk: SwiftProtobuf.Message, SwiftProt
       case 3: try { try decoder.decodeSingularUInt64Field(value: &self.freeBytes) }()
       case 4: try { try decoder.decodeSingularUInt64Field(value: &self.logBytes) }()
       case 5: try { try decoder.decodeSingularBytesField(value: &self.filesystemID) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self.disablesMirrorRepair) }()
       default: break
       }
     }
@@ -1754,6 +1760,9 @@ nonisolated extension Blocktree_V1_ClusterDisk: SwiftProtobuf.Message, SwiftProt
     if !self.filesystemID.isEmpty {
       try visitor.visitSingularBytesField(value: self.filesystemID, fieldNumber: 5)
     }
+    if self.disablesMirrorRepair != false {
+      try visitor.visitSingularBoolField(value: self.disablesMirrorRepair, fieldNumber: 6)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1763,6 +1772,7 @@ nonisolated extension Blocktree_V1_ClusterDisk: SwiftProtobuf.Message, SwiftProt
     if lhs.freeBytes != rhs.freeBytes {return false}
     if lhs.logBytes != rhs.logBytes {return false}
     if lhs.filesystemID != rhs.filesystemID {return false}
+    if lhs.disablesMirrorRepair != rhs.disablesMirrorRepair {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
