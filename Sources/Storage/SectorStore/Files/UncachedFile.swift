@@ -28,6 +28,8 @@ package final class UncachedFile: Sendable {
 
   /// Returns the number of bytes that the disk could read; nil if the caller must read through the page cache.
   func read(into buffer: UnsafeMutableRawBufferPointer, at offset: UInt64) -> Int? {
+    // btrfs silently reads from the cache if the buffer's pages are not in memory yet.
+    buffer.initializeMemory(as: UInt8.self, repeating: 0)
     let count: Int = pread(self.descriptor, buffer.baseAddress, buffer.count, off_t(offset))
     if count >= 0 { return count }
     // btrfs also reports a wrong checksum as EIO.
