@@ -5,7 +5,7 @@ private import struct Synchronization.Atomic
 /// The features that each side announces when a connection opens, in a parameter of its first SETTINGS frame.
 ///
 /// Earlier releases announce nothing, although they may have a feature. So a missing bit means "unknown". The bits are
-/// part of the contract: see `docs/schema.md`.
+/// part of the contract: see `docs/api.md`.
 package struct Capabilities: OptionSet, Sendable {
   /// The identifier of the SETTINGS parameter. HTTP/2 peers ignore parameters that they do not know (RFC 9113, 6.5.2).
   static let settingID: Int32 = 0xF0B7

@@ -3,7 +3,7 @@
 package import GRPCCore
 internal import SwiftProtobuf
 
-/// A call of the schema, with the facts in the last line of its comment: see `docs/schema.md`.
+/// A call of the schema, with the facts in the last line of its comment: see `CONTRIBUTING.md`.
 package struct SchemaCall: Sendable {
   /// In the order of the schema, with the standard gRPC calls of every node.
   package static let all: [SchemaCall] = SchemaDescriptors.fileSet.file.flatMap { file in
