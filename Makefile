@@ -38,7 +38,7 @@ export BLOCKTREE_PYTHON := $(CURDIR)/.build/python/bin/python
 help:
 	@sed -n 's/^##@ \(.*\)/\n\1/p; s/^\([a-z0-9-]*\):.*## \(.*\)/  \1\t\2/p' $(MAKEFILE_LIST) | expand --tabs=25 | tail -n +2
 
-# Benchmarks use programs built like releases: without assertions, and depending only on the C library.
+# Benchmarks use programs built like releases: without assertions, and depending only on glibc and libgcc.
 SHIPPED := .build/shipped/release
 build-shipped := scripts/build-static .build/shipped
 build-btbench := BLOCKTREE_BENCHMARKS=1 $(build-shipped) btbench btnode btrpc
