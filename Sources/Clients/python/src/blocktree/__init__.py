@@ -33,7 +33,7 @@ from ._pending import PendingFile
 from ._profile import Profile, tls_name
 from ._watch import Watch
 
-__version__ = "1.4.0"
+__version__ = "1.5.0"
 
 __all__ = [
     "AlreadyExists",
