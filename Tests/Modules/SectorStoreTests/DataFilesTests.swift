@@ -7,6 +7,19 @@ import Testing
 
 @Suite("Data files")
 struct DataFilesTests {
+  @Test("A part of the reserve that a sparse copy has turned into a hole is allocated again")
+  func sparseReserve() throws {
+    let disk: SimulatedDisk = SimulatedDisk(seed: 1)
+    try disk.makeDirectory("/store")
+    DiskReserve(files: disk, directory: "/store", byteCount: 4 << 16).refill(leaving: 0)
+    try disk.open("/store/reserve-1", create: false).deallocate(0..<(1 << 16))
+    let reserve: DiskReserve = DiskReserve(files: disk, directory: "/store", byteCount: 4 << 16)
+    #expect(reserve.byteCount == 3 << 16)
+    reserve.refill(leaving: 0)
+    #expect(reserve.isFull)
+    #expect(try !disk.open("/store/reserve-1", create: false).isSparse)
+  }
+
   @Test("Free slots that have lost their disk space take no more of a quota than they can use")
   func quota() throws {
     let disk = SimulatedDisk(seed: 1)

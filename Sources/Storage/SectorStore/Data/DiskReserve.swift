@@ -21,7 +21,7 @@ final class DiskReserve: Sendable {
   static let prefix = "reserve-"
   private static let partCountMax = 4
 
-  /// Finds the existing parts; does not allocate any.
+  /// Finds the existing parts, and removes those that have holes. Does not allocate any.
   ///
   /// - Parameter byteCount: size of a full reserve; 0 for none.
   init(files: any FileLayer, directory: String, byteCount: Int) {
@@ -31,7 +31,14 @@ final class DiskReserve: Sendable {
     self.partCountWhenFull = self.partBytes > 0 ? Self.partCountMax : 0
     // Includes parts that a crash has left incomplete. They are never completed, but can be removed like the others.
     let names = (try? files.list(directory)) ?? []
-    let parts = Set(names.compactMap { $0.hasPrefix(Self.prefix) ? Int($0.dropFirst(Self.prefix.count)) : nil })
+    var parts = Set(names.compactMap { $0.hasPrefix(Self.prefix) ? Int($0.dropFirst(Self.prefix.count)) : nil })
+    // A sparse copy of the store, as by `rsync --sparse`, has parts without disk space. The next refill replaces them.
+    for number in parts.sorted() {
+      let path: String = "\(directory)/\(Self.prefix)\(number)"
+      guard (try? files.open(path, create: false))?.isSparse == true else { continue }
+      try? files.remove(path)
+      parts.remove(number)
+    }
     self.parts = Mutex(parts)
     self.existingPartCount = Atomic(parts.count)
   }
