@@ -172,6 +172,29 @@ struct NodeDirectoryTests {
     #expect(process.isRunning && running.isRunning)
   }
 
+  @Test("A repeated join keeps what the node has learned since the first one")
+  func repeatedJoin() async throws {
+    try await EmbeddedCluster.with { cluster in
+      let node: NodeUnderTest = try NodeUnderTest()
+      let enrollment: Enrollment = Enrollment(NodeDirectory(node.directory))
+      let request: String = try await enrollment.makeCredentialRequest(listen: Self.anywhere, advertise: nil)
+      let package: JoinPackage = try await cluster.withClient { client in
+        _ = try await client.makeDirectory("/site")
+        return try await client.issueCredential(
+          .process(services: ["sector", "filesystem"]), at: "/site/nas", request: request)
+      }
+      _ = try enrollment.join(package)
+      // The first node of a site records the generation that it has begun.
+      let file: String = "\(node.directory)/node.json"
+      let learned: String = try "{\"generation\": 2," + String(contentsOfFile: file, encoding: .utf8).dropFirst()
+      try learned.write(toFile: file, atomically: false, encoding: .utf8)
+      _ = try enrollment.join(package)
+      let state: Any = try JSONSerialization.jsonObject(with: Data(contentsOf: URL(filePath: file)))
+      #expect((state as? [String: Any])?["generation"] as? Int == 2)
+      withExtendedLifetime(node) {}
+    }
+  }
+
   @Test("The first process can renew its credential, too, and then uses the new one")
   func renewal() async throws {
     try await EmbeddedCluster.with { cluster in

@@ -141,7 +141,12 @@ package struct Enrollment: Sendable {
       }
     }
     let readcaps = try self.verifiedReadcaps(package, keys: keys, path: identity.credential.path)
-    try StoredNodeState.update(in: self.directory) { Self.applyPackage(package, readcaps, to: &$0) }
+    let isRepeated: Bool = (try? OwnerOnlyFiles.read(self.directory.credential)) == package.credential.bytes
+    try StoredNodeState.update(in: self.directory) { storedState in
+      // Since the first join, the node may have learned its site's generation, and newer addresses than the package's.
+      if isRepeated, storedState.startFrom != nil { return }
+      Self.applyPackage(package, readcaps, to: &storedState)
+    }
     try OwnerOnlyFiles.write(Array(package.root.pemRepresentation.utf8), to: self.directory.rootCertificate)
     // Write the credential last, because it makes the directory a complete node.
     try OwnerOnlyFiles.write(package.credential.bytes, to: self.directory.credential)
