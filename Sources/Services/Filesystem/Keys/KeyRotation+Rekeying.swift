@@ -75,6 +75,8 @@ extension KeyRotation {
         try await self.removeOrphans(after: task)
         if progress.requestedRunCount == runCount { progress.updateRekeyMemory { $0.missed = run.missedClusters } }
         try run.throwIfUnreachable()
+        let oldKeysProblem: String = run.problem
+        progress.updateRekeyMemory { $0.oldKeysProblem = oldKeysProblem }
         if task.file == self.core.home.fileID, !run.keysOnly, run.problem.isEmpty, let member = self.core.member {
           // If this fails, the next removal walks again.
           try? await KeyUse.noteCompleteRekey(in: member)

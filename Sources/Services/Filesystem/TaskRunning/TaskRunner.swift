@@ -83,8 +83,10 @@ package struct TaskRunner: Sendable {
 
   private func run(_ progress: TaskProgress) async {
     do throws(FilesystemError) {
+      let repeated: [TaskProgress] = self.tasks.table.incompleteTasks(repeatedBy: progress.record)
       let problem = try await self.perform(progress)
       if progress.endRun() { return }
+      if problem.isEmpty { for task in repeated { self.tasks.table.forget(task) } }
       try await self.tasks.end(progress, .finished, problem)
     } catch {
       var problem: String = error.status.message

@@ -23,6 +23,8 @@ struct RekeyMemory: Sendable {
   var missed: Set<Generation> = []
   /// The problems that the work in the home has left; nil until that work is complete.
   var result: String?
+  /// The problem about files that have kept their old keys in the last walk; empty if there were none.
+  var oldKeysProblem: String = ""
   /// The clusters above that were told of the removal, and whether each has understood.
   var reports: [Generation: Bool] = [:]
   /// Whether a cluster below has made the removal, and tells the clusters above itself.

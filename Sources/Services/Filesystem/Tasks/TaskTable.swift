@@ -133,6 +133,18 @@ final class TaskTable: Sendable {
     }
   }
 
+  /// The finished rekey tasks whose work is complete if this task succeeds. Ask before the task runs.
+  ///
+  /// A plain rekey replaces the keys that an earlier one has left. It does not solve other problems, such as a readcap
+  /// that was not withdrawn.
+  func incompleteTasks(repeatedBy record: TaskRecord) -> [TaskProgress] {
+    guard record.kind == .rekey, record.revokedPrincipal == nil, !record.reviewsHolders else { return [] }
+    return self.state.withLock { Array($0.ended) }.filter { task in
+      let problem: String = task.figures.problem
+      return task.record.file == record.file && !problem.isEmpty && problem == task.rekeyMemory.oldKeysProblem
+    }
+  }
+
   /// Drops a finished task from the list, because another one continues its work.
   func forget(_ ended: TaskProgress) { self.state.withLock { $0.ended.removeAll { $0 === ended } } }
 

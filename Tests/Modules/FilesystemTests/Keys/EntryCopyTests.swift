@@ -120,7 +120,17 @@ struct EntryCopyTests {
       let task = try await root.rekey(DelegatedSite.path, root.asOwner).task
       await #expect(throws: FilesystemError.contended) { try await root.rekey(task.record, task) }
       task.updateRekeyMemory { $0.endOfKeyRepairs = 0 }
-      #expect(try await root.rekey(task.record, task).contains("keeps its old key"))
+      let problem: String = try await root.rekey(task.record, task)
+      #expect(problem.contains("keeps its old key"))
+
+      // A later rekey of the same file completes this task, but not one with a problem of another kind.
+      func rekeyRecord(_ file: FileID) -> TaskRecord {
+        TaskRecord(kind: .rekey, path: DelegatedSite.path, file: file, started: 1)
+      }
+      root.tasks.end(task, .finished, problem)
+      root.tasks.end(root.tasks.note(rekeyRecord(task.record.file)), .finished, "/ann may keep keys")
+      #expect(root.tasks.incompleteTasks(repeatedBy: rekeyRecord(task.record.file)).map(\.record) == [task.record])
+      #expect(root.tasks.incompleteTasks(repeatedBy: rekeyRecord(record.fileID)).isEmpty)
     }
   }
 
