@@ -82,7 +82,7 @@ extension SectorError: StatusConvertible {
     case .notLeader(nil):
       .init(
         .unavailable,
-        "This cluster has no leader now: more than half of its nodes must run and reach each other.",
+        "This node cannot reach a leader: it is stopping, or no majority of the nodes can reach each other.",
         reason: "NOT_LEADER")
     case .leadershipLost:
       .init(.unavailable, "This node has just stopped leading its cluster.", reason: "NOT_SERVING")
