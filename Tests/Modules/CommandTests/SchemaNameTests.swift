@@ -33,6 +33,13 @@ struct SchemaNameTests {
     #expect(self.resolve("Get", ["shop.Stock/Get"], ["Get"]) == "Get")
   }
 
+  @Test("A server's own call wins over one of the health service")
+  func healthService() {
+    let calls = SchemaCall.all.map(\.descriptor.fullyQualifiedMethod)
+    #expect(self.resolve("Watch", calls) == "blocktree.v1.FilesystemService/Watch")
+    #expect(self.resolve("Health/Watch", calls) == "grpc.health.v1.Health/Watch")
+  }
+
   @Test("The error for an ambiguous or misspelt name has the candidates")
   func errors() {
     let names = ["a.Stock/Get", "b.Stock/Get", "a.Stock/Count"]

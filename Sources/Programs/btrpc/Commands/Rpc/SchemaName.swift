@@ -30,6 +30,9 @@ struct SchemaName: Sendable {
     if let name = groups.joined().first(where: self.isFullName) { return name }
     for group in groups {
       let matches: Set<String> = Set(group.filter { self.inTypedForm($0).hasSuffix(".\(self.text)") })
+      // Most servers have gRPC's health service, which must not take the short names of their own calls.
+      let own: Set<String> = matches.filter { !$0.hasPrefix("grpc.health.") }
+      if own.count == 1, let name = own.first { return name }
       if matches.count > 1 { throw CommandFailure("\(self.text) is ambiguous; use \(Self.list(matches))") }
       if let name = matches.first { return name }
     }
