@@ -74,6 +74,8 @@ package final class ProcessCaller: Sendable {
   ) async throws -> Result {
     var random = SystemRandomNumberGenerator()
     var hasFailedToConnect: Bool = false
+    // The latest reason from a node that knows the call. It explains a failure better than a storage-only node's error.
+    var obstacle: (node: ClusterEndpoints.Endpoint?, error: BlocktreeError)?
     while true {
       var failure: BlocktreeError
       let former = (policy: policy, schedule: call.schedule)
@@ -99,6 +101,14 @@ package final class ProcessCaller: Sendable {
       }
       let wasSent = call.attempt.wasSent
       if !wasSent { hasFailedToConnect = true }
+      // If a named leader does not know the call, callers need that error to fall back on an older call.
+      if KnownProcess(leaderIn: failure) != nil {
+        obstacle = nil
+      } else if wasSent, failure.isTransient, failure.reason != nil {
+        obstacle = (call.attempt.endpoint, failure)
+      } else if obstacle?.node == call.attempt.endpoint {
+        obstacle = nil
+      }
       let pause = self.record(failure, of: call.attempt, &call.search)
       let isOutage = !wasSent && pause == .outage
       let hasFound = isOutage ? await policy.findProcesses(after: &failure, &call) : false
@@ -116,6 +126,7 @@ package final class ProcessCaller: Sendable {
           let isUnserved: Bool = !wasSent || failure.isUnknownCall && hasFailedToConnect
           // The deadline can come in the middle of a round.
           call.isUnreachable = isUnserved && !call.search.anyDeclined && failure.code != .deadlineExceeded
+          if failure.isUnknownCall, let obstacle { throw obstacle.error }
           guard failure.isUnknownCall, hasFailedToConnect else { throw failure }
           // The directory tells error texts that the node's release is not the cause.
           throw BlocktreeError(

@@ -103,6 +103,22 @@ struct FailoverTests {
     }
   }
 
+  @Test("A call ends with the error of the node that knows it, whichever node answers last", arguments: 0..<2)
+  func errorBesideStorageOnlyNode(storageOnly: Int) async throws {
+    try await MockCluster.run(2) { cluster in
+      cluster.state.withLock { state in
+        state.leader = storageOnly
+        state.namesLeader = false
+      }
+      let configuration = ClientConfiguration(timeout: .seconds(1))
+      try await cluster.withClient(knowing: [0, 1], configuration: configuration) { client in
+        let error = await #expect(throws: BlocktreeError.self) { try await client.extendedAttributes("/file") }
+        // On a busy machine, the client may fail to connect to the other node. The error then names the directory.
+        #expect(error?.code != .unimplemented || error?.metadata["directory"] != nil, "\(String(describing: error))")
+      }
+    }
+  }
+
   @Test("Without a named leader, the client asks all processes until one leads")
   func election() async throws {
     try await MockCluster.run { cluster in
