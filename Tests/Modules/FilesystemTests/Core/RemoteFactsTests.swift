@@ -96,6 +96,23 @@ struct RemoteFactsTests: TeamSuite {
     }
   }
 
+  @Test("A site without its uplink makes room with the items in its subfolders, and skips those in its top directory")
+  func roomWithoutUplink() async throws {
+    try await DelegatedSite.with {
+      try await Self.keepTrash($0)
+    } _: { site in
+      let (files, owner) = (site.siteFilesystem, Person("/owner", site.siteFilesystem))
+      try await owner.mkdir("/site/new")
+      for file in ["/site/top", "/site/new/item"] { try await Self.addItem(file, files) }
+      try await Self.fill(site.site, for: "/owner")
+      site.rootGate.cutOff()
+      #expect(try await Self.fits("/site/new/first", files))
+      #expect(try await !Self.fits("/site/new/second", files))
+      site.rootGate.open()
+      #expect(try await owner.kept(in: "/site").count == 1)
+    }
+  }
+
   @Test("A gateway makes room for concurrent writers and long uploads")
   func roomAtGateway() async throws {
     try await self.with { ann, _, _, domain in

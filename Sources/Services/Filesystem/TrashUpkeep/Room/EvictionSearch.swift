@@ -54,6 +54,7 @@ struct EvictionSearch: Sendable {
 
   private mutating func search(_ directory: VisitedDirectory) async throws(FilesystemError) {
     guard directory.names.count < Self.depthMax else { return }
+    if directory.isStale { return try await self.searchBelow(staleHome: directory) }
     var scan: DirectoryScan = DirectoryScan(directory.state)
     while let page = try await self.filesystem.nextPage(of: &scan) {
       let entries: [DirectoryEntry] = page.entries.filter { $0.fileID.generation == self.generation }
@@ -66,11 +67,24 @@ struct EvictionSearch: Sendable {
         // Skip entries that are damaged or unreachable: they cannot be deleted.
         for item in batch.items { try? await self.collect(item.entry, item.record, in: directory) }
       }
-      for entry in entries where entry.type == .directory && !entry.name.isInTrash && .now < self.deadline {
-        try await WalkStep.begin()
-        try? await self.enter(entry, from: directory)
-      }
+      try await self.searchSubdirectories(among: entries, of: directory)
       if .now >= self.deadline { return }
+    }
+  }
+
+  /// Lets a site make room without its uplink. Skips the items in the home itself, whose names the parent stores.
+  private mutating func searchBelow(staleHome home: VisitedDirectory) async throws(FilesystemError) {
+    guard let known = try await self.filesystem.newestDirectoryOrStaleHome(home.state)?.known else { return }
+    let entries: [DirectoryEntry] = known.directory?.loadedEntries ?? []
+    try await self.searchSubdirectories(among: entries.filter { $0.fileID.generation == self.generation }, of: home)
+  }
+
+  private mutating func searchSubdirectories(among entries: [DirectoryEntry], of directory: VisitedDirectory)
+    async throws(FilesystemError)
+  {
+    for entry in entries where entry.type == .directory && !entry.name.isInTrash && .now < self.deadline {
+      try await WalkStep.begin()
+      try? await self.enter(entry, from: directory)
     }
   }
 

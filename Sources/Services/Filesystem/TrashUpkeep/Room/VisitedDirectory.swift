@@ -10,6 +10,8 @@ struct VisitedDirectory: Sendable {
   /// The path below the home.
   let names: [PathComponent]
   let caller: CallerIdentity
+  /// Whether this is the cached copy of a site's top directory, because the parent cluster cannot be reached.
+  let isStale: Bool
   /// The writer's access in the parent directory.
   private let accessAbove: PathAccess
 
@@ -21,13 +23,13 @@ struct VisitedDirectory: Sendable {
   {
     let caller: CallerIdentity = writer.map { .principal($0) } ?? .anonymous
     let access: PathAccess = try await core.accessAboveHome(for: caller)
-    var found: VisitedDirectory? = try await core.newestVersion(core.homeDirectory).map {
+    var found: VisitedDirectory? = try await core.newestVersionOrStaleHome(core.homeDirectory).map { home in
       Self(
-        state: core.homeDirectory, attributes: $0.record.attributes.part, names: [], caller: caller, accessAbove: access
-      )
+        state: core.homeDirectory, attributes: home.known.record.attributes.part, names: [], caller: caller,
+        isStale: home.isStale, accessAbove: access)
     }
     for name in names {
-      guard let parent = found, let entry = try await core.newestEntry(name, in: parent.state)?.entry else {
+      guard let parent = found, let entry = try await core.recordAndEntry(for: name, in: parent.state)?.entry else {
         return nil
       }
       found = try await parent.enter(entry, in: core)
@@ -41,7 +43,7 @@ struct VisitedDirectory: Sendable {
     else { return nil }
     return Self(
       state: state, attributes: record.attributes.part, names: self.names + [entry.name], caller: self.caller,
-      accessAbove: self.access)
+      isStale: false, accessAbove: self.access)
   }
 
   /// Whether this directory's rules let the writer remove a file.
