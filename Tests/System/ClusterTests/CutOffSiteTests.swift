@@ -62,6 +62,11 @@ struct CutOffSiteTests {
         try await client.write(Self.bytes("new"), to: "/site/d/new")
         try await client.rename("/site/d/new", to: "/site/d/renamed")
         #expect(try await client.readAll("/site/d/renamed").bytes == Self.bytes("new"))
+        // The directories above cannot be searched for earlier folders of this name, which is only a gap.
+        var hurried: Client = client
+        hurried.timeout = .seconds(10)
+        let trash: TrashSearch.Findings = try await TrashSearch(hurried).all(atOrBelow: "/site/d", asking: client)
+        #expect(trash.unsearched.keys.map(\.description) == ["/site"])
         var impatient = client
         impatient.timeout = .seconds(30)
         try await eventuallyRefused("nobody above is there", { $0.reason?.rawValue == "PARENT_UNREACHABLE" }) {

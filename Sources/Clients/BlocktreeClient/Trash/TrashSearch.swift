@@ -70,7 +70,13 @@ package struct TrashSearch: Sendable {
   {
     let path = try self.operations.parsedPath(text)
     let isDirectory = try await self.operations.statIfPresent(path, followsLink: true)?.type == .directory
-    let exact = try await self.all(at: text)
+    var exact: Findings = Findings()
+    do {
+      exact = try await self.all(at: text)
+    } catch let error as BlocktreeError where isDirectory && LookupFailure(error) == .unknown {
+      // That search reads all directories above. A site without its uplink still has the items below this one.
+      exact.unsearched[path.parent ?? path] = error
+    }
     guard isDirectory else { return exact }
     var listings: [TreePath: Listing] = try await self.listingsWithTrash(below: [path], asking: client)
     let closed: [TreePath] = listings.filter { $0.value.error?.reason == .permissionDenied }.map(\.key)
