@@ -271,7 +271,9 @@ extension Diagnosis {
         .info, [deletions.directory],
         "the cluster of \(deletions.directory) deleted \(items) from the trash early to make room, "
           + "most recently at \(Format.time(deletions.lastTime))",
-        "remove files, raise limits on space, or add disk space", "btrpc df \(ShellWord.quoted(deletions.directory))")
+        // The nodes also make room for the storage-only sites that they serve, which 'btrpc df' does not show here.
+        "remove files, raise the limit that the nodes' logs name, or add disk space",
+        "btrpc df \(ShellWord.quoted(deletions.directory))")
     }
   }
 
