@@ -13,7 +13,9 @@ import threading
 
 import blocktree
 import grpc
+from blocktree._cluster import Cluster, Patience
 from blocktree._connection import Connection
+from blocktree._errors import make_error
 from blocktree._router import Router
 from blocktree._stubs import FollowingChannel
 from blocktree._watch import watch
@@ -287,6 +289,37 @@ def cancels_an_operation_whose_retry_was_refused(_):
     process = ScriptedProcess([lost, exists])
     same(process.make_directory(types.OperationId(session=bytes(16), sequence=7)), ("ALREADY_EXISTS", True))
     same(process.calls, [("make", 7)] * 2)
+
+
+@check
+def waits_for_a_process_beside_a_storage_only_one(_):
+    class Profile:
+        is_anonymous = False
+        dns = None
+
+        def channel(self, path, address, options):
+            return grpc.insecure_channel(address)
+
+    server = grpc.server(concurrent.futures.ThreadPoolExecutor(1))
+    port = server.add_insecure_port("127.0.0.1:0")
+    server.start()
+    stopping = make_error("stopping", grpc.StatusCode.UNAVAILABLE, "NOT_SERVING")
+    unknown = make_error("not served", grpc.StatusCode.UNIMPLEMENTED)
+    answers = [stopping, unknown, "answer"]
+
+    def send(connection, left):
+        if isinstance(answer := answers.pop(0), Exception):
+            raise answer
+        return answer
+
+    cluster = Cluster(Profile(), "/")
+    try:
+        for path in ["/full", "/disk"]:
+            cluster.learn(path, [f"127.0.0.1:{port}"])
+        same(cluster.call(send, Patience(300), is_repeatable=True), "answer")
+    finally:
+        cluster.close()
+        server.stop(None)
 
 
 @check

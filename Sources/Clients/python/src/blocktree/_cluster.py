@@ -173,6 +173,8 @@ class Cluster:
         # The processes that have refused the credential. Their other addresses may lead nowhere.
         refusing: set[str] = set()
         error: Error | None = None
+        # The last error of a process that may serve the call later.
+        outage: Error | None = None
         while True:
             waiting = [process for process in self._processes if process not in asked]
             if not waiting:
@@ -197,6 +199,7 @@ class Cluster:
                 pause = min(pause * 2, ELECTION_PAUSE_MAX if error.reason == "NOT_LEADER" else PAUSE_MAX)
                 asked.clear()
                 refusing.clear()
+                outage = None
                 continue
             candidates = [process for process in waiting if process.path == first] or waiting
             # A process that was asked may recover, so a silent one must not delay the next round.
@@ -224,9 +227,11 @@ class Cluster:
             else:
                 if not self._has_served or error or process is not candidates[0]:
                     self._served(process)
-                del error  # Its traceback would keep the variables of all calling functions alive.
+                del error, outage  # Their tracebacks would keep the variables of all calling functions alive.
                 return answer
             asked.add(process)
+            if error.code is grpc.StatusCode.UNAVAILABLE and "leader" not in error.metadata:
+                outage = error
             if self._memory and was_not_sent(error) and process.address != RELAYED:
                 self._memory.note_unreachable(process.address, connection.dial_seconds)
             if error.reason == "NOT_LEADER":
@@ -246,7 +251,9 @@ class Cluster:
                 time.sleep(delay)
             elif error.code is grpc.StatusCode.UNIMPLEMENTED and not error.reason:
                 # Another process may host the service, or be of a later release.
-                if all(process in asked for process in self._processes):
+                if outage and not self._has_served:
+                    error = outage  # The profile may name a storage-only node, which cannot speak for the others.
+                elif all(process in asked for process in self._processes):
                     raise self._outcome(error, may_be_done)
             elif error.code is grpc.StatusCode.UNAVAILABLE and error.reason != "PARENT_UNREACHABLE":
                 if not error.reason:
