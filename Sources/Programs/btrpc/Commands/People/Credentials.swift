@@ -68,7 +68,8 @@ struct CredentialTerms: ParsableArguments {
       return try await body()
     } catch let error as BlocktreeError where error.reason == .alreadyExists && !self.replace {
       throw CommandFailure(
-        "\(path): the name is taken; to give the credential new keys and lock out the old ones, use --replace"
+        "\(path): the name is taken; if \(path) is set up already, nothing more is needed; to give the credential new "
+          + "keys and lock out the old ones, use --replace"
           + (isPerson ? "; to add a further device of this user, use --device NAME" : ""))
     } catch let error as BlocktreeError {
       throw PathFailure(path: path.text, error: error, concernsNewPath: true)
