@@ -35,9 +35,6 @@ extension FUSEFilesystem {
   package func immediateReply(to request: FUSERequest) -> FUSEReply? { nil }
 
   package func timeoutReply(to request: FUSERequest) -> FUSEReply { .failed(EIO) }
-
-  /// The default for filesystems without progress information.
-  package func transferCounter(ofRequest unique: UInt64) -> UInt64 { 0 }
 }
 
 /// Lookups of a node that the kernel takes back.

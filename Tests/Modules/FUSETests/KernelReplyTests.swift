@@ -144,8 +144,5 @@ struct KernelReplyTests {
       bytes(.contents(directory, offset: 3, byteCount: 4)) == Sample.bytes([UInt64(2), UInt64(3), UInt64(4)]))
     #expect(bytes(.name([65], in: directory)) == Sample.bytes([UInt64(2), UInt32(1), UInt32(0), "A"]))
     #expect(bytes(.expiredName([65], in: directory)) == Sample.bytes([UInt64(2), UInt32(1), UInt32(1), "A"]))
-    #expect(
-      bytes(.deletion(of: [65], FUSENode(rawValue: 3), in: directory))
-        == Sample.bytes([UInt64(2), UInt64(3), UInt32(1), UInt32(0), "A"]))
   }
 }

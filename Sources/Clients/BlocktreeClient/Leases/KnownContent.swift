@@ -8,10 +8,6 @@ internal import Transport
 
 /// A range of a file whose description a lease covers.
 package struct KnownContent: Sendable {
-  /// The most ranges, and bytes, that are sure to need only one round trip together.
-  package static let batchCountMax: Int = 256
-  package static let batchByteCountMax: Int = 1 << 20
-
   package let file: PathAndFileID
   package let info: FileInfo
   package let offset: UInt64

@@ -21,8 +21,6 @@ package enum FUSENotification: Hashable, Sendable {
   case name([UInt8], in: FUSENode)
   /// A name must be checked at its next use. Without ``FUSEDevice/canExpireNames``, this acts like ``name(_:in:)``.
   case expiredName([UInt8], in: FUSENode)
-  /// A name was removed. Programs that watch the directory are told.
-  case deletion(of: [UInt8], FUSENode, in: FUSENode)
 
   /// The number in `enum fuse_notify_code`.
   var code: Int32 {
@@ -30,7 +28,6 @@ package enum FUSENotification: Hashable, Sendable {
     case .attributes, .contents: 2
     case .name, .expiredName: 3
     case .size: 4
-    case .deletion: 6
     case .names: 8
     }
   }
@@ -56,13 +53,6 @@ package enum FUSENotification: Hashable, Sendable {
       bytes.append(native: UInt32(clamping: name.count))
       // The flag FUSE_EXPIRE_ONLY.
       bytes.append(native: UInt32(self == .name(name, in: directory) ? 0 : 1))
-      bytes += name
-      bytes.append(0)
-    case .deletion(let name, let node, let directory):
-      bytes.append(native: directory.rawValue)
-      bytes.append(native: node.rawValue)
-      bytes.append(native: UInt32(clamping: name.count))
-      bytes.appendZeros(4)
       bytes += name
       bytes.append(0)
     }

@@ -63,9 +63,6 @@ struct DirectoryList: Sendable {
   /// Whether any sector must be written.
   var isChanged: Bool { !self.changedSectors.isEmpty }
 
-  /// Number of entries for an inode. Scans all entries.
-  func count(of file: FileID) -> Int { self.entriesByName.count { $0.value.entry.fileID == file } }
-
   /// The names of the items in the trash that had this name, in no particular order.
   func trashNames(of original: PathComponent) -> [TrashName] { self.trashNamesByOriginal[original] ?? [] }
 
