@@ -19,7 +19,6 @@ package struct RouteCounters: Hashable, Sendable {
   /// Lookups with a result, including negative ones.
   package var hits: UInt64 = 0
   package var misses: UInt64 = 0
-  package var insertions: UInt64 = 0
   /// Routes that were removed after they had expired.
   package var expirations: UInt64 = 0
   /// Routes that were removed before their expiry to make room.

@@ -42,7 +42,6 @@ extension RouteTrie {
       self.counters.refusedInsertions += 1
       return false
     }
-    self.counters.insertions += 1
     return true
   }
 

@@ -11,8 +11,6 @@ package struct StoreSalvage: ~Copyable {
     package var mayLackFacts: Bool = false
     /// The number of log entries that are known to be lost.
     package var entryCount: UInt64 = 0
-    /// Whether the log may have had further entries.
-    package var mayLackLogEnd: Bool = false
     /// The time of the last change before the first lost entry.
     package var completeUntil: Int64?
     /// The inodes with changes that build on lost ones, and are lost with them.
@@ -181,7 +179,6 @@ package struct StoreSalvage: ~Copyable {
     }
     self.noteLostEntries(before: log.lastIndex.next, in: &replay)
     self.lastIndex = max(self.lastIndex, log.lastIndex)
-    self.losses.mayLackLogEnd = log.mayLackEnd
     if log.mayLackEnd { self.losses.completeUntil = self.losses.completeUntil ?? self.lastChangeTime }
     self.losses.outdatedInodes = replay.outdatedInodes
     self.blocks = blocks
