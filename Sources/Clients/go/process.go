@@ -43,6 +43,8 @@ type process struct {
 	cannotResume atomic.Bool
 	// Whether Find has last reported it as a node without keys.
 	isStorageOnly atomic.Bool
+	// Whether it has performed an operation.
+	hasServed atomic.Bool
 
 	mutex     sync.Mutex
 	addresses []string

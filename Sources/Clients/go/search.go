@@ -101,6 +101,8 @@ type search struct {
 	lacksServer bool
 	// Whether a foreign call has had a round without such an answer.
 	awaitsProcess bool
+	// Whether a process that has performed other operations does not know this one.
+	isTooNew bool
 	// When an operation without a deadline fails; zero while all is well.
 	end  time.Time
 	last *Error
@@ -147,6 +149,7 @@ func (s *search) run(ctx context.Context, try func(*attempt) error) error {
 			err = try(attempt)
 		}
 		if err == nil {
+			process.hasServed.Store(true)
 			s.cluster.prefer(process)
 			s.client.learnMembers(ctx, s.cluster, process.connection(shortCall))
 			return nil
@@ -369,7 +372,7 @@ func (s *search) failed(ctx context.Context, process *process, attempt *attempt,
 			err.Reason, err.Message = reasonPeerUnreachable, process.unreachable(err.Message)
 		}
 	}
-	s.last = err
+	s.note(process, err)
 	s.lacksServer = s.lacksServer || err.Reason == reasonNotExposed || err.Reason == reasonLimitReached
 	switch {
 	case err.Reason == reasonRedirected && s.only == nil:
@@ -396,6 +399,16 @@ func (s *search) failed(ctx context.Context, process *process, attempt *attempt,
 		s.cluster.prefer(s.client.member(s.cluster, described))
 	}
 	return nil
+}
+
+// note keeps the error that decides whether another round follows. A storage-only node knows no filesystem call, so
+// it must not end the wait for nodes that are restarting or electing a leader.
+func (s *search) note(process *process, err *Error) {
+	isOutage := len(s.asked) > 0 && s.last != nil && s.last.Code == codes.Unavailable && s.last.Metadata["leader"] == ""
+	s.isTooNew = s.isTooNew || err.isUnknownCall() && process.hasServed.Load()
+	if !err.isUnknownCall() || !isOutage || s.isTooNew {
+		s.last = err
+	}
 }
 
 // redirected goes to the cluster that an answer names.

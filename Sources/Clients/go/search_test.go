@@ -148,3 +148,32 @@ func TestForeignCallsWaitLongerForAProcess(t *testing.T) {
 		}
 	}
 }
+
+func TestWaitsBesideAStorageOnlyNode(t *testing.T) {
+	stopping, unknown := &Error{Code: codes.Unavailable, Reason: "SHUTTING_DOWN"}, &Error{Code: codes.Unimplemented}
+	follower := &Error{Code: codes.Unavailable, Reason: reasonNotLeader, Metadata: map[string]string{"leader": "?"}}
+	for name, expected := range map[string]struct {
+		hasServed bool
+		answers   []error
+		code      codes.Code
+	}{
+		"a restart":             {false, []error{stopping, unknown, nil}, codes.OK},
+		"no node has the call":  {false, []error{unknown, unknown}, codes.Unimplemented},
+		"the leader is too old": {false, []error{follower, unknown}, codes.Unimplemented},
+		"a full node is old":    {true, []error{stopping, unknown}, codes.Unimplemented},
+	} {
+		server := grpc.NewServer()
+		t.Cleanup(server.Stop)
+		client, count := newPlainClient(t, server.Serve, server.Serve), 0
+		client.clusters["/"].processes[1].hasServed.Store(expected.hasServed)
+		err := client.perform(limited(t), operation{path: "/", isRepeatable: true}, func(*attempt) error {
+			if count++; count > len(expected.answers) {
+				return nil
+			}
+			return expected.answers[count-1]
+		})
+		if count != len(expected.answers) || newError(err).Code != expected.code {
+			t.Errorf("%s: %d attempts end with %v", name, count, err)
+		}
+	}
+}
