@@ -444,7 +444,7 @@ package final class DaemonCluster: LiveCluster {
 
   /// Sends SIGSTOP: connections stay open, and the member answers nothing.
   package func pause(_ member: Int) {
-    self.process(member)?.stop()
+    self.process(member)?.pause()
     _ = self.state.withLock { $0.paused.insert(member) }
   }
 

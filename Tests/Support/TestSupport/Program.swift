@@ -159,7 +159,7 @@ package final class Program: Sendable {
 
   /// Pauses the program until SIGCONT, and returns when all of its threads have stopped. On a busy machine, some
   /// threads run on for a while after the signal.
-  package func stop() {
+  package func pause() {
     self.signal(SIGSTOP)
     while self.isRunning, !self.isStopped { usleep(1_000) }
   }

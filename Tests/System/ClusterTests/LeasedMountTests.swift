@@ -205,7 +205,7 @@ private struct Mounts {
   }
 
   /// Stops the process of the first mount until SIGCONT.
-  func pauseHolder() { self.holder.stop() }
+  func pauseHolder() { self.holder.pause() }
 
   /// Creates directories that contain `file`, `sub/inner` and the directory `empty`.
   func prepare(_ directories: [String]) async throws {

@@ -28,7 +28,7 @@ struct LostMessageProcessTests {
           try await client.withMessageSession { session in
             try await session.post("list", scope: "/", Self.payload(1))
             // The process takes the next message, but neither delivers nor answers it.
-            node.signal(SIGSTOP)
+            node.pause()
             try await session.post("list", scope: "/", Self.payload(2))
             node.signal(SIGKILL)
           }
