@@ -110,7 +110,7 @@ struct CommandLineTests {
     let wrong = [
       "nonsense", "ls relative", "ls --nonsense", "cat", "put a", "put a b", "put - a /b", "get relative", "rm /",
       "mv /a", "chmod 99 /a", "chmod u+q /a", "chmod", "chown bob /a", "ln target /link", "tree -L 0", "rpc",
-      "rpc Watch", "rpc Stat {} -d {}",
+      "rpc OpenSession", "rpc Stat {} -d {}",
       "rpc no.such/Call", "sector read 1:0", "sector read 1:2 --count 0", "user add /a",
       "user add /a --request r --create-profile d", "process add /a --request r", "user add /a --request r --days 0",
       "--timeout 0 ls", "--timeout -1 ls", "get -r --sealed /a", "grant /a", "grant /a /b --permission rq",

@@ -58,9 +58,10 @@ struct SchemaNameTests {
       (file.service.map(\.name) + file.messageType.map(\.name) + file.enumType.map(\.name))
         .map { "\(file.package).\($0)" }
     }
-    let ambiguous = [calls, types].flatMap { names in
-      Dictionary(grouping: names) { $0.split { $0 == "/" || $0 == "." }.last ?? "" }
-        .filter { $0.value.count > 1 }.map { String($0.key) }
+    func shortName(_ name: String) -> String { String(name.split(whereSeparator: "/.".contains).last ?? "") }
+    let ambiguous = [calls, types].flatMap { (names: [String]) -> [String] in
+      let groups: [String: [String]] = Dictionary(grouping: names, by: shortName)
+      return groups.filter { $0.value.count > 1 }.map(\.key)
     }
     #expect(ambiguous.sorted() == ["OpenSession", "ServerReflection", "ServerReflectionInfo", "Session", "Watch"])
   }
