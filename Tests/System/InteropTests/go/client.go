@@ -60,7 +60,7 @@ func main() {
 	check(err)
 	var connections int32
 	connection, err := grpc.Dial(
-		os.Args[1], grpc.WithTransportCredentials(transportCredentials(os.Args[2], os.Args[3])),
+		os.Args[1], grpc.WithTransportCredentials(transportCredentials(os.Args[2], os.Args[3])), window(os.Args[4]),
 		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 			atomic.AddInt32(&connections, 1)
 			return (&net.Dialer{}).DialContext(ctx, "tcp", address)
@@ -81,6 +81,16 @@ func main() {
 		log.Fatalf("%d connections were needed", connections)
 	}
 	fmt.Println(os.Args[4], client.path, count)
+}
+
+// window gives a fixed window to the commands that begin a download while data is arriving. Debian's grpc-go has a
+// race: if it enlarges its window while a stream begins, it refuses data that it has asked for, with "unexpected EOF".
+// Its makers have fixed that in https://github.com/grpc/grpc-go/pull/5494.
+func window(command string) grpc.DialOption {
+	if command == "cancel" || command == "options" || command == "stopping" {
+		return grpc.WithInitialWindowSize(1 << 20)
+	}
+	return grpc.EmptyDialOption{}
 }
 
 func check(err error) {
