@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """A cluster of three across sites, and the costs of an upload to it."""
 
+import os
 import subprocess
 import time
 from collections.abc import Iterator, Sequence
@@ -88,6 +89,16 @@ def failure_of(program: subprocess.Popen[str], timeout: float) -> str | None:
     return f"status {program.returncode}: {errors[-500:].strip()}" if program.returncode else None
 
 
+def _allocate_data_files(cluster: Cluster) -> None:
+    """Stores a file that needs a tree node, so that later members allocate their data files with their first copy.
+
+    On tmpfs, allocation zeroes memory. On a busy machine, that takes so long that a leader counts its disk as stalled.
+    """
+    file: Path = cluster.top / "first"
+    file.write_bytes(os.urandom(64 << 10))
+    cluster.btrpc("put", file, "/first")
+
+
 @contextmanager
 def distant_cluster(
     programs: Path, top: Path, lines: Sequence[Line], member_sites: Sequence[int] = (0, 1, 2), mtu: int = ETHERNET_MTU
@@ -97,6 +108,8 @@ def distant_cluster(
         for site in member_sites:
             cluster.add(net.sites[site].network).start()
             cluster.members[0].wait_until_ready()
+            if len(cluster.members) == 1:
+                _allocate_data_files(cluster)
         wait_until("all members vote", cluster.is_settled, pause=0.5)
 
         def first_leads() -> bool:
