@@ -460,24 +460,25 @@ struct VolumesTests {
   func unreachable() async throws {
     let cluster = try await VolumeCluster()
     let places = Notes<[KnownProcess]>([])
-    try await cluster.withVolumes { _ in
-      places.value
-    } _: { volumes, pool in
-      let unreachable = SectorError.unreachable(.root)
-      await #expect(throws: unreachable) { _ = try await volumes.volume(.root, serving: .root, .rootDirectory) }
-      let volume = try await cluster.serve { process in
-        places.change { $0 = [process] }
-        _ = try await pool.connection(to: #require(process.addresses.first), expecting: process.path)
-        return try await volumes.volume(.root, serving: .root, .rootDirectory)
-      }
-      // No process answers any more.
-      await #expect(throws: unreachable) { _ = try await volume.record(.rootDirectory) }
-      var inode = TestInode(file(90))
-      let commit = try inode.commit(by: cluster.caller)
-      await #expect(throws: unreachable) { _ = try await volume.perform(commit, by: cluster.caller.credential) }
-      try await cluster.serve { process in
-        places.change { $0 = [process] }
-        _ = try await pool.connection(to: #require(process.addresses.first), expecting: process.path)
+    // This server starts first. Otherwise it could get the other one's port, which the pool avoids after failed dials.
+    try await cluster.serve { moved in
+      try await cluster.withVolumes { _ in
+        places.value
+      } _: { volumes, pool in
+        let unreachable = SectorError.unreachable(.root)
+        await #expect(throws: unreachable) { _ = try await volumes.volume(.root, serving: .root, .rootDirectory) }
+        let volume = try await cluster.serve { process in
+          places.change { $0 = [process] }
+          _ = try await pool.connection(to: #require(process.addresses.first), expecting: process.path)
+          return try await volumes.volume(.root, serving: .root, .rootDirectory)
+        }
+        // No known process answers any more.
+        await #expect(throws: unreachable) { _ = try await volume.record(.rootDirectory) }
+        var inode = TestInode(file(90))
+        let commit = try inode.commit(by: cluster.caller)
+        await #expect(throws: unreachable) { _ = try await volume.perform(commit, by: cluster.caller.credential) }
+        places.change { $0 = [moved] }
+        _ = try await pool.connection(to: #require(moved.addresses.first), expecting: moved.path)
         // If the failed calls were slow, as on a busy machine, the volume makes no calls for a few seconds.
         try await eventually("the cluster is found again") { (try? await volume.record(.rootDirectory)) != nil }
         let again = try await volumes.volume(.root, serving: .root, .rootDirectory)
