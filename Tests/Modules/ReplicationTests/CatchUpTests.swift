@@ -36,17 +36,16 @@ struct CatchUpTests {
     for change in pending { _ = try await change.waitUntilApplied() }
   }
 
-  /// Settings with which only a partition ends a leadership, even on a slow machine.
-  private var patient: TestMember.Settings {
+  /// Settings with which the log keeps all entries.
+  private var withoutCheckpoints: TestMember.Settings {
     var settings = TestMember.Settings()
     settings.store = { $0.checkpointThresholdBytes = 1 << 30 }
-    settings.replica = { $0.electionTimeout = .milliseconds(800)...(.milliseconds(1_200)) }
     return settings
   }
 
   @Test("A returning follower gets entries from the leader's disk, in order")
   func fromDisk() async throws {
-    let group = try await ReplicaGroup(3, self.patient)
+    let group = try await ReplicaGroup(3, self.withoutCheckpoints)
     defer { group.stop() }
     let leader = try await group.leader()
     let away = try #require(group.others(than: leader).first)
@@ -74,7 +73,7 @@ struct CatchUpTests {
 
   @Test("A leader that has caught up itself keeps to the size limit of messages")
   func afterRestart() async throws {
-    let group = try await ReplicaGroup(3, self.patient)
+    let group = try await ReplicaGroup(3, self.withoutCheckpoints)
     defer { group.stop() }
     let leader = try await group.leader()
     let away = try #require(group.others(than: leader).first)

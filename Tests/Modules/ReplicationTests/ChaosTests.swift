@@ -82,6 +82,8 @@ private final class ChaosRun: Sendable {
 
   func run() async throws -> [String] {
     var settings = TestMember.Settings()
+    // Shorter than the faults, so that they cause elections.
+    settings.replica = { $0.electionTimeout = .milliseconds(250)...(.milliseconds(500)) }
     settings.applied = { [witness] member, entries in witness.applied(member, entries) }
     settings.store = {
       $0.logSegmentBytes = 64 << 10

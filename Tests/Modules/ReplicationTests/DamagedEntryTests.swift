@@ -36,10 +36,7 @@ struct DamagedEntryTests {
   @Test("The leader does not retry without a pause")
   func retries() async throws {
     var settings = TestMember.Settings()
-    settings.replica = {
-      $0.heartbeatInterval = .milliseconds(200)
-      $0.electionTimeout = .milliseconds(1_000)...(.milliseconds(1_500))
-    }
+    settings.replica = { $0.heartbeatInterval = .milliseconds(200) }
     let group = try await ReplicaGroup(2, settings)
     defer { group.stop() }
     try await group.settle()

@@ -51,20 +51,25 @@ final class ReplicaGroup: Sendable {
   func others(than member: TestMember) -> [TestMember] { self.members.filter { $0.id != member.id } }
 
   /// Sends a change to the current leader, and repeats it until it is certainly applied.
+  ///
+  /// - Returns: The change's index, or a later one if its leader was replaced before it could answer.
   @discardableResult
   func commit(_ change: Change, of members: [TestMember]? = nil) async throws -> StoreLogIndex {
+    var mayBeApplied = false
     while true {
-      let leader = try await self.leader(of: members)
+      guard let driver = try await self.leader(of: members).life?.driver else { continue }
       do throws(StoreError) {
-        guard let driver = leader.life?.driver else { continue }
         let pending = try driver.propose(change)
         driver.flush()
         return try await pending.waitUntilApplied()
       } catch {
         switch error {
-        case .notLeader, .leadershipLost, .queueFull, .closed: await pause()
+        case .invalidChange(.versionNotHigher) where mayBeApplied: return StoreLogIndex(driver.appliedIndex)
+        case .leadershipLost, .closed: mayBeApplied = true
+        case .notLeader, .queueFull: break
         default: throw error
         }
+        await pause()
       }
     }
   }

@@ -87,9 +87,9 @@ final class TestMember: Sendable {
   private func begin(_ store: SectorStore, _ log: RecoveredLog) throws {
     var configuration = ReplicaConfiguration(
       member: self.id, incarnation: GroupIncarnation(1), seed: SeededRandom().seed &+ self.id.rawValue)
-    // Slower than in production, because the machine is busy with other tests.
+    // Many tests rely on their leader, so a short stall of a busy machine must not cause an election.
     configuration.heartbeatInterval = .milliseconds(40)
-    configuration.electionTimeout = .milliseconds(250)...(.milliseconds(500))
+    configuration.electionTimeout = .milliseconds(1_500)...(.seconds(3))
     configuration.storageStallLimit = .seconds(5)
     configuration.clockDriftBound = ClockDriftBound(perThousand: 10)
     self.settings.replica(&configuration)
