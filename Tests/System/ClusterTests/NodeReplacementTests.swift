@@ -151,8 +151,10 @@ struct NodeReplacementTests {
   func seeds() async throws {
     try await EmbeddedCluster.with(1) { cluster in
       let site = try await self.makeSite("/site", count: 1, cluster)[0]
+      // A running site would learn the gateway's address, and it does not examine a seed that it knows already.
+      await cluster.stop(site)
       let gateway = try await cluster.addGateway()
-      for node in [site, gateway] { await cluster.stop(node) }
+      await cluster.stop(gateway)
       let new = try await cluster.add(1, to: "/")[1]
       try await cluster.remove(0)
       try self.setSeed(of: gateway, to: new, cluster)
