@@ -13,7 +13,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} knows no leader: its cluster can be neither read nor changed."
-          manual: docs/clusters.md#see-how-it-is
+          manual: docs/clusters.md#cluster-status
       - alert: BlocktreeStoreFailed
         expr: blocktree_store_up == 0
         for: 1m
@@ -21,7 +21,7 @@ groups:
           severity: critical
         annotations:
           summary: "The store of {{ $labels.instance }} has failed, and the node refuses all calls."
-          manual: docs/recovery.md#one-disk-is-lost
+          manual: docs/recovery.md#one-node-is-bad
       - alert: BlocktreeDataDamaged
         expr: blocktree_scrub_damaged > 0
         for: 15m
@@ -59,7 +59,7 @@ groups:
           severity: critical
         annotations:
           summary: "The backups of {{ $labels.path }} at {{ $labels.target }} are damaged, or their trial failed."
-          manual: docs/backups.md#when-something-is-wrong
+          manual: docs/backups.md#when-a-backup-fails
       - alert: BlocktreeProcessDown
         expr: up{job="blocktree"} == 0
         for: 5m
@@ -67,7 +67,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} does not answer."
-          manual: docs/clusters.md#lose-one
+          manual: docs/clusters.md#node-failure
       - alert: BlocktreeMemberSilent
         expr: blocktree_cluster_member_silence_seconds > 60
         for: 5m
@@ -75,7 +75,7 @@ groups:
           severity: warning
         annotations:
           summary: "The leader has not heard from {{ $labels.process }} for {{ $value | humanizeDuration }}."
-          manual: docs/clusters.md#lose-one
+          manual: docs/clusters.md#node-failure
       - alert: BlocktreeMemberLags
         expr: min_over_time(blocktree_cluster_member_lag_entries[10m]) > 1000
         for: 10m
@@ -83,7 +83,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.process }} is {{ $value }} log entries behind, and does not catch up."
-          manual: docs/clusters.md#see-how-it-is
+          manual: docs/clusters.md#cluster-status
       - alert: BlocktreeDiskNearlyFull
         expr: >-
           blocktree_store_free_bytes < 1073741824
@@ -141,7 +141,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} saw {{ $value | humanize }} changes of the leader within an hour."
-          manual: docs/clusters.md#what-happens-when
+          manual: docs/clusters.md#the-leader-changes-often
       - alert: BlocktreeCertificateEnds
         expr: time() > blocktree_certificate_renew_time_seconds
         for: 1h
@@ -157,7 +157,7 @@ groups:
           severity: warning
         annotations:
           summary: "The clock of {{ $labels.instance }} differs from that of Prometheus by {{ $value | humanizeDuration }}."
-          manual: docs/operating.md#what-is-wrong
+          manual: docs/operating.md#run-the-doctor
       - alert: BlocktreeBackupLate
         expr: time() > blocktree_backup_late_time_seconds
         for: 15m
@@ -165,7 +165,7 @@ groups:
           severity: warning
         annotations:
           summary: "No backup of {{ $labels.path }} has been made at {{ $labels.target }} for two periods."
-          manual: docs/backups.md#when-something-is-wrong
+          manual: docs/backups.md#when-a-backup-fails
       - alert: BlocktreeBackupUnproved
         expr: time() > blocktree_backup_trial_late_time_seconds
         for: 1h
@@ -173,7 +173,7 @@ groups:
           severity: warning
         annotations:
           summary: "No backup of {{ $labels.path }} at {{ $labels.target }} has been restored as a trial for two periods."
-          manual: docs/backups.md#when-something-is-wrong
+          manual: docs/backups.md#when-a-backup-fails
       - alert: BlocktreeMembershipPending
         expr: blocktree_cluster_membership_pending == 1
         for: 1h
@@ -181,7 +181,7 @@ groups:
           severity: warning
         annotations:
           summary: "A change of the cluster's members, reported by {{ $labels.instance }}, does not finish."
-          manual: docs/clusters.md#remove-one
+          manual: docs/clusters.md#remove-or-replace-a-node
       - alert: BlocktreeReleasesDiffer
         expr: >-
           count by (domain) (count by (domain, version)
@@ -191,7 +191,7 @@ groups:
           severity: info
         annotations:
           summary: "Nodes of {{ $labels.domain }} have {{ $value }} different releases."
-          manual: docs/operating.md#upgrade-and-go-back
+          manual: docs/operating.md#nodes-run-different-releases
       - alert: BlocktreeNotVerified
         expr: time() - (blocktree_scrub_last_end_time_seconds > 0) > 30 * 86400
         for: 1h
