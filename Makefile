@@ -172,13 +172,13 @@ test-fresh: ## Runs `make demo` and `make test` of the last commit on a minimal 
 	@scripts/install-packages debootstrap git
 	scripts/test-fresh
 
-# A folder with btnode and btrpc of an earlier release, such as the .build/release that `make build` creates there.
+# A folder with btnode and btrpc of the previous release, such as the .build/release that `make build` creates there.
 FORMER ?=
 
 .PHONY: test-upgrade
-test-upgrade: ## Upgrades clusters that the programs in FORMER=DIR, of an earlier release, have made, and goes back, under load.
+test-upgrade: ## Upgrades three nodes of the previous release, whose programs are in FORMER=DIR, under load.
 	@[ -x '$(FORMER)/btnode' ] && [ -x '$(FORMER)/btrpc' ] || \
-		{ echo 'make test-upgrade FORMER=DIR: the folder needs the btnode and btrpc of an earlier release' >&2; exit 1; }
+		{ echo 'make test-upgrade FORMER=DIR: the folder needs the btnode and btrpc of the previous release' >&2; exit 1; }
 	@scripts/install-packages $(BUILD_PACKAGES) $(TEST_PACKAGES) curl fuse3
 	scripts/build-tests
 	BLOCKTREE_FORMER_PROGRAMS="$$(realpath '$(FORMER)')" scripts/test '^ClusterTests\.UpgradeTests'
@@ -458,7 +458,7 @@ check-python: ## Checks Python code with ruff and mypy.
 	scripts/check-python
 
 .PHONY: check-schema
-check-schema: ## Lints Schema and checks that it breaks no earlier version of itself.
+check-schema: ## Lints Schema and checks that it breaks no earlier version of itself by accident.
 	@scripts/install-packages $(LINT_PACKAGES)
 	@scripts/install-python
 	scripts/check-schema
