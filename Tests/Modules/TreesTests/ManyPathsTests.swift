@@ -30,7 +30,6 @@ struct ManyPathsTests {
     let scratch = try Scratch()
     try await EmbeddedCluster.with { cluster in
       try await withClient(cluster.profile, configuration: ClientConfiguration(keepsReplacedFiles: true)) { client in
-        _ = try await client.cluster.raiseFormatLevel()
         try await client.makeDirectory("/t")
         try await client.setAttributes("/t", AttributeChanges(trash: .kept(seconds: 86_400)))
         try await body(client, Shell(directory: scratch.path, profile: cluster.profileDirectory), cluster)

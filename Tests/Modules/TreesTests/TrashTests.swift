@@ -15,7 +15,6 @@ struct TrashTests {
     try await EmbeddedCluster.with { cluster in
       let configuration: ClientConfiguration = ClientConfiguration(keepsReplacedFiles: true)
       try await withClient(cluster.profile, configuration: configuration) { owner in
-        _ = try await owner.cluster.raiseFormatLevel()
         try await owner.makeDirectory("/t", mode: 0o777)
         try await owner.setAttributes("/t", AttributeChanges(trash: .kept(seconds: 86_400)))
         try await withClient(cluster.addUser("/bob"), configuration: configuration) { bob in try await body(owner, bob)

@@ -13,7 +13,7 @@ struct AudienceTests {
     let path = TreePath.root
     let reasons: [BlocktreeError.Reason] = [
       .notFound, .permissionDenied, .crossGeneration, .redirected, .delegated, .moreReaders, .noSpace, .shareRefused,
-      .sharingRefused, .credentialRefused, .profile,
+      .credentialRefused, .profile,
     ]
     let trash: [TrashError] = [
       .notInTrash(path), .hidden(path, directory: path), .removedWithDirectory(path, directory: path),

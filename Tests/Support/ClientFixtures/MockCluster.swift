@@ -1024,9 +1024,7 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
 
   func listShares(
     request: Blocktree_V1_ListSharesRequest, context: ServerContext
-  ) async throws -> Blocktree_V1_ListSharesResponse {
-    throw RPCError(code: .unimplemented, message: "")
-  }
+  ) async throws -> Blocktree_V1_ListSharesResponse { .init() }
 
   func findEntries(
     request: Blocktree_V1_FindEntriesRequest, context: ServerContext

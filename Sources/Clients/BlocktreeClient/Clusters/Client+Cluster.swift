@@ -37,7 +37,7 @@ public struct ClusterOverview: Sendable {
   public var hasLeader: Bool { self.view.role == .leader }
 }
 
-/// Administers one cluster: its status, leadership, format level and limits on space. Uses the messages of the schema.
+/// Administers one cluster: its status, leadership and limits on space. Uses the messages of the schema.
 public struct ClusterClient: Sendable {
   let client: Client
   let cluster: ClusterCaller
@@ -108,8 +108,7 @@ public struct ClusterClient: Sendable {
   ///
   /// - Returns: whether the site still has the node's credential, so that the node can join again.
   package func removeMember(_ path: TreePath) async throws -> Bool {
-    var state: ClusterCallState = ClusterCallState(hasFallback: true)
-    return try await self.cluster.call(timeout: self.timeout, &state) { connection, options in
+    try await self.cluster.call(timeout: self.timeout) { connection, options in
       try await connection.cluster.removeMember(.with { $0.process = path.description }, options: options)
     }.mayReturn
   }
@@ -127,19 +126,6 @@ public struct ClusterClient: Sendable {
     return overview.hasLeader ? overview.view : nil
   }
 
-  /// Lets the cluster store data in formats that earlier releases cannot read. This cannot be undone.
-  ///
-  /// - Parameter level: the new format level; nil for the highest one that the leader supports.
-  /// - Returns: the format level of the cluster now: `level`, or a higher one that it had before.
-  /// - Throws: with the reason ``BlocktreeError/Reason/formatLevelRefused`` if the level was not raised; metadata:
-  ///   `cause`, which is `TOO_OLD`, `UNREACHABLE` or `CHANGING`, and `processes`, separated by commas.
-  public func raiseFormatLevel(to level: UInt32? = nil) async throws -> UInt32 {
-    let request = Blocktree_V1_RaiseFormatLevelRequest.with { $0.level = level ?? 0 }
-    return try await self.cluster.call(timeout: self.timeout) { connection, options in
-      try await connection.cluster.raiseFormatLevel(request, options: options)
-    }.level
-  }
-
   // MARK: Limits on space
 
   /// Limits the space for everything below a directory. Durable on return. The limit applies once existing files are
@@ -149,8 +135,7 @@ public struct ClusterClient: Sendable {
   ///   - path: a directory that this cluster stores, or the directory that it serves. To remove a limit: the path in
   ///     ``spaceLimits()``, also if the directory was removed or renamed since.
   ///   - byteCountMax: in bytes; nil to remove the limit.
-  /// - Throws: with the reason ``BlocktreeError/Reason/wrongGeneration`` if another cluster stores the directory, and
-  ///   with the metadata `format_level` if this cluster needs that format level.
+  /// - Throws: with the reason ``BlocktreeError/Reason/wrongGeneration`` if another cluster stores the directory.
   public func setSpaceLimit(below path: String, to byteCountMax: UInt64?) async throws {
     var request = Blocktree_V1_SetQuotaRequest()
     request.directoryPath = try self.client.treePath(path)
@@ -271,8 +256,6 @@ public struct ClusterClient: Sendable {
 extension BlocktreeError.Reason {
   /// Leadership was not transferred. Metadata: `cause`.
   public static let transferFailed = BlocktreeError.Reason(rawValue: "TRANSFER_FAILED")
-  /// The format level of a cluster was not raised. Metadata: `cause` and `processes`.
-  public static let formatLevelRefused = BlocktreeError.Reason(rawValue: "FORMAT_LEVEL_REFUSED")
   /// The process is not the expected member of its cluster.
   public static let wrongMember = BlocktreeError.Reason(rawValue: "WRONG_MEMBER")
 }

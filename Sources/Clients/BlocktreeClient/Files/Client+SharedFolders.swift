@@ -24,7 +24,7 @@ extension Client {
   private static var sharePagesMax: Int { 1_024 }
 
   /// The shared folders that the caller belongs to or manages, in all clusters. The owner of `/` gets all of them.
-  /// Folders in the trash are left out. Empty if the processes are of a release without shared folders.
+  /// Folders in the trash are left out.
   public func shares() async throws -> SharedFolders {
     var folders: [String: FileInfo] = [:]
     var unreachable: Set<String> = []
@@ -39,8 +39,8 @@ extension Client {
         for path in page.cutOff where asked.insert(path).inserted { requests.append(.with { $0.path = path }) }
         request.after = page.next
         if page.hasNext { requests.append(request) }
-      } catch let error as BlocktreeError where error.isUnknownCall || request.path != "/" {
-        if !error.isUnknownCall { unreachable.insert(request.path) }
+      } catch is BlocktreeError where request.path != "/" {
+        unreachable.insert(request.path)
       }
     }
     return SharedFolders(
@@ -53,10 +53,4 @@ extension Client {
       try await attempt.call { try await $0.filesystem.listShares(request, options: $1) }
     }
   }
-}
-
-extension BlocktreeError.Reason {
-  /// The domain cannot have shared folders or devices yet, because an earlier release could serve them. Metadata:
-  /// `cause`, which is `FORMAT_LEVEL`, `TOO_OLD` or `UNREACHABLE`; `processes`, and their `directory`.
-  public static let sharingRefused: BlocktreeError.Reason = BlocktreeError.Reason(rawValue: "SHARING_REFUSED")
 }

@@ -8,8 +8,6 @@ package import Trust
 
 /// Adds, lists and removes the devices and logins of people.
 package struct Devices: Sendable {
-  private static let formatLevel: UInt32 = 3
-
   private let client: Client
 
   package init(_ client: Client) { self.client = client }
@@ -26,7 +24,6 @@ package struct Devices: Sendable {
           + "\(isLogin ? "login" : "device") would not work; first run 'btrpc "
           + "\(isLogin ? "login renew \(person)'" : "profile renew' with the user's profile")")
     }
-    try await self.requireFormatLevel(in: file.credential.directory.description)
     return claim
   }
 
@@ -46,7 +43,6 @@ package struct Devices: Sendable {
     try self.requireNameAndAuthority(name, of: person, isLogin: true)
     let directory: String = (try TreePath(parsing: try self.client.treePath(person)).parent ?? .root).description
     _ = try await self.client.stat(directory)
-    try await self.requireFormatLevel(in: directory)
   }
 
   /// Adds a person who acts only through devices and logins. The person's own keys are never stored.
@@ -63,16 +59,6 @@ package struct Devices: Sendable {
         message:
           "your profile has no authority to add \(isLogin ? "logins" : "devices"); ask the domain's owner to run "
           + "this command")
-    }
-  }
-
-  /// A process of an earlier release would not refuse a device's credential, but treat it as that of another person.
-  private func requireFormatLevel(in directory: String) async throws {
-    guard try await self.client.cluster(serving: directory).status().formatLevel >= Self.formatLevel else {
-      throw BlocktreeError(
-        code: .failedPrecondition, reason: .sharingRefused,
-        message: "Devices and logins need format level \(Self.formatLevel); upgrade all nodes, and run "
-          + "'btrpc cluster raise-format' for each cluster.", metadata: ["cause": "FORMAT_LEVEL"])
     }
   }
 

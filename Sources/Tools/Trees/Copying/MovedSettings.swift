@@ -38,11 +38,9 @@ struct MovedSettings: Sendable {
       self.movedLimits.append((original.path, try await original.cluster()))
     } catch let error as BlocktreeError {
       let reason: String
-      if let level = error.metadata["format_level"] {
-        reason = "the new cluster does not have format level \(level)"
-      } else if error.reason == .permissionDenied {
+      if error.reason == .permissionDenied {
         reason = "only the owner of a cluster can set limits"
-      } else if [.limitReached, .wrongGeneration].contains(error.reason) || error.code == .unimplemented {
+      } else if [.limitReached, .wrongGeneration].contains(error.reason) {
         reason = "the new cluster cannot store it"
       } else {
         throw PathFailure(path: copy.path.text, error: error)

@@ -178,7 +178,6 @@ package enum ErrorText {
       "the other members reach each other only through this node; "
         + "first add a member that they can dial, or forward a port to one of them, set its 'advertise', and restart "
         + "it; if this cannot wait, first remove all but one of them, which then serves only its own network"
-    case .sharingRefused: String(error.message.dropLast())
     case .lastProcess where error.metadata["cause"] == "keys":
       "this is the only member of / that has keys; first add a node that is not storage-only, and wait until it has joined"
     case .lastProcess:

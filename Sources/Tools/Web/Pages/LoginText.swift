@@ -59,9 +59,7 @@ enum LoginText {
     case .peerNotTrusted: "the server cannot verify the identity of its storage; tell the server's owner"
     case .profile, .localFile: "the server cannot use its own files or settings; tell the server's owner"
     case .delegated: self.delegated
-    case .sharingRefused: "the storage is not ready for shared folders; ask the server's owner"
     case .shareRefused: self.replacement(forShareRefusal: error)
-    case _ where error.metadata["format_level"] != nil: "the storage needs an upgrade for this; ask the server's owner"
     default: self.replacement(forCode: error.code)
     }
   }
