@@ -105,7 +105,7 @@ package struct BackupHealing: Sendable {
         damaged.insert(digest)
       }
     }
-    // Earlier releases move pieces away without a note.
+    // A piece in the folder of damaged pieces may have no note.
     for digest in try await location.list(StoredBackup.damagedFolder)?.compactMap({ Digest32(hexadecimal: $0) }) ?? []
     where try await location.describe(StoredBackup.relativePath(of: digest)) == nil {
       damaged.insert(digest)

@@ -20,11 +20,9 @@ actor BackupSink: BackupPieceReceiver {
   }
 
   private let store: BackupStore
-  private let isRepairing: Bool
   private let reportProcessedBytes: (@Sendable (UInt64) -> Void)?
-  /// Nil if the process does not compare ranges.
+  /// Nil until the backup begins.
   private var cache: BackupRangeCache?
-  private var skipsRanges: Bool = false
   /// The cached modification times of the pieces of the pending ranges.
   private var knownTimes: [BackupPiece: Int64] = [:]
   private var pendingRanges: [PendingRange] = []
@@ -41,12 +39,9 @@ actor BackupSink: BackupPieceReceiver {
   private static let rangesPerResponseMax: Int = 256
   private static let keyByteCounts: ClosedRange<Int> = 1...32
 
-  /// - Parameters:
-  ///   - isRepairing: whether to want all ranges, and to read each stored piece before relying on it.
-  ///   - progress: called with the number of bytes of the backup that were processed.
-  init(_ store: BackupStore, isRepairing: Bool, progress: (@Sendable (UInt64) -> Void)?) {
+  /// - Parameter progress: called with the number of bytes of the backup that were processed.
+  init(_ store: BackupStore, progress: (@Sendable (UInt64) -> Void)?) {
     self.store = store
-    self.isRepairing = isRepairing
     self.reportProcessedBytes = progress
   }
 
@@ -54,20 +49,7 @@ actor BackupSink: BackupPieceReceiver {
     guard let digest = Digest32(bytes: header.domain) else { throw BlocktreeError.malformedAnswer("domain") }
     let (location, domain) = (self.store.location, DomainID(digest: digest))
     try await BackupStore.requireOtherCluster(location, isOutside: domain.description, generation: header.generation)
-    guard header.formatLevel > 0 else { return }
     self.cache = try await BackupRangeCache(at: location, domain: domain, generation: header.generation)
-    let isLocal = try await location.storingCluster() == nil
-    // Below this level, a change means reading the skipped pieces from the store, which is too slow over a network.
-    var isWorthSkipping = isLocal || header.formatLevel >= BackupPiece.outlineFormatLevel
-    if !isWorthSkipping { isWorthSkipping = try await self.hasBackupOfSameState(as: header) }
-    self.skipsRanges = isWorthSkipping && !self.isRepairing
-  }
-
-  private func hasBackupOfSameState(as header: Blocktree_V1_BackupHeader) async throws -> Bool {
-    try await self.store.listBackups().contains { entry in
-      guard let other = try? entry.backup.get().header else { return false }
-      return (other.domain, other.generation, other.index) == (header.domain, header.generation, header.index)
-    }
   }
 
   func registerAndReportMissing(ranges messages: [Blocktree_V1_BackupRange]) async throws -> [Bool] {
@@ -84,7 +66,7 @@ actor BackupSink: BackupPieceReceiver {
       let range = PendingRange(key: Array(message.key), digest: digest)
       let entry: BackupRangeCache.Entry? = try await cache.entry(key: range.key, digest: digest)
       if let entry { self.knownTimes[entry.piece] = entry.modified }
-      ranges.append((range, self.skipsRanges ? entry : nil))
+      ranges.append((range, entry))
     }
     self.pendingRanges = try await Self.mapConcurrently(ranges) { range, entry in
       guard let entry, let time = try await self.timeIfStored(entry.piece, verifyingIf: { $0 != entry.modified })
@@ -96,20 +78,17 @@ actor BackupSink: BackupPieceReceiver {
   }
 
   func registerAndReportMissing(_ offer: [(piece: BackupPiece, lacksData: Bool)]) async throws -> [Bool] {
-    let (hasCache, known): (Bool, [BackupPiece: Int64]) = (self.cache != nil, self.knownTimes)
+    let known: [BackupPiece: Int64] = self.knownTimes
     let times: [Int64?] = try await Self.mapConcurrently(offer.map(\.piece)) { piece in
-      try await self.timeIfStored(piece) { self.isRepairing || hasCache && $0 != known[piece] }
+      try await self.timeIfStored(piece) { $0 != known[piece] }
     }
     for ((piece, lacksData), time) in zip(offer, times) {
-      if self.cache == nil {
-        try await self.write(list: self.list.add(piece))
-      } else if let index = self.pendingRanges.firstIndex(where: { $0.piece == nil }) {
-        self.pendingRanges[index].piece = piece
-        self.pendingRanges[index].modified = time
-        self.pendingRanges[index].lacksData = lacksData
-      } else {
+      guard let index = self.pendingRanges.firstIndex(where: { $0.piece == nil }) else {
         throw BlocktreeError.malformedAnswer("offer")
       }
+      self.pendingRanges[index].piece = piece
+      self.pendingRanges[index].modified = time
+      self.pendingRanges[index].lacksData = lacksData
     }
     self.noteProcessed(offer.map(\.piece))
     return times.map { $0 == nil }

@@ -30,7 +30,7 @@ package struct BackupStore: Sendable {
     package let summary: BackupSummary
     /// Size of the pieces that the store did not have before this backup, at most the size of the backup's items.
     package let newByteCount: UInt64
-    /// Size of the sectors and tree nodes that the process has read; nil from earlier releases, which read all.
+    /// Size of the sectors and tree nodes that the node has read; nil if the backup does not say.
     package fileprivate(set) var readByteCount: UInt64?
     /// The ids of other backups with known damage that this one could not repair.
     package fileprivate(set) var damagedBackups: [String] = []
@@ -182,14 +182,7 @@ package struct BackupStore: Sendable {
   ) async throws -> AddedBackup {
     try await BackupHealing(self, suspects: suspects).prepare()
     var counts: (processed: UInt64, written: UInt64) = (0, 0)
-    var backup: StoredBackup = try await self.receive(from: cluster, isRepairing: false, &counts, progress)
-    if backup.hasOnlyOutlineDigest, backup.header.formatLevel < BackupPiece.outlineFormatLevel {
-      do {
-        backup = try await self.addingItemDigest(to: backup)
-      } catch let error as BlocktreeError where error.isBackupDamage {
-        backup = try await self.receive(from: cluster, isRepairing: true, &counts, progress)
-      }
-    }
+    let backup: StoredBackup = try await self.receive(from: cluster, &counts, progress)
     // Write the backup's file only after all its pieces are durable.
     try await self.location.makeWritesDurable()
     let id = try await self.unusedID(backup.summary)
@@ -204,13 +197,13 @@ package struct BackupStore: Sendable {
   /// Stores the pieces of a backup, and adds their bytes to `counts`. After an interruption, it starts again with a new
   /// snapshot, and reuses the stored pieces.
   private func receive(
-    from cluster: ClusterClient, isRepairing: Bool, _ counts: inout (processed: UInt64, written: UInt64),
+    from cluster: ClusterClient, _ counts: inout (processed: UInt64, written: UInt64),
     _ progress: (@Sendable (UInt64) -> Void)?
   ) async throws -> StoredBackup {
     var restarts: BackupRestarts = BackupRestarts()
     while true {
       let former: UInt64 = counts.processed
-      let sink: BackupSink = BackupSink(self, isRepairing: isRepairing) { progress?(former + $0) }
+      let sink: BackupSink = BackupSink(self) { progress?(former + $0) }
       var backup: StoredBackup?
       do { backup = try await cluster.backup(to: sink) } catch {
         // Keep the last batch for the next attempt, which writes it again if this fails.
@@ -225,18 +218,6 @@ package struct BackupStore: Sendable {
       counts.written += await sink.newByteCount
       if let backup { return backup }
     }
-  }
-
-  /// Adds the digest of the whole items, without which earlier releases cannot restore a backup. Reads all pieces,
-  /// unless another backup has the same ones.
-  private func addingItemDigest(to backup: StoredBackup) async throws -> StoredBackup {
-    for case .success(let other) in try await self.listBackups().map(\.backup)
-    where other.listPieces == backup.listPieces && !other.hasOnlyOutlineDigest {
-      var trailer = backup.trailer
-      (trailer.sha256, trailer.outlineSha256) = (other.trailer.sha256, Data())
-      return try StoredBackup(backup.header, backup.listPieces, trailer)
-    }
-    return try await self.readItems(backup) { _ in }
   }
 
   /// Refuses a location that the cluster itself stores: the backups would be lost together with it, and each backup

@@ -191,7 +191,7 @@ struct BackupDamageTests {
     if case .verdict(let verdict) = try await verify() { Issue.record("\(verdict)") }
     #expect(try await BackupTrialResult.all(self.store).map(\.time) == [5])
 
-    // As an earlier release has recorded it.
+    // A stored result that only reports a lack of space is no verdict.
     last.problem = "\(id) was not restored: no space"
     try await last.write(to: self.store)
     #expect(try await BackupTrialResult.all(self.store).isEmpty)

@@ -57,7 +57,7 @@ struct BackupDifferenceTests {
     let scratch = try Scratch()
     let store = try await BackupStore.openOrCreate(at: LocalBackupLocation("\(scratch.path)/kept"))
     let header = Blocktree_V1_BackupHeader.with {
-      ($0.generation, $0.sectorSize, $0.domain, $0.formatLevel) = (1, 4_096, Data(count: 32), 3)
+      ($0.generation, $0.sectorSize, $0.domain) = (1, 4_096, Data(count: 32))
     }
     let item: [UInt8] = [1, 7] + [UInt8](repeating: 0, count: 56)
     let bytes: [UInt8] = [58, 0, 0, 0] + item
@@ -65,7 +65,7 @@ struct BackupDifferenceTests {
     var trailer = Blocktree_V1_BackupTrailer.with {
       ($0.itemCount, $0.itemByteCount, $0.outlineSha256) = (1, 58, Data(Digest32(sha256: item).bytes))
     }
-    let sink = BackupSink(store, isRepairing: false, progress: nil)
+    let sink = BackupSink(store, progress: nil)
     try await sink.begin(header)
     _ = try await sink.registerAndReportMissing(ranges: [.with { ($0.key, $0.digest) = (Data([7]), Data(count: 32)) }])
     _ = try await sink.registerAndReportMissing([(piece, true)])

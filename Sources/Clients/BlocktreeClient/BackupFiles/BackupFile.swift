@@ -62,8 +62,7 @@ public struct BackupSummary: Hashable, Sendable {
   public let nanoseconds: Int64
   /// The process that made the backup.
   public let process: String
-  /// Whether that process could not catch up with a leader, so that the backup may lack acknowledged changes. Processes
-  /// of earlier releases do not report this.
+  /// Whether that process could not catch up with a leader, so that the backup may lack acknowledged changes.
   public let mayBeStale: Bool
   public let recordCount: UInt64
   /// Groups of up to 64 sectors or tree nodes of one file.

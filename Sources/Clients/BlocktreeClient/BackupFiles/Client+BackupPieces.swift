@@ -22,15 +22,6 @@ package protocol BackupPieceReceiver: Sendable {
 extension ClusterClient {
   /// Copies all data of the cluster to a sink, except pieces that the sink already has.
   package func backup(to sink: some BackupPieceReceiver) async throws -> StoredBackup {
-    do {
-      return try await self.copyPieces(to: sink)
-    } catch let error as BlocktreeError where error.isUnknownCall {
-      // Processes of earlier releases send all data.
-      return try await self.copyItems(to: sink)
-    }
-  }
-
-  private func copyPieces(to sink: some BackupPieceReceiver) async throws -> StoredBackup {
     let hasBegun = Flag()
     return try await self.cluster.call(timeout: nil, isReplayable: { !hasBegun.isSet }) { connection, options in
       // This stream holds at most two answers, because the process waits for them before it offers more pieces.
@@ -68,38 +59,6 @@ extension ClusterClient {
           }
         }
         throw BlocktreeError.malformedAnswer(BackupFault.truncated.rawValue)
-      }
-    }
-  }
-
-  /// Makes the same backup with a process that does not support pieces.
-  private func copyItems(to sink: some BackupPieceReceiver) async throws -> StoredBackup {
-    let hasBegun = Flag()
-    return try await self.cluster.call(timeout: nil, isReplayable: { !hasBegun.isSet }) { connection, options in
-      try await connection.backups.backup(.init(), options: options) { response in
-        var (validator, cutter) = (BackupItemValidator(), BackupCutter())
-        func add(_ bytes: [UInt8]) async throws {
-          guard let piece = BackupPiece(of: bytes) else { return }
-          if try await sink.registerAndReportMissing([(piece, false)]) == [true] {
-            try await sink.write([(piece, bytes)])
-          }
-        }
-        for try await message in response.messages {
-          let items: [[UInt8]]
-          do throws(BackupFault) { items = try validator.receive(message) } catch {
-            throw BlocktreeError.malformedAnswer(error.rawValue)
-          }
-          if message.hasHeader {
-            hasBegun.set()
-            try await sink.begin(message.header)
-          }
-          for item in items { for bytes in cutter.add(item) { try await add(bytes) } }
-        }
-        guard let header = validator.header, let trailer = validator.trailer else {
-          throw BlocktreeError.malformedAnswer(BackupFault.truncated.rawValue)
-        }
-        if let bytes = cutter.finish() { try await add(bytes) }
-        return try await sink.finish(header, trailer)
       }
     }
   }
