@@ -42,8 +42,8 @@ struct KeepNewerTests {
     }
   }
 
-  @Test("put replaces only the files that it has compared", arguments: [false, true], [false, true])
-  func upload(isEdited: Bool, isOldNode: Bool) async throws {
+  @Test("put replaces only the files that it has compared", arguments: [false, true])
+  func upload(isEdited: Bool) async throws {
     try await self.withTree { client, tree in
       let names = try LocalFile.list(tree)
       var pairs: [UploadCopy.Pair] = []
@@ -69,11 +69,9 @@ struct KeepNewerTests {
       let copy = UploadCopy(
         client: client, results: messages.makeResults(), progress: ProgressLine("", total: nil, isQuiet: true),
         isRecursive: true, keepsAttributes: true, selection: selection)
-      if isOldNode { copy.isConditionUnsupported.set() }
       try await copy.run(pairs)
 
       #expect(messages.skippedNames == edited)
-      #expect(copy.isConditionUnsupported.isSet == isOldNode)
       for name in names {
         if edited.contains(name) {
           #expect(try await client.readBytes("/\(name)").bytes == (name == "small" ? [1] : []) + Self.edit)

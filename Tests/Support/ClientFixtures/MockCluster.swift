@@ -25,7 +25,6 @@ final class MockCluster: Sendable {
     var bytes: [UInt8]
     /// Attributes that were set explicitly.
     var attributes = Blocktree_V1_WrittenAttributes()
-    /// Empty as from an earlier release.
     var contentToken: String = ""
 
     mutating func set(_ attributes: Blocktree_V1_WrittenAttributes) {
@@ -151,14 +150,8 @@ final class MockCluster: Sendable {
     var outOfOrderCount = 0
     /// Number of further changes of open files that are refused because the member is busy.
     var busyCount = 0
-    /// Whether attributes sent with data are ignored, as in earlier releases.
-    var writesAlone = false
-    /// Whether members say that they order the writes to an open file.
-    var ordersWrites = false
     /// Whether writes to open files wait. They go on when this is false again.
     var holdsWrites = false
-    /// Whether setting attributes is refused.
-    var refusesAttributes = false
     /// The answers to each further call of Watch. All but the last end with an error, like a stopping process.
     var watchAnswers: [[Blocktree_V1_WatchResponse]] = []
     var watchRequests: [Blocktree_V1_WatchRequest] = []
@@ -179,10 +172,6 @@ final class MockCluster: Sendable {
     var keptFiles: [String: Int] = [:]
     /// Number of calls that renewed open files.
     var keepingCount = 0
-    /// Whether sessions support only the operations of earlier releases.
-    var knowsFewOperations = false
-    /// Number of unsupported operations received.
-    var unknownCount = 0
     /// Number of session streams opened.
     var streamCount = 0
     /// Number of single calls about open files.
@@ -686,19 +675,39 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
   func write(
     request: Requests<Blocktree_V1_WriteRequest>, context: ServerContext
   ) async throws -> Blocktree_V1_WriteResponse {
+    let info = try await self.receive(request) { ($0.hasHeader ? $0.header : nil, $0.data) }
+    return .with { $0.info = info }
+  }
+
+  /// Gives out no tokens, so an interrupted upload starts again.
+  func upload(
+    request: Requests<Blocktree_V1_UploadRequest>, response: Writer<Blocktree_V1_UploadResponse>, context: ServerContext
+  ) async throws {
+    let info = try await self.receive(request) { ($0.hasHeader ? $0.header : nil, $0.data) }
+    try await response.write(.with { $0.info = info })
+  }
+
+  /// Receives a streamed write of a whole file, or of a range of an open file.
+  private func receive<Message: Sendable>(
+    _ request: Requests<Message>, _ parts: (Message) -> (Blocktree_V1_WriteHeader?, Data)
+  ) async throws -> Blocktree_V1_FileInfo {
     try self.cluster.requireLeader(self.index)
     var header: Blocktree_V1_WriteHeader?
     var bytes: [UInt8] = []
     for try await message in request {
-      if message.hasHeader {
-        header = message.header
-        self.cluster.state.withLock { $0.uploadHeaders.append(message.header) }
-        try self.cluster.requireHere(message.header.path)
+      let (first, data) = parts(message)
+      if let first {
+        header = first
+        self.cluster.state.withLock { $0.uploadHeaders.append(first) }
+        if first.openFile.isEmpty { try self.cluster.requireHere(first.path) }
       }
-      bytes.append(contentsOf: message.data)
+      bytes.append(contentsOf: data)
       try await self.cluster.passed(self.index, byteCount: bytes.count)
     }
     let (how, content) = (try #require(header), bytes)
+    guard how.openFile.isEmpty else {
+      return try await self.write(Blocktree_V1_WriteRequest.with { ($0.header, $0.data) = (how, Data(content)) })
+    }
     let info = try self.cluster.apply(how.hasOperation ? how.operation : nil) { state in
       state.lastInode += 1
       let file = MockCluster.File(inode: state.lastInode, bytes: content)
@@ -706,7 +715,7 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
       return MockCluster.info(file)
     }
     try await self.dieAfterApplyingIfPrepared()
-    return .with { $0.info = info }
+    return info
   }
 
   func session(
@@ -748,14 +757,6 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
     case .write(let request)?: return .info(try await self.write(request))
     case .truncate(let request)?: return .info(try await self.truncate(request))
     case .setAttributes(let request)?: return .info(try await self.setAttributes(request))
-    default: break
-    }
-    let isUnknown = self.cluster.state.withLock { state in
-      if state.knowsFewOperations { state.unknownCount += 1 }
-      return state.knowsFewOperations
-    }
-    if isUnknown { throw Declined(reason: "INVALID_REQUEST", code: .invalidArgument, field: "operation") }
-    switch operation {
     case .openFile(let request)?: return .opened(try self.openFile(request))
     case .keepFiles(let request)?: return .kept(self.keepFiles(request))
     case .closeFiles?: return .closed(.init())
@@ -768,15 +769,14 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
 
   private func noteOpenFileCall() { self.cluster.state.withLock { $0.openFileCallCount += 1 } }
 
-  /// Writes to an open file, as an operation of a session.
+  /// Writes to an open file.
   private func write(_ request: Blocktree_V1_WriteRequest) async throws -> Blocktree_V1_FileInfo {
     let header = request.header
-    let writesAlone = self.cluster.state.withLock { $0.writesAlone }
     while self.cluster.state.withLock({ $0.holdsWrites }) { try await Task.sleep(for: .milliseconds(10)) }
     return try await self.change(header.openFile, header.hasOperation ? header.operation : nil) { file in
       let start = header.writeMode == .append ? file.bytes.count : Int(header.offset)
       file.bytes.replaceSubrange(start..<min(start + request.data.count, file.bytes.count), with: request.data)
-      if !writesAlone { file.set(header.attributes) }
+      file.set(header.attributes)
     }
   }
 
@@ -819,10 +819,6 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
     try self.cluster.requireHere(request.path)
     return .init()
   }
-
-  func upload(
-    request: Requests<Blocktree_V1_UploadRequest>, response: Writer<Blocktree_V1_UploadResponse>, context: ServerContext
-  ) async throws { throw self.unimplemented }
 
   func copy(
     request: Blocktree_V1_CopyRequest, response: Writer<Blocktree_V1_CopyResponse>, context: ServerContext
@@ -896,9 +892,6 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
   }
 
   private func setAttributes(_ request: Blocktree_V1_SetAttributesRequest) async throws -> Blocktree_V1_FileInfo {
-    if self.cluster.state.withLock({ $0.refusesAttributes }) {
-      throw Declined(reason: "PERMISSION_DENIED", code: .permissionDenied)
-    }
     var attributes = Blocktree_V1_WrittenAttributes()
     if request.hasMode { attributes.mode = request.mode }
     if request.hasAccessedNs { attributes.accessed.nanoseconds = UInt32(request.accessedNs) }
@@ -930,7 +923,6 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
       $0.leaseMs = self.leaseMs
       $0.info = MockCluster.info(self.file(request.path))
       $0.holder = Data(address.utf8)
-      $0.ordersWrites = self.cluster.state.withLock { $0.ordersWrites }
     }
   }
 

@@ -9,7 +9,7 @@ extension Client {
   /// Lets a node copy a file's content, if that still has this token.
   ///
   /// - Parameter progress: gets the position in the source, which begins anew after a retry.
-  /// - Throws: `crossGeneration` between clusters; `unimplemented` from earlier releases.
+  /// - Throws: `crossGeneration` between clusters.
   package func copyContent(
     of source: String, token: String, to path: String, _ writeMode: WriteMode, mode: FileMode, modified: Timestamp?,
     progress: @escaping @Sendable (UInt64) -> Void
@@ -29,7 +29,6 @@ extension Client {
       let cluster: ClusterCaller = attempt.cluster
       var request: Blocktree_V1_CopyRequest = request
       request.header.path = attempt.path
-      attempt.clusterCallState.hasFallback = true
       return try await cluster.withOperationID(timeout: self.timeout, &attempt.clusterCallState, for: .transfer) {
         id, state, wasRepeated in
         if let id { request.header.operation = id }

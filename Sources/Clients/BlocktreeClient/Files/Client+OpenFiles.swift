@@ -33,15 +33,7 @@ extension Client {
     _ path: String, mode: UInt16 = 0o644, owner: String? = nil, _ body: (OpenFile) async throws -> Result
   ) async throws -> Result {
     let file = try await self.openFile(path, writes: true, creating: mode, isExclusive: true, owner: owner)
-    try await self.requireCreated(file)
     return try await self.with(file, body)
-  }
-
-  private func requireCreated(_ file: OpenFile) async throws {
-    if file.wasMade { return }
-    await self.close(file)
-    throw BlocktreeError(
-      code: .unimplemented, reason: nil, message: "the node is too old to create a file exclusively")
   }
 
   /// Opens a file until ``OpenFile/close()`` is called. Cancelling the task does not stop this: the caller gets the
@@ -62,7 +54,6 @@ extension Client {
       let file = try await self.openFile(
         place.description, at: place, writes: writes, creating: mode?.rawValue, unix: unix,
         isExclusive: isExclusive, reservesIDs: reservesIDs, after: former, owner: nil)
-      if isExclusive { try await self.requireCreated(file) }
       self.core.shared.leaseRenewer.add(file)
       return file
     }.value

@@ -3,7 +3,6 @@
 internal import BlocktreeSchema
 internal import FoundationEssentials
 internal import SwiftProtobuf
-internal import Transport
 
 /// Takes the bytes of a file that is being written, in order.
 public struct FileWriter: Sendable {
@@ -49,7 +48,7 @@ extension Client {
   ///
   /// With ``WriteMode/replace`` and ``WriteMode/create`` the file does not change until this returns, nor if `body`
   /// throws. Such a write resumes after an interruption, and keeps up to 24 MiB in memory for that. `body` runs once.
-  /// With other modes, or a process of an earlier release, an interruption is thrown.
+  /// With other modes, an interruption is thrown.
   ///
   /// - Parameters:
   ///   - mode: the mode of a new file.
@@ -81,8 +80,7 @@ extension Client {
   ///
   /// The new version keeps the owner, mode and access list.
   ///
-  /// - Throws: with the reason ``BlocktreeError/Reason/fileChanged``; with the code `unimplemented` if the process is
-  ///   of an earlier release, which cannot check this.
+  /// - Throws: with the reason ``BlocktreeError/Reason/fileChanged``.
   @discardableResult
   public func write(
     to path: String, replacing former: ReplacedFile, modified: Timestamp? = nil,
@@ -100,53 +98,14 @@ extension Client {
     _ body: @Sendable @escaping (FileWriter) async throws -> Void
   ) async throws -> FileInfo {
     guard former.contentToken != "" else { throw BlocktreeError.invalid("The token is empty.", field: "content_token") }
-    do {
-      return try await self.writeParts(
-        to: path, .replace, mode: 0o644, modified: modified, byteCount: expectedByteCount,
-        apply: former.apply, UploadSource(once: body))
-    } catch let error as BlocktreeError {
-      let refusesToken: Bool = former.id == nil && error.metadata["field"] == "replaced"
-      guard refusesToken || CopyWriteMode.isUnsupported(error) else { throw error }
-      throw BlocktreeError(
-        code: .unimplemented,
-        message: "The node is of an earlier release, and cannot tell whether the file has changed.")
-    }
-  }
-
-  /// Whether the process that performs writes at a path supports ``write(to:replacing:modified:_:)``. Use this before a
-  /// write whose data cannot be sent twice. True after errors that the write itself will report.
-  ///
-  /// - Parameter file: the file at the path.
-  package func supportsConditionalWrite(to path: String, over file: FileID) async -> Bool {
-    if let writer = try? await self.connectToWriter(at: self.treePath(path)),
-      writer.capabilities.contains(.replaceUnchanged)
-    {
-      return true
-    }
-    // Earlier releases announce nothing, and only some of them have the write mode.
-    do {
-      // No file has this version, so nothing is written.
-      try await self.write(to: path, replacing: ReplacedFile(file, version: 0)) { _ in }
-      return true
-    } catch {
-      return (error as? BlocktreeError)?.code != .unimplemented
-    }
-  }
-
-  /// Connects to the process that gets a streamed write to a path. Members of a cluster can run different
-  /// releases, so the process that answered the last read may have other capabilities.
-  func connectToWriter(at path: String) async throws -> (path: String, capabilities: Capabilities) {
-    let path = try await self.core.resolveAndConnectForWriting(path, timeout: self.timeout)
-    return try await self.core.performRouted(path, timeout: self.timeout, isMutation: false) { attempt in
-      (path, await attempt.cluster.openConnection?.capabilities ?? [])
-    }
+    return try await self.writeParts(
+      to: path, .replace, mode: 0o644, modified: modified, byteCount: expectedByteCount, apply: former.apply,
+      UploadSource(once: body))
   }
 
   /// Writes a whole file that can have holes, and replaces an existing file of that name.
   ///
   /// - Parameter expectedByteCount: the size without holes, if it is known.
-  /// - Throws: if the process is of an earlier release, an error for which ``CopyWriteMode/isUnsupported(_:)`` is true.
-  ///   Other write modes must not have holes, because an early release leaves them out without an error.
   package func writeCopy(
     to path: String, mode: FileMode, modified: Timestamp?, expectedByteCount: UInt64? = nil,
     _ body: @Sendable @escaping (FileWriter) async throws -> Void

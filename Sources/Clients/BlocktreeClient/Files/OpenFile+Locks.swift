@@ -78,11 +78,7 @@ extension OpenFile {
     }
     for holder in holders.reversed() where !holder.isEmpty && holder != own {
       do {
-        let response = try await self.setLock(
-          kind == .shared ? .shared : .exclusive, range, wait: .zero, after: holder)
-        // A process of an earlier release ignores the former holder, and has granted a new lock.
-        guard !response.holder.isEmpty else { throw Self.lockLost }
-        return response.token
+        return try await self.setLock(kind == .shared ? .shared : .exclusive, range, wait: .zero, after: holder).token
       } catch let error as BlocktreeError where error.reason == .fenced || error.reason == .invalidRequest {
         // Try an earlier holder, because this one has none of the locks.
       }
@@ -141,7 +137,6 @@ extension OpenFile {
       ($0.offset, $0.length) = bounds
       $0.waitMs = wait > .zero ? Client.milliseconds(wait) : 0
       $0.formerHolder = former
-      $0.outlivesProcess = self.client.reopensFiles
     }
     let outcome = try await self.ask(
       request, timeout: wait + (self.client.timeout ?? .seconds(30)), mayWait: request.waitMs > 0)

@@ -46,8 +46,6 @@ public final class OpenFile: Sendable {
   public let wasMade: Bool
   /// The ids that the process has reserved for prepared files, if the opening asked for that.
   package let reservedIDs: [FileID]
-  /// Whether the process accepts a write before it has answered the previous one.
-  private let acceptsPipelinedWrites: Bool
   /// The path of the process that holds the file open.
   let process: String
   let client: Client
@@ -71,7 +69,6 @@ public final class OpenFile: Sendable {
     self.info = try FileInfo(response.info)
     self.wasMade = response.wasMade
     self.reservedIDs = response.reservedIDs
-    self.acceptsPipelinedWrites = response.ordersWrites
     self.client = client
     self.cluster = cluster
     self.state = Mutex(
@@ -123,7 +120,7 @@ public final class OpenFile: Sendable {
     let request = Blocktree_V1_ReadRequest.with {
       $0.openFile = self.address
       $0.offset = offset
-      // Processes of earlier releases ignore `findsHoles` and read data: ask for little.
+      // Without a length, a session would reserve memory for the largest read.
       $0.length = 1
       $0.findsHoles = true
     }
@@ -163,14 +160,11 @@ public final class OpenFile: Sendable {
     try await self.write(bytes, at: offset, as: OpenFileChange())
   }
 
-  /// The maximum number of bytes that the process writes in one step at an offset.
-  package var atomicWriteByteCountMax: Int { self.acceptsPipelinedWrites ? 2 << 20 : Self.pieceByteCountMax }
-
   /// Writes bytes for a change that can be sent again, also through another open file.
   ///
   /// - Parameters:
-  ///   - attributes: set in the same step. If they are refused, nothing is written. Processes of earlier releases set
-  ///     them in a second step, which can be refused alone.
+  ///   - bytes: at most 2 MiB at an offset, and ``pieceByteCountMax`` at the end of the file.
+  ///   - attributes: set in the same step. If they are refused, nothing is written.
   ///   - former: the write that must come directly before this one, and may still be running; nil for none.
   /// - Throws: with the reason ``BlocktreeError/Reason/outOfOrder`` if `former` was not the last change made through
   ///   this open file, or if that is unknown. Then nothing was written, unless an earlier attempt succeeded.
@@ -180,7 +174,7 @@ public final class OpenFile: Sendable {
   ) async throws -> FileInfo {
     var request = Blocktree_V1_WriteRequest()
     if let former {
-      guard self.acceptsPipelinedWrites, let id = former.id else { throw BlocktreeError.previousWriteUnknown }
+      guard let id = former.id else { throw BlocktreeError.previousWriteUnknown }
       request.header.follows = id
     }
     request.header.openFile = self.address
@@ -188,14 +182,10 @@ public final class OpenFile: Sendable {
     request.header.offset = offset ?? 0
     if !attributes.isEmpty { request.header.attributes = attributes.message }
     request.data = Data(bytes)
-    let info = try await self.ask(for: change) { id in
+    return try await self.ask(for: change) { id in
       if let id { request.header.operation = id }
-      return OpenFileWrite(request: request, isSentInParts: self.acceptsPipelinedWrites && id != nil)
+      return OpenFileWrite(request: request)
     }
-    // A process that orders writes has also set the attributes. If this was a retry, `info` describes the current
-    // version of the file, and another client may have changed these attributes since.
-    if self.acceptsPipelinedWrites { return info }
-    return try await self.setMissingAttributes(attributes, info)
   }
 
   /// Sets the size of the file. Added bytes read as zeros.
@@ -222,8 +212,6 @@ public final class OpenFile: Sendable {
   }
 
   /// Adds zeros until the file has this size. A longer file stays as it is.
-  ///
-  /// - Throws: with the reason `invalidRequest` if the process is of an earlier release, which cannot do this.
   package func enlarge(to size: UInt64, as change: OpenFileChange) async throws -> FileInfo {
     var request = Blocktree_V1_WriteRequest()
     request.header.openFile = self.address
@@ -231,7 +219,7 @@ public final class OpenFile: Sendable {
     request.header.offset = size
     return try await self.ask(for: change) { id in
       if let id { request.header.operation = id }
-      return OpenFileWrite(request: request, isSentInParts: false)
+      return OpenFileWrite(request: request)
     }
   }
 

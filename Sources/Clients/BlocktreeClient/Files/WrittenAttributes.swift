@@ -34,31 +34,6 @@ package struct WrittenAttributes: Hashable, Sendable {
       $0.clearsSetID = self.clearsSetID
     }
   }
-
-  /// The attributes that the file does not have yet, except for set-id bits that were to be cleared.
-  func missing(in info: FileInfo) -> AttributeChanges {
-    let mode = self.clearsSetID ? self.mode?.withoutEffectiveSetID : self.mode
-    return AttributeChanges(
-      mode: mode == info.mode ? nil : mode, accessed: self.accessed == info.accessed ? nil : self.accessed,
-      modified: self.modified == info.modified ? nil : self.modified)
-  }
-}
-
-extension OpenFile {
-  /// Sets the attributes that the process did not set: processes of earlier releases only write the bytes.
-  ///
-  /// - Parameter info: the file after the write.
-  func setMissingAttributes(_ attributes: WrittenAttributes, _ info: FileInfo) async throws -> FileInfo {
-    var info = info
-    let missing = attributes.missing(in: info)
-    if missing != AttributeChanges() { info = try await self.setAttributes(missing) }
-    guard attributes.clearsSetID, info.mode.hasEffectiveSetID else { return info }
-    do {
-      return try await self.setAttributes(AttributeChanges(mode: info.mode.withoutEffectiveSetID))
-    } catch let error as BlocktreeError where error.reason == .permissionDenied {
-      return info
-    }
-  }
 }
 
 extension FileMode {

@@ -58,25 +58,13 @@ extension Client {
       isKept: kept != nil && writeMode != .create, at: path,
       followsLink: !takesName, in: directory, self)
     let mode = uploaded.initialMode
-    let sendsCondition: Bool = condition?.isCheckedByNode == true
     let copying =
-      writeMode == .replace && (takesName || description.isSparse || sendsCondition)
+      writeMode == .replace && (takesName || description.isSparse || condition != nil)
       ? CopyWriteMode(takesName: takesName, condition: condition) : nil
-    func send(_ copying: CopyWriteMode?) async throws -> FileInfo {
-      try await self.sendLocalFile(
-        descriptor, description, to: path, writeMode, mode: mode, modified: kept?.modified, options, copying
-      ) {
-        try await condition?.check(at: path, followsLink: !takesName, modified: kept?.modified, self)
-      }
-    }
     var info: FileInfo
     do {
-      do {
-        info = try await send(copying)
-      } catch let error as BlocktreeError where copying != nil && !sendsCondition && CopyWriteMode.isUnsupported(error)
-      {
-        info = try await send(nil)
-      }
+      info = try await self.sendLocalFile(
+        descriptor, description, to: path, writeMode, mode: mode, modified: kept?.modified, options, copying)
     } catch {
       await uploaded.restoreFormerPermissions(at: path, self)
       throw (error as? BlocktreeError)?.replacingPath(source) ?? error
@@ -100,8 +88,7 @@ extension Client {
 
   private func sendLocalFile(
     _ descriptor: LocalDescriptor, _ description: LocalFile.Description, to path: String, _ writeMode: WriteMode,
-    mode: FileMode, modified: Timestamp?,
-    _ options: CopyOptions, _ copying: CopyWriteMode?, beforeLastMessage: @escaping @Sendable () async throws -> Void
+    mode: FileMode, modified: Timestamp?, _ options: CopyOptions, _ copying: CopyWriteMode?
   ) async throws -> FileInfo {
     let eventLoop = self.core.executor.eventLoop
     let isSeekable = lseek(descriptor.value, 0, SEEK_CUR) >= 0
@@ -123,7 +110,6 @@ extension Client {
       let source = LocalFileSource(
         descriptor: descriptor, from: isSeekable ? Int64(clamping: offset) : nil, on: eventLoop)
       try await file.send(from: source, keepsHoles: copying != nil) { options.progress?(offset + $0) }
-      try await beforeLastMessage()
     }
     return try await self.writeParts(
       to: path, writeMode, mode: mode, modified: modified, byteCount: byteCount, apply: { copying?.apply(to: &$0) },
@@ -165,8 +151,7 @@ extension Client {
   }
 }
 
-/// How a copied file is stored at its path in the domain. Processes of earlier releases do not know this option, so the
-/// file is then written in the ordinary way.
+/// How a copied file is stored at its path in the domain.
 package struct CopyWriteMode: Sendable {
   /// Whether to replace the directory entry itself, even if it is a symbolic link, or a read-only file of the caller.
   package var replacesDirectoryEntry: Bool
@@ -180,11 +165,6 @@ package struct CopyWriteMode: Sendable {
     self.condition?.apply(to: &header)
     header.writeMode = .copy
     header.takesName = self.replacesDirectoryEntry
-  }
-
-  /// Whether the error means that the process does not know the write mode of the request.
-  package static func isUnsupported(_ error: BlocktreeError) -> Bool {
-    error.reason == .invalidRequest && error.metadata["field"] == "write_mode"
   }
 }
 

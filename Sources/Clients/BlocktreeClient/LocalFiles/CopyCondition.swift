@@ -9,38 +9,23 @@ internal import SwiftProtobuf
 package struct CopyCondition: Sendable {
   /// Nil if the path was free.
   private let compared: FileInfo?
-  /// Whether the node checks the condition in the commit. Otherwise the client checks just before it.
-  package let isCheckedByNode: Bool
 
-  package init(compared: FileInfo?, isCheckedByNode: Bool) {
-    (self.compared, self.isCheckedByNode) = (compared, isCheckedByNode)
-  }
+  package init(compared: FileInfo?) { self.compared = compared }
 
-  /// Whether the error means that the node is too old to check a condition. Nothing was written then.
-  package static func isUnsupported(_ error: BlocktreeError) -> Bool {
-    CopyWriteMode.isUnsupported(error) || error.reason == .invalidRequest && error.metadata["field"] == "replaced"
-  }
-
+  /// Lets the node check the condition in the commit of a write.
   func apply(to header: inout Blocktree_V1_WriteHeader) {
-    guard self.isCheckedByNode else { return }
     if let compared { ReplacedFile(compared).apply(to: &header) } else { header.replaced.isAbsent = true }
   }
 
-  /// Checks the condition, unless the node will do that.
-  ///
-  /// - Parameter modified: the time that the copy gets. A file with this time is accepted, because an earlier attempt
-  ///   may have written it.
-  package func check(
-    at path: String, followsLink: Bool, modified: Timestamp? = nil, _ operations: some FileOperations
-  ) async throws {
-    if self.isCheckedByNode { return }
+  /// Checks the condition just before a change that takes none, such as a rename.
+  package func check(at path: String, _ operations: some FileOperations) async throws {
     var present: FileInfo?
     do {
-      present = try await operations.stat(path, followsLink: followsLink)
+      present = try await operations.stat(path, followsLink: false)
     } catch let error as BlocktreeError where error.reason == .notFound {}
     if let present, present.isStale { throw BlocktreeError.destinationChanged }
     // No copy can replace a directory, and its own error explains that.
-    if let present, present.type == .directory || present.modified == modified { return }
+    if present?.type == .directory { return }
     guard present?.id == self.compared?.id, present?.contentToken == self.compared?.contentToken,
       present?.modified == self.compared?.modified
     else { throw BlocktreeError.destinationChanged }

@@ -53,7 +53,7 @@ package struct UploadedMode: Sendable {
     else {
       return
     }
-    // Processes of earlier releases ignore the id. They must not find the new file by the path.
+    // The path may lead to the new file by now.
     let place = PathAndFileID(path, .init(former.id), isLost: true)
     let changes = AttributeChanges(mode: former.mode, group: former.group == closed.group ? nil : former.group)
     // The upload may have failed because this task was cancelled.

@@ -65,16 +65,14 @@ extension Blocktree_V1_CloseFilesRequest: OpenFileMessage {
 /// A write to an open file, in one atomic step.
 struct OpenFileWrite: OpenFileMessage {
   let request: Blocktree_V1_WriteRequest
-  /// Whether a large write is sent in several messages. This needs an operation id, and the process must support it. If
-  /// false, a large write is sent over a separate session.
-  let isSentInParts: Bool
 
   var sessionOperation: Blocktree_V1_FilesystemOperation.OneOf_Operation { .write(self.request) }
   var transferByteCount: Int { self.request.transferByteCount }
   var messageByteCount: Int { self.request.messageByteCount }
 
   func send(over connection: NodeConnection, _ options: CallOptions) async throws -> Outcome {
-    guard self.isSentInParts else {
+    // Only a write with an operation id is atomic if it is sent in several messages.
+    guard self.request.header.hasOperation else {
       return try await connection.performInSeparateStream(self.sessionOperation, options)
     }
     let request = self.request

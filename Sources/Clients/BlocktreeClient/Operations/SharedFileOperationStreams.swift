@@ -10,8 +10,6 @@ final class SharedFileOperationStreams: Sendable {
     let connection: NodeConnection
     /// The latest stream, which may have ended.
     let stream: SharedFileOperationStream
-    /// Whether the process runs a release that accepts operations on open files only as separate calls.
-    var requiresSeparateCalls = false
   }
 
   private struct State {
@@ -64,7 +62,7 @@ final class SharedFileOperationStreams: Sendable {
   static func isLarge(_ byteCount: Int) -> Bool { byteCount > self.messageByteCountMax }
 
   /// Sends a message to the process at the other end of a connection: over the shared stream, or as a separate call if
-  /// it is large, may take long, or the process does not support the stream.
+  /// it is large or may take long.
   ///
   /// - Parameter usesSeparateCall: whether to use a separate call, because the operation may take long.
   func perform(
@@ -73,40 +71,35 @@ final class SharedFileOperationStreams: Sendable {
   ) async throws -> FileMessage.Outcome {
     if !usesSeparateCall, !Self.isLarge(message.transferByteCount) {
       let deadline = options.timeout.map { AwakeInstant.now + $0 }
-      if let outcome = try await self.performInStream(message, over: connection, deadline) { return outcome }
+      return try await self.performInStream(message, over: connection, deadline)
     }
     return try await connection.onEventLoop { try await message.send(over: connection, options) }
   }
 
-  /// - Returns: nil if the process does not know the operation.
   private func performInStream(
     _ message: some OpenFileMessage, over connection: NodeConnection, _ deadline: AwakeInstant?
-  ) async throws -> FileMessage.Outcome? {
+  ) async throws -> FileMessage.Outcome {
     var streamsLeft = Self.triedStreamsMax
-    while let stream = try self.stream(over: connection) {
+    while true {
+      let stream = try self.stream(over: connection)
       do {
         let outcome = try await stream.perform(message, deadline: deadline)
-        guard let failure = SharedFileOperationStream.Operation.failure(outcome) else { return outcome }
-        guard failure.isUnknownSessionOperation else { throw failure }
-        self.state.withLock { $0.connectionStreams[ObjectIdentifier(connection)]?.requiresSeparateCalls = true }
-        return nil
+        if let failure = SharedFileOperationStream.Operation.failure(outcome) { throw failure }
+        return outcome
       } catch let end as SharedFileOperationStream.End {
         streamsLeft -= 1
         // Try a new stream if this one was just ending when the operation arrived.
         guard !end.wasSent, streamsLeft > 0, connection.isUsable else { throw end.error }
       }
     }
-    return nil
   }
 
-  /// - Returns: nil if the process accepts only separate calls.
-  private func stream(over connection: NodeConnection) throws(BlocktreeError) -> SharedFileOperationStream? {
+  private func stream(over connection: NodeConnection) throws(BlocktreeError) -> SharedFileOperationStream {
     let id = ObjectIdentifier(connection)
-    let (stream, isNew, isClosed) = self.state.withLock { state -> (SharedFileOperationStream?, Bool, Bool) in
-      if state.isClosed { return (nil, false, true) }
+    let (stream, isNew) = self.state.withLock { state -> (SharedFileOperationStream?, Bool) in
+      if state.isClosed { return (nil, false) }
       if let place = state.connectionStreams[id] {
-        if place.requiresSeparateCalls { return (nil, false, false) }
-        if !place.stream.isOver { return (place.stream, false, false) }
+        if !place.stream.isOver { return (place.stream, false) }
       } else {
         state.connectionStreams = state.connectionStreams.filter {
           $0.value.connection.isUsable || !$0.value.stream.isOver
@@ -114,21 +107,14 @@ final class SharedFileOperationStreams: Sendable {
       }
       let stream = SharedFileOperationStream(connection)
       state.connectionStreams[id] = ConnectionStream(connection: connection, stream: stream)
-      return (stream, true, false)
+      return (stream, true)
     }
-    if isClosed { throw .closed }
-    if let stream, isNew, case .terminated = self.newStreamsContinuation.yield(stream) {
+    guard let stream else { throw .closed }
+    if isNew, case .terminated = self.newStreamsContinuation.yield(stream) {
       // The client was just closing. Other callers may have added operations to the stream, so make them fail.
       stream.end()
       throw .closed
     }
     return stream
-  }
-}
-
-extension BlocktreeError {
-  /// Whether the process runs a release that does not know this session operation. Nothing was done.
-  fileprivate var isUnknownSessionOperation: Bool {
-    self.reason == .invalidRequest && self.metadata["field"] == "operation"
   }
 }

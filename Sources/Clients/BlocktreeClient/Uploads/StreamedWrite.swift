@@ -38,12 +38,9 @@ struct StreamedWrite: Sendable {
     case .fromStart: resumes = false
     case .once:
       // Find the right process first: without resuming, the data cannot be sent again after a redirect.
-      let capabilities: Capabilities
-      (self.header.path, capabilities) = try await client.connectToWriter(at: header.path)
+      self.header.path = try await client.core.resolveAndConnectForWriting(header.path, timeout: client.timeout)
       let wantsTokens: Bool = client.buffersUploads || client.uploadResumption != nil
-      resumes =
-        isWholeFile && wantsTokens && capabilities.contains(.resumableUploads)
-        || client.uploadResumption?.checkpoint.position ?? 0 > 0
+      resumes = isWholeFile && wantsTokens || client.uploadResumption?.checkpoint.position ?? 0 > 0
     }
     self.sender = UploadSender(source, resumes: resumes, buffers: client.buffersUploads, client.uploadResumption)
     self.needsOperationID = resumes || source.access != .once
@@ -67,18 +64,12 @@ struct StreamedWrite: Sendable {
   private func route() async throws -> Blocktree_V1_FileInfo {
     var last: ClusterAttempt?
     do {
-      let info: Blocktree_V1_FileInfo = try await self.client.core.performRouted(
-        self.header.path, timeout: nil, isMutation: true
-      ) {
-        attempt in
+      return try await self.client.core.performRouted(self.header.path, timeout: nil, isMutation: true) { attempt in
         defer { last = attempt }
         do { return try await self.perform(&attempt) } catch  where !self.sender.canRetry {
           throw FinalError(error: self.sender.state.sourceError ?? self.convertRedirect(error))
         }
       }
-      // A process of an earlier release may have stored the file without the pieces.
-      if let last { await self.cancel(at: last.cluster, last.path) }
-      return info
     } catch {
       if let last, self.client.uploadResumption == nil, !last.clusterCallState.isUnreachable,
         (error as? BlocktreeError)?.code != .deadlineExceeded
@@ -96,14 +87,7 @@ struct StreamedWrite: Sendable {
     header.path = attempt.path
     let cluster: ClusterCaller = attempt.cluster
     guard self.needsOperationID else { return try await self.send(header, to: cluster, &attempt.clusterCallState) }
-    do {
-      return try await self.sendWithOperationID(header, to: cluster, &attempt.clusterCallState)
-    } catch let error as BlocktreeError where error.isUnknownCall && !attempt.clusterCallState.mayHaveTakenEffect {
-      guard self.sender.readsOnce, self.sender.canRetry, self.sender.canStartAgain else { throw error }
-      // The leader has no filesystem service. Other members accept a write only if it has no operation id.
-      _ = try await self.client.connectToWriter(at: header.path)
-      return try await self.send(header, to: cluster, &attempt.clusterCallState)
-    }
+    return try await self.sendWithOperationID(header, to: cluster, &attempt.clusterCallState)
   }
 
   private func sendWithOperationID(

@@ -41,7 +41,7 @@ final class UploadSender: Sendable {
   /// Whether ``fillBuffer()`` must run beside the calls.
   let isBuffered: Bool
 
-  /// - Parameter resumes: whether to call `Upload` at processes that have it. Otherwise all calls are `Write`.
+  /// - Parameter resumes: whether to call `Upload`. Otherwise all calls are `Write`.
   init(_ source: UploadSource, resumes: Bool, buffers: Bool, _ resumption: UploadResumption?) {
     let start: UploadResumption.Checkpoint = resumption?.checkpoint ?? .start
     (self.source, self.resumes, self.resumption) = (source, resumes, resumption)
@@ -81,11 +81,7 @@ final class UploadSender: Sendable {
     header.endsExplicitly = true
     header.isFirstAttempt = header.hasOperation && !self.state.hasSentAll
     self.shared.withLock { $0.wasRepeated = $0.hasSentAll }
-    let canResume: Bool = self.resumes ? await connection.capabilities.contains(.resumableUploads) : false
-    // If only a token can continue, the refusal of an earlier release leads the call to another process.
-    if header.hasOperation, canResume || !self.canStartAgain {
-      return try await self.upload(header, connection, options)
-    }
+    if header.hasOperation, self.resumes { return try await self.upload(header, connection, options) }
     return try await self.write(header, connection, options)
   }
 

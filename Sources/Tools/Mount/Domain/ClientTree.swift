@@ -162,8 +162,6 @@ package struct ClientTree: DomainTree, PreparedFileTree {
     return info
   }
 
-  // Extended attributes have separate calls. Processes of earlier releases refuse these as unsupported.
-
   package func extendedAttributes(_ path: PathAndFileID) async throws -> [String: [UInt8]] {
     try await self.client.at(path).extendedAttributes(path.description, followsLink: false)
   }
@@ -243,23 +241,12 @@ package final class ClientFile: DomainFile {
     _ bytes: [UInt8], at offset: UInt64?, setting attributes: WrittenAttributes, as change: OpenFileChange,
     after former: OpenFileChange?
   ) async throws -> FileInfo {
-    let limit = self.file.atomicWriteByteCountMax
     // Such writes can fail as out of order, which must not end the leases. They share one recall.
     if former != nil {
       return self.noteChange(
         try await self.file.write(bytes, at: offset, setting: attributes, as: change, after: former))
     }
-    guard bytes.count > limit, let offset else {
-      return try await self.change { try await self.file.write(bytes, at: offset, setting: attributes, as: change) }
-    }
-    // A process of an earlier release needs several steps. In a retry, the first steps write the same bytes again.
-    var start = 0
-    while bytes.count - start > limit {
-      _ = try await self.file.write(Array(bytes[start..<start + limit]), at: offset + UInt64(start))
-      start += limit
-    }
-    return try await self.file.write(
-      Array(bytes[start...]), at: offset + UInt64(start), setting: attributes, as: change)
+    return try await self.change { try await self.file.write(bytes, at: offset, setting: attributes, as: change) }
   }
 
   package func truncate(to size: UInt64, as change: OpenFileChange) async throws -> FileInfo {

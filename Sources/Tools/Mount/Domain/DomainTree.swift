@@ -139,8 +139,7 @@ package protocol DomainFile: AnyObject, Sendable {
   ///   - bytes: at most `MountLimits.writeStepByteCountMax`; at the end of the file, at most
   ///     `transferByteCountMax`.
   ///   - offset: nil for the end of the file.
-  ///   - attributes: set in the same step. If they are refused, nothing is written; but a process of an earlier release
-  ///     writes the bytes alone.
+  ///   - attributes: set in the same step. If they are refused, nothing is written.
   ///   - former: the previous write, which may still be in progress; nil for none.
   /// - Throws: the reason `outOfOrder` if `former` was not the last write through this opening, or if that is unknown.
   ///   Nothing was written then, unless the same write was requested before.

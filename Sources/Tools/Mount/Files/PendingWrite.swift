@@ -17,8 +17,7 @@ struct PendingWrite: Hashable, Sendable {
     self.attributes = WrittenAttributes(clearsSetID: clearsSetID)
   }
 
-  /// An append must fit into one request, because it cannot be split for a process of an earlier release. Other writes
-  /// can.
+  /// The size of one atomic write.
   private var byteCountMax: Int {
     self.offset == nil ? MountLimits.transferByteCountMax : MountLimits.writeStepByteCountMax
   }

@@ -15,7 +15,7 @@ struct EntryCopier: Sendable {
   var countBytes: @Sendable (UInt64) -> Void = { _ in }
   /// Whether a process has refused to let the caller give files away.
   private let isOwnerChangeRefused: LatchingFlag = LatchingFlag()
-  /// Whether a node has answered that it cannot copy.
+  /// Whether a node has answered that a move crosses clusters, so that it cannot copy.
   private let isNodeCopyRefused: LatchingFlag = LatchingFlag()
 
   /// Smaller files are copied in one piece, so that the client can resend them.
@@ -152,9 +152,9 @@ struct EntryCopier: Sendable {
         self.countBytes(after - before)
       }
     } catch let error as BlocktreeError where !error.mayBeDone {
-      if error.isUnknownCall || error.reason == .crossGeneration {
+      if error.reason == .crossGeneration {
         // Unlike a move, a copy can have further files within one cluster.
-        if error.isUnknownCall || self.isMove { self.isNodeCopyRefused.set() }
+        if self.isMove { self.isNodeCopyRefused.set() }
         return nil
       }
       if error.reason == .fileChanged || error.reason == .versionGone { throw self.changedError(source) }
@@ -174,17 +174,15 @@ struct EntryCopier: Sendable {
     let (mode, modified) = (info.initialCopyMode, info.modified)
     // If the file exists, the write below fails at once.
     if info.holeByteCount > 0, try await self.existingFile(destination) == nil {
-      do {
-        // A write with holes would replace a file that is made meanwhile. So give the copy its name afterwards.
-        return try await self.client.makeAndRename(destination, replaces: false) { beside in
-          try await self.client.writeCopy(
-            to: beside.text, mode: mode, modified: modified,
-            expectedByteCount: info.size - min(info.holeByteCount, info.size)
-          ) {
-            try await self.send(source, info, to: $0, keepsHoles: true)
-          }
+      // A write with holes would replace a file that is made meanwhile. So give the copy its name afterwards.
+      return try await self.client.makeAndRename(destination, replaces: false) { beside in
+        try await self.client.writeCopy(
+          to: beside.text, mode: mode, modified: modified,
+          expectedByteCount: info.size - min(info.holeByteCount, info.size)
+        ) {
+          try await self.send(source, info, to: $0, keepsHoles: true)
         }
-      } catch let error as BlocktreeError where CopyWriteMode.isUnsupported(error) {}
+      }
     }
     return try await self.client.write(
       to: destination.text, .create, mode: mode, modified: modified, expectedByteCount: info.size
@@ -244,9 +242,7 @@ struct EntryCopier: Sendable {
     do {
       attributes = try await self.client.extendedAttributes(source.text, followsLink: false)
     } catch let error as BlocktreeError {
-      guard error.code == .unimplemented else { throw PathFailure(path: source.text, error: error) }
-      // A process of an earlier release stores none.
-      return copy
+      throw PathFailure(path: source.text, error: error)
     }
     var changed = copy
     for (name, value) in attributes.sorted(by: { $0.key < $1.key }) {

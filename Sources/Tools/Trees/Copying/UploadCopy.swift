@@ -20,10 +20,6 @@ package struct UploadCopy: Sendable {
   package var isSameFile: @Sendable (LocalFile.Identity, FileID) -> Bool = { _, _ in false }
   /// The permissions that the copies of regular files may get.
   package var modeMask: FileMode = 0o7777
-  /// Whether a process is too old to replace files by name. Then their contents are overwritten.
-  private let isReplacementUnsupported = LatchingFlag()
-  /// Whether a node is too old to check that it replaces the compared file. Then the client checks.
-  let isConditionUnsupported: LatchingFlag = LatchingFlag()
   private let copiedNames = CopiedNames()
   private let retries: SpaceRetries
   private var linkTargets: UploadedLinkTargets
@@ -435,8 +431,7 @@ package struct UploadCopy: Sendable {
   private func replace(_ item: Item, by make: (RemotePath) async throws -> FileInfo) async throws -> FileInfo {
     try await self.client.makeAndRename(item.remote) { beside in
       let info: FileInfo = try await make(beside)
-      try await self.condition(for: item, isCheckedByNode: false)?.check(
-        at: item.remote.text, followsLink: false, self.client)
+      try await self.condition(for: item)?.check(at: item.remote.text, self.client)
       return info
     }
   }
@@ -496,26 +491,16 @@ package struct UploadCopy: Sendable {
     }
   }
 
-  /// Runs a write with the condition that the node supports, and adds the destination to its errors.
+  /// Runs a write with the item's condition, and adds the destination to its errors.
   private func writing(_ item: Item, _ write: (CopyCondition?) async throws -> Copied) async throws -> Copied {
     try await self.client.namingCredentials(at: [item.remote.text]) {
-      try await withErrorPath(item.remote.text, isNew: true) {
-        // A pipe could not be read again after a refusal.
-        if self.selection.keepsNewer, item.description.kind == .file, !self.isConditionUnsupported.isSet {
-          do {
-            return try await write(self.condition(for: item, isCheckedByNode: true))
-          } catch let error as BlocktreeError where CopyCondition.isUnsupported(error) {
-            self.isConditionUnsupported.set()
-          }
-        }
-        return try await write(self.condition(for: item, isCheckedByNode: false))
-      }
+      try await withErrorPath(item.remote.text, isNew: true) { try await write(self.condition(for: item)) }
     }
   }
 
   /// Nil if the copy may replace any file.
-  private func condition(for item: Item, isCheckedByNode: Bool) -> CopyCondition? {
-    self.selection.keepsNewer ? CopyCondition(compared: item.present, isCheckedByNode: isCheckedByNode) : nil
+  private func condition(for item: Item) -> CopyCondition? {
+    self.selection.keepsNewer ? CopyCondition(compared: item.present) : nil
   }
 
   private func skips(_ item: Item, after error: any Error) -> Bool {
@@ -558,8 +543,7 @@ package struct UploadCopy: Sendable {
     try self.record(copied, of: item)
   }
 
-  /// Refuses a file that is larger than a whole limit on space. This saves the transfer, and a cluster of an
-  /// earlier release would delete the trash for the first parts, and then refuse the rest.
+  /// Refuses a file that is larger than a whole limit on space. This saves the transfer.
   private func requireSizeWithinLimits(_ item: Item) async throws {
     let size = item.description.size
     guard item.description.kind == .file, !item.description.isSparse, size > Self.singleCommitByteCountMax,
@@ -585,9 +569,7 @@ package struct UploadCopy: Sendable {
     }
   }
 
-  private func replacesByName(_ item: Item) -> Bool {
-    self.isRecursive && !item.pair.isDestinationExplicit && !self.isReplacementUnsupported.isSet
-  }
+  private func replacesByName(_ item: Item) -> Bool { self.isRecursive && !item.pair.isDestinationExplicit }
 
   /// The mode with which the file is written.
   private func mode(of item: Item) -> FileMode {
@@ -634,15 +616,10 @@ package struct UploadCopy: Sendable {
   private func write(
     _ bytes: [UInt8], _ item: Item, mode: FileMode, modified: Timestamp?, if condition: CopyCondition?
   ) async throws -> FileInfo {
-    let (takesName, sendsCondition): (Bool, Bool) = (self.replacesByName(item), condition?.isCheckedByNode == true)
-    try await condition?.check(at: item.remote.text, followsLink: !takesName, self.client)
-    if takesName || sendsCondition {
-      do {
-        let copying: CopyWriteMode = CopyWriteMode(takesName: takesName, condition: condition)
-        return try await self.client.writeCopy(bytes, to: item.remote.text, copying, mode: mode, modified: modified)
-      } catch let error as BlocktreeError where !sendsCondition && CopyWriteMode.isUnsupported(error) {
-        self.isReplacementUnsupported.set()
-      }
+    let takesName: Bool = self.replacesByName(item)
+    if takesName || condition != nil {
+      let copying: CopyWriteMode = CopyWriteMode(takesName: takesName, condition: condition)
+      return try await self.client.writeCopy(bytes, to: item.remote.text, copying, mode: mode, modified: modified)
     }
     return try await self.client.writeBytes(bytes, to: item.remote.text, mode: mode, modified: modified)
   }

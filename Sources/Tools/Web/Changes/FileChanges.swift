@@ -49,14 +49,7 @@ struct FileChanges: Sendable {
     let conflict: NameConflict = conflict == .replace && condition.requiresFreeName ? .refuse : conflict
     let (path, present): (WebPath, FileInfo?) = try await self.target(path, conflict, followsLink: conflict == .replace)
     guard present?.type != .directory else { throw ChangeError.isDirectory }
-    guard var writing = condition.permittedWrite(over: present) else { throw ChangeError.conditionFailed }
-    if case .replacingUnchanged = writing, let present,
-      await !self.client.supportsConditionalWrite(to: path.text, over: present.id)
-    {
-      // A process of an earlier release cannot check the condition at the moment of writing.
-      guard condition.holds(for: present) else { throw ChangeError.conditionFailed }
-      writing = .replacing
-    }
+    guard let writing = condition.permittedWrite(over: present) else { throw ChangeError.conditionFailed }
     try await self.locks.requireUnlocked(DAVLocks.Change(to: path, changesName: present == nil))
     return PlannedWrite(path: path, present: present, writing: conflict == .replace ? writing : .creating)
   }

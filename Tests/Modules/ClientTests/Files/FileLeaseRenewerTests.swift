@@ -31,15 +31,4 @@ struct FileLeaseRenewerTests {
       }
     }
   }
-
-  @Test("Creating a new file fails if the process cannot tell whether the file existed")
-  func exclusive() async throws {
-    try await MockCluster.run(1) { cluster in
-      try await cluster.withClient(knowing: [0]) { client in
-        // A process of an earlier release opens the existing file.
-        let error = await #expect(throws: BlocktreeError.self) { try await client.withNewFile("/file") { _ in } }
-        #expect(error?.code == .unimplemented)
-      }
-    }
-  }
 }

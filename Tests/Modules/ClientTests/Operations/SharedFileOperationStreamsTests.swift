@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import BlocktreeClient
+import BlocktreeSchema
 import Synchronization
 import TestSupport
 import Testing
@@ -52,33 +53,15 @@ struct SharedFileOperationStreamsTests {
     }
   }
 
-  @Test("A process of an earlier release, whose sessions lack some operations, gets single calls")
-  func earlierRelease() async throws {
-    try await MockCluster.run(1) { cluster in
-      cluster.state.withLock { $0.knowsFewOperations = true }
-      try await cluster.withClient(knowing: [0]) { client in
-        try await client.makeDirectory("/directory")
-        try await client.withOpenFile("/directory/file") { _ in }
-        try await Self.use(client)
-      }
-      #expect(Self.contents(cluster) == ["some"])
-      let (unknownCount, callCount) = cluster.state.withLock { ($0.unknownCount, $0.openFileCallCount) }
-      #expect(unknownCount == 1)
-      // Open, truncate, set attributes, and close.
-      #expect(callCount >= 4 * Self.fileCount)
-    }
-  }
-
-  @Test("A large write uses its own stream, so that no other operation waits for it")
+  @Test("A large write uses its own call, so that no other operation waits for it")
   func large() async throws {
     try await MockCluster.run(1) { cluster in
       try await cluster.withClient(knowing: [0]) { client in
         try await client.makeDirectory("/directory")
         try await client.withOpenFile("/file", writes: true) { file in
-          let count = cluster.state.withLock { $0.streamCount }
           let info = try await file.write([UInt8](repeating: 1, count: 1 << 20), at: nil)
           #expect(info.size == 1 << 20)
-          #expect(cluster.state.withLock { $0.streamCount } == count + 1)
+          #expect(cluster.state.withLock { $0.uploadHeaders.map(\.openFile) } == [file.address])
         }
       }
     }

@@ -507,7 +507,9 @@ struct FailoverTests {
         try await cluster.withClient(knowing: [0]) { client in
           let content = Self.content
           let begun = Atomic(0)
-          try await client.write(to: "/file") { file in
+          var unbuffered = client
+          unbuffered.buffersUploads = false
+          try await unbuffered.write(to: "/file") { file in
             begun.add(1, ordering: .relaxed)
             try await file.write(content)
           }
@@ -525,8 +527,10 @@ struct FailoverTests {
       try await cluster.withClient { client in
         let content = Self.content
         let begun = Atomic(0)
+        var unbuffered = client
+        unbuffered.buffersUploads = false
         await #expect(throws: BlocktreeError.self) {
-          try await client.write(to: "/file") { file in
+          try await unbuffered.write(to: "/file") { file in
             begun.add(1, ordering: .relaxed)
             try await file.write(content)
           }

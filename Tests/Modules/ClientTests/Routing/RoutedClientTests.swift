@@ -373,9 +373,11 @@ struct RoutedClientTests {
       }
       try await root.withClient(knowing: [0]) { client in
         let count = Mutex(0)
+        var unbuffered = client
+        unbuffered.buffersUploads = false
         let error = await #expect(throws: BlocktreeError.self) {
           // The directory is delegated between the client's lookup and the write.
-          _ = try await client.write(to: "/x") { file in
+          _ = try await unbuffered.write(to: "/x") { file in
             if count.withLock({ count in
               count += 1
               return count
