@@ -117,7 +117,7 @@ package struct DomainMount: Sendable {
       }
     }
     _ = try await client.listPage(self.root.description, count: 1)
-    if self.storesLocalOwners, !self.isReadOnly { try await self.requireUnixAttributeSupport(client) }
+    if self.storesLocalOwners, !self.isReadOnly { try await self.claimMountedDirectory(client) }
     let device = try await FUSEMount.make(at: self.mountPoint, options)
     func serve(_ tree: some DomainTree) async throws {
       let filesystem = MountedTree(
@@ -145,18 +145,17 @@ package struct DomainMount: Sendable {
     }
   }
 
-  /// Checks that the domain can store Unix owners. If the mounted directory has none, makes this user its owner.
-  private func requireUnixAttributeSupport(_ client: Client) async throws {
+  /// Makes this user the Unix owner of the mounted directory, unless it has one.
+  private func claimMountedDirectory(_ client: Client) async throws {
     let path = self.root.description
     let info = try await client.stat(path)
     if info.unix != nil { return }
     let changes = AttributeChanges(unix: UnixAttributes(uid: getuid(), gid: getgid(), mode: info.mode))
     do {
-      guard try await client.setAttributes(path, changes).unix == nil else { return }
+      try await client.setAttributes(path, changes)
     } catch let error as BlocktreeError where error.reason == .permissionDenied {
       throw FUSEMountError.refused("\(path) does not belong to the profile's principal, who does everything there.")
     }
-    throw FUSEMountError.refused("A node of the domain is of an earlier release, which cannot store local users.")
   }
 
   private func serve(

@@ -58,8 +58,6 @@ package struct MountErrno: Error, Hashable, Sendable {
   private static func pathErrno(forRule rule: String?) -> Int32 {
     switch rule {
     case PathError.componentTooLong.rawValue, PathError.pathTooLong.rawValue: ENAMETOOLONG
-    // A process of an earlier release only accepts paths, and none is known; see `FileReference`.
-    case PathError.empty.rawValue: ESTALE
     default: EINVAL
     }
   }
@@ -126,9 +124,4 @@ package struct MountErrno: Error, Hashable, Sendable {
     default: EIO
     }
   }
-}
-
-extension BlocktreeError {
-  /// Whether the process refuses a request without a path. Only processes of earlier releases do.
-  var requiresPath: Bool { self.reason == .invalidPath && self.metadata["rule"] == PathError.empty.rawValue }
 }

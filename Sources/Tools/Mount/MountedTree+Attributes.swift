@@ -284,9 +284,7 @@ extension MountedTree {
           // The file has lost its name, so the caller uses a descriptor.
         }
       }
-      do { return try await file.use(body) } catch let error as BlocktreeError where error.requiresPath {
-        // The process runs an earlier release, which needs a path for this operation. Use the path below.
-      }
+      return try await file.use(body)
     }
     return try await atPath(try self.path(of: node))
   }

@@ -15,8 +15,7 @@ extension MountedTree {
 
   func extendedAttributeNames(of node: FUSENode, by thread: UInt32) async throws -> FUSEReply {
     do {
-      // Processes of earlier releases also return attributes with other prefixes.
-      let names = try await self.extendedAttributes(of: node, by: thread).keys.filter { $0.hasPrefix("user.") }.sorted()
+      let names = try await self.extendedAttributes(of: node, by: thread).keys.sorted()
       return .bytes(names.flatMap { LocalNameEncoding.bytes($0) + [0] })
     } catch let error as BlocktreeError where error.reason == .wrongType {
       // Symbolic links have no extended attributes.

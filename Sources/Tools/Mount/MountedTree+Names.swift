@@ -163,12 +163,7 @@ extension MountedTree {
   private func exchange(_ place: EntryName, with other: EntryName) async throws -> FUSEReply {
     self.noteMove(from: place, to: other)
     self.noteMove(from: other, to: place)
-    do {
-      try await self.tree.exchange(try self.path(of: place), with: try self.path(of: other))
-    } catch let error as BlocktreeError where error.reason == .alreadyExists {
-      // The process is of an earlier release and cannot exchange names.
-      throw MountErrno(EINVAL)
-    }
+    try await self.tree.exchange(try self.path(of: place), with: try self.path(of: other))
     for place in [place, other] {
       self.dropFromCache(fileAt: place)
       self.dropFromCache(name: place)

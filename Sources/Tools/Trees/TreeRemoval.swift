@@ -116,10 +116,8 @@ package struct TreeRemoval: Sendable {
     }
     if self.isPermanent {
       do { entries += try await self.client.trash(of: path.text) } catch let error as BlocktreeError {
-        // Ignore two errors. A caller who may not see the trash may not remove the directory either, and the removal
-        // reports that. A process of an earlier release does not know this call: its listing has included the trash
-        // already.
-        guard error.affectsOneFile || error.isUnknownCall else { throw error }
+        // A caller who may not see the trash may not remove the directory either, and the removal reports that.
+        guard error.affectsOneFile else { throw error }
       }
     }
     return entries

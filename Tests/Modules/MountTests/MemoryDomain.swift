@@ -62,8 +62,6 @@ final class MemoryDomain: PreparedFileTree {
   private let holding = Mutex<Set<String>>([])
   private let lostAnswers = Mutex<[String]>([])
   private let openFiles = Mutex<[ObjectIdentifier: MemoryFile]>([:])
-  /// Whether to behave like processes of earlier releases, which do not know file ids.
-  let goesByPaths = Mutex(false)
   /// Whether files learn at once that their processes are gone, and not only when they are used.
   let reportsLostFiles = Mutex(false)
   /// Files whose processes are gone. They keep their locks until another opening takes those over.
@@ -187,11 +185,7 @@ final class MemoryDomain: PreparedFileTree {
 
   private func find(_ path: some MemoryPlace) throws -> Inode {
     let place = path.place
-    guard let known = place.knownFile, !self.goesByPaths.withLock({ $0 }) else {
-      guard !place.hasStalePath else {
-        throw BlocktreeError(
-          code: .invalidArgument, reason: .invalidPath, message: "for a test", metadata: ["rule": "empty"])
-      }
+    guard let known = place.knownFile else {
       return try place.path.components.reduce(self.root) { try Self.find($1, in: $0) }
     }
     guard let inode = Self.find(known.file, below: self.root) else { throw Self.notFound }
@@ -213,7 +207,7 @@ final class MemoryDomain: PreparedFileTree {
 
   private func place(_ path: some MemoryPlace) throws -> (directory: Inode, name: PathComponent) {
     let place = path.place
-    if let known = place.knownFile, let name = known.name, !self.goesByPaths.withLock({ $0 }) {
+    if let known = place.knownFile, let name = known.name {
       return (try self.find(PathAndFileID(place.path, .init(known.file))), name)
     }
     guard let parent = place.path.parent, let name = place.path.last else {
@@ -651,11 +645,7 @@ final class MemoryFile: DomainFile {
   }
 
   func setAttributes(_ changes: AttributeChanges, as change: OpenFileChange) async throws -> FileInfo {
-    if self.tree.goesByPaths.withLock({ $0 }) {
-      throw BlocktreeError(
-        code: .invalidArgument, reason: .invalidPath, message: "for a test", metadata: ["rule": "empty"])
-    }
-    return try await self.change("file.setAttributes", change) { $0.set(changes) }
+    try await self.change("file.setAttributes", change) { $0.set(changes) }
   }
 
   func extendedAttributes() async throws -> [String: [UInt8]] {

@@ -59,8 +59,6 @@ struct MountedTreeTests {
       #expect(try mount.tree.info("/a").mode == 0o600 && mount.tree.info("/b/f").mode == 0o644)
       #expect(try await mount.attributes(of: inner.node).inode == inner.attributes.inode)
       #expect(try await mount.entry(.lookup(name: "a")).node == file.node)
-      mount.tree.fail("exchange", MemoryDomain.error(.alreadyExists, .alreadyExists))
-      #expect(await mount.ask(exchange) == .failed(EINVAL))
     }
   }
 
@@ -98,24 +96,6 @@ struct MountedTreeTests {
       for name in ["/b/1", "/b/2", "/b"] { try await mount.tree.remove(TreePath(parsing: name), .directory) }
       #expect(await mount.ask(.mkdir(name: "x", mode: 0o755), in: directory.node) == .failed(ENOENT))
       #expect(try await mount.attributes(of: directory.node).linkCount == 0)
-    }
-  }
-
-  @Test("With processes of earlier releases, the mount does not use a path that leads to another directory")
-  func earlierRelease() async throws {
-    try await Mounted.run { mount in
-      mount.tree.goesByPaths.withLock { $0 = true }
-      let (a, b) = (try TreePath(parsing: "/a"), try TreePath(parsing: "/b"))
-      let directory = try await mount.entry(.mkdir(name: "a", mode: 0o755))
-      _ = try await mount.entry(.mkdir(name: "c", mode: 0o755), in: directory.node)
-      try await mount.tree.rename(a, to: b, replaces: false)
-      _ = try await mount.tree.makeDirectory(a, mode: 0o755)
-      _ = try await mount.entry(.lookup(name: "a"))
-      #expect(await mount.ask(.mkdir(name: "x", mode: 0o755), in: directory.node) == .failed(ESTALE))
-      #expect(await mount.ask(.getattr(nil), in: directory.node) == .failed(ESTALE))
-      #expect(try await mount.entry(.lookup(name: "b")).node == directory.node)
-      _ = try await mount.entry(.mkdir(name: "x", mode: 0o755), in: directory.node)
-      #expect(try mount.tree.info("/b/x").type == .directory)
     }
   }
 
@@ -732,19 +712,6 @@ struct MountedTreeTests {
       change.mode = 0o600
       mount.tree.loseAnswer(of: "file.setAttributes")
       #expect(try await mount.attributes(.setattr(change), of: file.node).mode == 0o100600)
-      #expect(mount.notes.isEmpty)
-    }
-  }
-
-  @Test("With a process of an earlier release, attributes of open files are set by path")
-  func openFileByPath() async throws {
-    try await Mounted.run { mount in
-      let file = try await mount.create("f", O_WRONLY)
-      mount.tree.goesByPaths.withLock { $0 = true }
-      var change = FUSEAttributeChange()
-      change.mode = 0o600
-      #expect(try await mount.attributes(.setattr(change), of: file.node).mode == 0o100600)
-      #expect(mount.tree.count("setAttributes") == 1)
       #expect(mount.notes.isEmpty)
     }
   }

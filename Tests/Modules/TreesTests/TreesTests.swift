@@ -25,22 +25,6 @@ struct TreesTests {
     #expect(walk.findings == [1, 2, 3] && !walk.isComplete)
   }
 
-  @Test("An entry without a reason counts as withheld only if the process refuses its description")
-  func withheld() async throws {
-    try await EmbeddedCluster.with { cluster in
-      try await cluster.withClient { client in
-        try await client.makeDirectory("/closed", mode: 0o744)
-        let entry = DirectoryEntry(name: "f", id: try await client.write([1], to: "/closed/f").id, type: .file)
-        try await withClient(cluster.addUser("/bob")) { bob in
-          var withheld = WithheldEntries(bob)
-          #expect(await withheld.marked(entry, at: "/closed/f").listedInfo == .withheld)
-          await cluster.stop(0)
-          #expect(await withheld.marked(entry, at: "/f").listedInfo == .unavailable)
-        }
-      }
-    }
-  }
-
   @Test("A copy keeps the time of a symbolic link, and a removal leaves only the path to a refused file")
   func copyAndRemove() async throws {
     try await EmbeddedCluster.with { cluster in

@@ -155,8 +155,6 @@ final class MockCluster: Sendable {
     /// The answers to each further call of Watch. All but the last end with an error, like a stopping process.
     var watchAnswers: [[Blocktree_V1_WatchResponse]] = []
     var watchRequests: [Blocktree_V1_WatchRequest] = []
-    /// Whether the leader runs an earlier release without Watch.
-    var leaderLacksWatch = false
     /// The paths of open files, by address.
     var openFiles: [String: String] = [:]
     /// The address of the open file that has the lock. All files share one lock.
@@ -471,8 +469,6 @@ struct Declined: Error, StatusConvertible {
   var code = RPCError.Code.unavailable
   var redirect: MockCluster.Redirect?
   var retryDelay: Duration?
-  /// The name of a malformed field.
-  var field: String?
   var cause: String?
   /// Why a credential is refused, and up to which serial.
   var refusedCredentials: (detail: String, serial: UInt64)?
@@ -487,7 +483,6 @@ struct Declined: Error, StatusConvertible {
     }
     metadata["leader"] = self.leader
     metadata["addresses"] = self.addresses
-    metadata["field"] = self.field
     metadata["cause"] = self.cause
     metadata["detail"] = self.refusedCredentials?.detail
     metadata["serial"] = self.refusedCredentials.map { "\($0.serial)" }
@@ -556,8 +551,7 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
     request: Blocktree_V1_WatchRequest, response: Writer<Blocktree_V1_WatchResponse>, context: ServerContext
   ) async throws {
     try self.cluster.requireHere(request.path)
-    if self.cluster.state.withLock({ $0.leaderLacksWatch && $0.leader == self.index }) { throw self.unimplemented }
-    if !request.anyMember { try self.cluster.requireLeader(self.index) }
+    try self.cluster.requireLeader(self.index)
     let answers = self.cluster.state.withLock { state in
       state.watchRequests.append(request)
       return state.watchAnswers.isEmpty ? [] : state.watchAnswers.removeFirst()
@@ -573,7 +567,7 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
   func readExtendedAttributes(
     request: Blocktree_V1_ReadExtendedAttributesRequest, context: ServerContext
   ) async throws -> Blocktree_V1_ReadExtendedAttributesResponse {
-    // Like a cluster whose leader runs an earlier release.
+    // Like a cluster whose leader is a storage-only node.
     if self.cluster.state.withLock({ $0.leader }) == self.index { throw self.unimplemented }
     try self.cluster.requireLeader(self.index)
     throw self.unimplemented
@@ -597,7 +591,7 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
   ) async throws -> Blocktree_V1_CancelOperationResponse {
     try self.cluster.requireLeader(self.index)
     let late = self.cluster.state.withLock { $0.lateAttempt }
-    if late?.ending == .cannotBeCancelled { throw self.unimplemented }
+    if late?.ending == .cannotBeCancelled { throw Declined(reason: "PERMISSION_DENIED", code: .permissionDenied) }
     self.cluster.state.withLock { state in
       state.lateAttempt = nil
       state.cancelledOperations.append(request.cancelled)
@@ -867,15 +861,11 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
     return .with { $0.info = info }
   }
 
-  /// Removes a file like an earlier release, which cannot check whether the file has changed.
   func remove(
     request: Blocktree_V1_RemoveRequest, context: ServerContext
   ) async throws -> Blocktree_V1_RemoveResponse {
     try self.cluster.requireHere(request.path)
     try self.cluster.requireLeader(self.index)
-    guard request.kind != .unchanged else {
-      throw Declined(reason: "INVALID_REQUEST", code: .invalidArgument, field: "kind")
-    }
     _ = try self.cluster.apply(request.hasOperation ? request.operation : nil) { state in
       state.changes.append("\(request.path): \(request.toTrash ? "discarded" : "removed")")
       return MockCluster.info(state.files.removeValue(forKey: request.path) ?? MockCluster.File(inode: 1, bytes: []))
@@ -1020,9 +1010,7 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
 
   func findEntries(
     request: Blocktree_V1_FindEntriesRequest, context: ServerContext
-  ) async throws -> Blocktree_V1_FindEntriesResponse {
-    throw RPCError(code: .unimplemented, message: "")
-  }
+  ) async throws -> Blocktree_V1_FindEntriesResponse { .init() }
 
   func listTasks(
     request: Blocktree_V1_ListTasksRequest, context: ServerContext

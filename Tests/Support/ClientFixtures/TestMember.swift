@@ -44,7 +44,7 @@ struct TestMember: RegistrableRPCService {
     router.answer(Blocktree_V1_ClusterService.Method.ListQuotas.descriptor) {
       (_: Blocktree_V1_ListQuotasRequest) -> Blocktree_V1_ListQuotasResponse in
       guard let limits = try self.cluster.state.withLock({ $0.spaceLimits })?.get() else {
-        throw RPCError(code: .unimplemented, message: "not in this release")
+        throw RPCError(code: .unimplemented, message: "not in this test")
       }
       return .with { $0.limits = limits }
     }

@@ -2,7 +2,6 @@
 
 internal import BlocktreeSchema
 internal import GRPCCore
-internal import Inodes
 internal import SwiftProtobuf
 internal import Transport
 internal import Trust
@@ -34,38 +33,9 @@ private struct AccessQuery {
       return FileResponse(result: .info(answer.info))
     }
     let info: FileInfo = try FileInfo(answer.info)
-    var context: Blocktree_V1_AccessContext =
-      answer.hasAccess ? answer.access : try await self.contextFromStats(of: info)
+    guard answer.hasAccess else { throw BlocktreeError.malformedAnswer("access") }
+    var context: Blocktree_V1_AccessContext = answer.access
     context.processes += self.client.profile.startingPoints.compactMap(\.path?.description)
     return try AccessReport(info, at: self.path, context)
-  }
-
-  /// Builds the context that a process of an earlier release does not send. It is partial if the path leads through a
-  /// closed directory or a symbolic link.
-  private func contextFromStats(of info: FileInfo) async throws -> Blocktree_V1_AccessContext {
-    guard let file = DescribedAttributes(info) else { throw BlocktreeError.malformedAnswer("info") }
-    let caller: CallerIdentity = self.client.profile.caller?.credential.identity ?? .anonymous
-    var context: Blocktree_V1_AccessContext = Blocktree_V1_AccessContext()
-    var (audience, access): (Audience, PathAccess) = (Audience(), .open)
-    var rootOwner: String = ""
-    for step in (0...self.path.depth).compactMap(self.path.prefix(depth:)) {
-      let found: FileInfo? = try? await self.client.stat(step.description, followsLink: false)
-      guard let found, found.type != .symbolicLink, let directory = DescribedAttributes(found) else {
-        audience = Audience().limited(to: caller, isOpen: false)
-        break
-      }
-      if step.isRoot { rootOwner = found.owner }
-      if step == self.path {
-        context.rootOwner = rootOwner
-      } else {
-        audience.enter(directory, isCutOff: found.isCutOff)
-        access = access.entering(directory, for: caller)
-      }
-    }
-    context.audience = audience.message
-    context.omitsNames = info.type != .directory && info.linkCount > 1
-    context.callerMayManage = access.hasOwnerRights(for: file, caller) || rootOwner == caller.path?.description
-    context.callerMayWrite = access.permitsWriting(file, for: caller)
-    return context
   }
 }

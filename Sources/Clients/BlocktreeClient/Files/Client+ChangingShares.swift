@@ -35,13 +35,7 @@ extension Client {
     var request = Blocktree_V1_ChangeShareRequest()
     request.add = [.with { ($0.person, $0.mayWrite) = (person, true) }]
     request.asManager = true
-    let result: ShareResult = try await self.changeShare(path, request)
-    guard result.info.share?.manager == person else {
-      throw BlocktreeError(
-        code: .unimplemented, reason: nil,
-        message: "The node cannot replace a manager, and has made \(person) a writer; upgrade it.")
-    }
-    return result
+    return try await self.changeShare(path, request)
   }
 
   /// Ends a share. The share around the folder then decides. Without one, owners and modes decide again, but a

@@ -61,11 +61,6 @@ extension Client {
         if let bodyError = progress.state.withLock({ $0.bodyError }) { throw bodyError }
         try Task.checkCancellation()
         let failure = try BlocktreeError(thrown: error)
-        if failure.isUnknownCall, progress.state.withLock({ !$0.acceptsAnyMember }) {
-          // The leader runs an earlier release. Other members may support the call.
-          progress.state.withLock { $0.acceptsAnyMember = true }
-          continue
-        }
         let (hasBegun, hasAdvanced) = progress.state.withLock { state in
           defer { state.hasAdvanced = false }
           return (state.hasBegun, state.hasAdvanced)
@@ -97,7 +92,6 @@ extension Client {
         let request = progress.state.withLock { state in
           var request: Blocktree_V1_WatchRequest = original
           (request.path, request.position) = (asked, state.position)
-          if state.acceptsAnyMember { request.anyMember = true }
           return request
         }
         try await cluster.shared.lanes.run(near: connection) { connection in
@@ -130,7 +124,6 @@ private final class WatchProgress: Sendable {
     var hasAdvanced = false
     /// Whether a process has answered since the last redirect that led nowhere.
     var mayRetryRedirect: Bool = false
-    var acceptsAnyMember = false
     /// The error of the caller's own code.
     var bodyError: (any Error)?
   }

@@ -24,7 +24,7 @@ package struct FileExtent: Hashable, Sendable {
   init(_ response: Blocktree_V1_ReadResponse, at offset: UInt64) throws(BlocktreeError) {
     guard response.hasInfo else { throw .malformedAnswer("info") }
     let info = try FileInfo(response.info)
-    // A process of an earlier release does not know holes, and has returned data instead.
+    // The answer has no extent at or after the end of the file.
     guard response.hasStretch else {
       self.init(dataOf: info)
       return

@@ -8,8 +8,8 @@ extension FileOperations {
   ///
   /// - Parameter time: how long the trash keeps the replaced item if no directory has a rule for it.
   /// - Throws: the error of a plain rename over a directory, with nothing changed, if a directory's rule is to keep
-  ///   nothing, or if the process is of an earlier release. ``BlocktreeError/Reason/notEmpty`` with "trash" in the
-  ///   metadata if the caller may not remove everything in the directory.
+  ///   nothing. ``BlocktreeError/Reason/notEmpty`` with "trash" in the metadata if the caller may not remove everything
+  ///   in the directory.
   @discardableResult
   public func rename(_ path: String, inPlaceOf newPath: String, keptFor time: Duration) async throws -> FileInfo {
     let (path, newPath) = (try self.treePath(path), try self.treePath(newPath))
@@ -28,7 +28,6 @@ extension FileOperations {
   ///
   /// - Parameter item: the path of the version, with the name in ``TrashItem/name``.
   /// - Throws: ``BlocktreeError/Reason/notFound`` if the file does not exist any more. Then rename the version.
-  ///   ``BlocktreeError/Reason/invalidRequest`` if the process runs an earlier release. Then nothing was changed.
   @discardableResult
   public func restoreVersion(_ item: String, inPlaceOf path: String) async throws -> FileInfo {
     let (item, path) = (try self.treePath(item), try self.treePath(path))
@@ -37,7 +36,6 @@ extension FileOperations {
         $0.from = item
         $0.to = path
         $0.exchange = true
-        $0.noReplace = true
       })
   }
 }

@@ -223,7 +223,7 @@ extension FileOperations {
       Blocktree_V1_ReadRequest.with {
         $0.path = path
         $0.offset = offset
-        // Processes of earlier releases ignore `findsHoles` and read data: ask for little.
+        // Without a length, a session would reserve memory for the largest read.
         $0.length = 1
         $0.findsHoles = true
       })
@@ -302,7 +302,7 @@ extension FileOperations {
 
   /// Renames atomically, and lets the file inherit access from the file that it replaces.
   ///
-  /// - Parameter inheritance: the access to inherit, in the same step. Processes of earlier releases ignore it.
+  /// - Parameter inheritance: the access to inherit, in the same step.
   @discardableResult
   package func rename(
     _ path: String, to newPath: String, replaces: Bool, acceptsReaders: Bool = false,
@@ -319,8 +319,7 @@ extension FileOperations {
       })
   }
 
-  /// Exchanges two names atomically. Both must exist; symbolic links at the end are not followed. Processes of earlier
-  /// releases refuse this, and change nothing.
+  /// Exchanges two names atomically. Both must exist; symbolic links at the end are not followed.
   public func exchange(_ path: String, with other: String) async throws {
     try await self.exchange(path, with: other, inheriting: nil)
   }
@@ -337,7 +336,6 @@ extension FileOperations {
         $0.from = path
         $0.to = other
         $0.exchange = true
-        $0.noReplace = true
         $0.inherit(inheritance)
       })
   }
@@ -353,8 +351,7 @@ extension FileOperations {
   }
 
   /// Removes a name only if it still leads to this file, and if neither the content nor the attributes have changed
-  /// since it had this version. With a process of an earlier release, a change at the same moment can be missed. The
-  /// file then goes to the trash, if there is one.
+  /// since it had this version.
   ///
   /// - Parameters:
   ///   - version: ``FileInfo/version``, plus one for each other name of the file that was removed since. 0 for a name
@@ -365,26 +362,16 @@ extension FileOperations {
   package func remove(
     _ path: String, ifStill file: FileID, version: UInt64, token: String? = nil, toTrash: Bool = false
   ) async throws {
-    let inDomain = try self.treePath(path)
-    do {
-      _ = try await self.perform(
-        Blocktree_V1_RemoveRequest.with {
-          $0.path = inDomain
-          $0.kind = .unchanged
-          $0.expected.fileID = file.message
-          $0.expected.version = version
-          $0.expected.contentToken = token ?? ""
-          $0.toTrash = toTrash
-        })
-    } catch let error as BlocktreeError where error.reason == .invalidRequest && error.metadata["field"] == "kind" {
-      if version > 0 {
-        let present = try await self.stat(path, followsLink: false)
-        guard present.id == file, present.version == version else {
-          throw BlocktreeError(code: .failedPrecondition, reason: .fileChanged, message: "The file has changed.")
-        }
-      }
-      try await self.discard(path, .any)
-    }
+    let path = try self.treePath(path)
+    _ = try await self.perform(
+      Blocktree_V1_RemoveRequest.with {
+        $0.path = path
+        $0.kind = .unchanged
+        $0.expected.fileID = file.message
+        $0.expected.version = version
+        $0.expected.contentToken = token ?? ""
+        $0.toTrash = toTrash
+      })
   }
 
   /// Sets mode, owner, group, access list or times.

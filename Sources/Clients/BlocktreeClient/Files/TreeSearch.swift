@@ -9,7 +9,7 @@ internal import Transport
 package import Trust
 
 /// Finds credential files, or directories with a trash, by asking each cluster. A cluster that fails costs only its
-/// part of the result. Where nodes run an earlier release, the search lists one directory after the other.
+/// part of the result.
 package struct TreeSearch: Sendable {
   package enum Subject: Sendable {
     case credentials
@@ -23,19 +23,14 @@ package struct TreeSearch: Sendable {
     package var credentials: [TreePath: FileID] = [:]
     /// The directories that may have items in their trash.
     package var trashDirectories: Set<TreePath> = []
-    /// The directories with clusters of their own. Earlier releases name none.
+    /// The directories with clusters of their own.
     package var delegated: Set<TreePath> = []
-    /// The key-isolated directories whose key only nodes hold, in a search for lost keys. Earlier releases name none.
+    /// The key-isolated directories whose key only nodes hold, in a search for lost keys.
     package var nodeOnlyKeys: Set<TreePath> = []
     /// The directories that were not searched, or only in part.
     package var failures: [TreePath: BlocktreeError] = [:]
-    /// The directories whose nodes run an earlier release, so that `delegated` may lack directories below them.
-    package var walked: Set<TreePath> = []
-    /// The directories to search next.
-    fileprivate var pending: [Start] = []
-
     /// The directories that a search in one cluster has named, but not entered: sites, and unreadable directories.
-    package var skipped: [TreePath] { self.pending.filter { !$0.isWalked }.map(\.path) }
+    package fileprivate(set) var skipped: [TreePath] = []
 
     package init() {}
 
@@ -45,15 +40,8 @@ package struct TreeSearch: Sendable {
       self.delegated.formUnion(other.delegated)
       self.nodeOnlyKeys.formUnion(other.nodeOnlyKeys)
       self.failures.merge(other.failures) { $1 }
-      self.walked.formUnion(other.walked)
-      self.pending += other.pending
+      self.skipped += other.skipped
     }
-  }
-
-  fileprivate struct Start: Sendable {
-    let path: TreePath
-    /// Whether the nodes are known to run an earlier release.
-    var isWalked: Bool = false
   }
 
   private static let parallelCount: Int = 32
@@ -72,10 +60,10 @@ package struct TreeSearch: Sendable {
   /// Searches at and below some directories, in all clusters.
   package func run(from tops: [TreePath]) async throws -> Findings {
     let all: Mutex<Findings> = Mutex(Findings())
-    all.withLock { $0.pending = tops.map { Start(path: $0) } }
-    while case let level = all.withLock({ exchange(&$0.pending, with: []) }), !level.isEmpty {
-      try await Parallel.forEach(level, limit: Self.parallelCount) { start in
-        let found: Findings = try await self.search(start)
+    all.withLock { $0.skipped = tops }
+    while case let level = all.withLock({ exchange(&$0.skipped, with: []) }), !level.isEmpty {
+      try await Parallel.forEach(level, limit: Self.parallelCount) { top in
+        let found: Findings = try await self.runInOneCluster(from: top)
         all.withLock { $0.add(found) }
       }
     }
@@ -83,34 +71,16 @@ package struct TreeSearch: Sendable {
   }
 
   /// Searches only the cluster that serves a directory.
-  package func runInOneCluster(from top: TreePath) async throws -> Findings { try await self.search(Start(path: top)) }
-
-  private func search(_ start: Start) async throws -> Findings {
+  package func runInOneCluster(from top: TreePath) async throws -> Findings {
     var found: Findings = Findings()
-    do {
-      do {
-        if !start.isWalked {
-          try await self.ask(at: start.path, &found)
-          return found
-        }
-      } catch let error as BlocktreeError where error.isUnknownCall {
-        found.walked.insert(start.path)
-      }
-      try await self.list(start.path, &found)
-    } catch let error as BlocktreeError {
-      found.failures[start.path] = error
-    }
+    do { try await self.ask(at: top, &found) } catch let error as BlocktreeError { found.failures[top] = error }
     return found
-  }
-
-  private func requireTime() throws(BlocktreeError) {
-    if let deadline, deadline <= .now { throw .deadlineExceeded }
   }
 
   private func ask(at top: TreePath, _ found: inout Findings) async throws {
     var cursor: Data = Data()
     repeat {
-      try self.requireTime()
+      if let deadline, deadline <= .now { throw BlocktreeError.deadlineExceeded }
       let page: Blocktree_V1_FindEntriesResponse = try await self.page(at: top, after: cursor)
       for entry in page.entries {
         guard let relative = try? TreePath(parsing: entry.relativePath) else {
@@ -125,7 +95,7 @@ package struct TreeSearch: Sendable {
           // Asking for the same directory again would never end.
           guard path != top else { throw BlocktreeError.malformedAnswer("relative_path") }
           if entry.kind == .delegated { found.delegated.insert(path) }
-          found.pending.append(Start(path: path))
+          found.skipped.append(path)
         }
       }
       for text in page.nodeOnlyKeyPaths {
@@ -145,18 +115,7 @@ package struct TreeSearch: Sendable {
       (request.path, request.cursor) = (attempt.path, cursor)
       request.subject = self.subject == .trash ? .trash : .credentials
       request.checksKeys = self.subject == .credentialsAndLostKeys
-      attempt.clusterCallState.hasFallback = true
       return try await attempt.call { [request] in try await $0.filesystem.findEntries(request, options: $1) }
     }
-  }
-
-  private func list(_ directory: TreePath, _ found: inout Findings) async throws {
-    try self.requireTime()
-    for try await entry in self.client.list("\(directory)") {
-      let path: TreePath = try directory.child(entry.name)
-      if entry.type == .directory { found.pending.append(Start(path: path, isWalked: true)) }
-      if entry.type == .credential { found.credentials[path] = entry.id }
-    }
-    found.trashDirectories.insert(directory)
   }
 }

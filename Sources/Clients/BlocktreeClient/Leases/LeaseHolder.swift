@@ -34,8 +34,6 @@ package final class LeaseHolder: Sendable {
   static let safetyMargin = Duration.milliseconds(250)
   /// The pause after a cluster has refused leases.
   private static let pauseAfterRefusal = Duration.seconds(5)
-  /// The pause after a process did not know the call.
-  private static let pauseForEarlierRelease = Duration.seconds(60)
   /// The first and the longest pause after a stream has broken.
   private static let retryPauses = Duration.milliseconds(10)...Duration.seconds(1)
   /// The random pause after a working stream has broken. An election takes about 100 ms, and the calls of many holders
@@ -140,7 +138,7 @@ package final class LeaseHolder: Sendable {
         guard failure.isTransient || failure.code == .deadlineExceeded else {
           // The leader must know the id for as long as copies of the data exist.
           await user.finish(.everything)
-          return failure.isUnknownCall ? Self.pauseForEarlierRelease : Self.pauseAfterRefusal
+          return Self.pauseAfterRefusal
         }
       }
       if ContinuousClock.now - start > Self.retryPauses.upperBound { backoff.reset() }

@@ -18,7 +18,7 @@ struct RestoreMarker: Hashable, Sendable {
     let bytes: [UInt8]
     do {
       bytes = try await operations.extendedAttributes(path.description)[Self.attribute] ?? []
-    } catch let error as BlocktreeError where error.affectsOneFile || error.isUnknownCall {
+    } catch let error as BlocktreeError where error.affectsOneFile {
       return nil
     }
     let parts = bytes.split(separator: UInt8(ascii: " "), maxSplits: 3).map { String(decoding: $0, as: UTF8.self) }

@@ -16,8 +16,6 @@ package enum TrashError: Error {
   case parentMissing(TreePath)
   /// The item has left the trash since it was found.
   case gone(TreePath)
-  /// The process runs an earlier release, which cannot exchange a version and its file.
-  case cannotExchange(TreePath)
   /// A tree was restored in part. Repeating the request restores the rest.
   case interrupted(TreePath, cause: any Error)
 }

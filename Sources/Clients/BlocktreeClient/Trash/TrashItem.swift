@@ -15,7 +15,7 @@ public struct TrashItem: Hashable, Sendable {
       self.rawValue = rawValue
     }
 
-    /// An earlier release has stored or listed the item. It may be a removed file or a version.
+    /// The item was stored without a kind. It may be a removed file or a version.
     public static let unknown: Kind = Kind(rawValue: 0)
     /// The file or directory was removed, or an unrelated one has taken its name.
     public static let removed: Kind = Kind(rawValue: 1)
@@ -77,7 +77,7 @@ public enum TrashRule: Hashable, Sendable {
 
 extension FileOperations {
   /// Removes a file as ``remove(_:_:)`` does, but moves it to the trash if the owner of the directory has enabled it.
-  /// Credential files are always deleted, and processes of earlier releases delete everything.
+  /// Credential files are always deleted.
   ///
   /// - Parameter withContents: whether to move a directory with all its contents. This fails with
   ///   ``BlocktreeError/Reason/notEmpty`` if the directory has no trash, or if the caller may not remove everything in
@@ -97,7 +97,7 @@ extension FileOperations {
       })
   }
 
-  /// Removes a file as ``remove(_:_:)`` does, and deletes its former versions. Processes of earlier releases keep them.
+  /// Removes a file as ``remove(_:_:)`` does, and deletes its former versions.
   ///
   /// - Returns: nil, unless a directory went to the trash because its own trash still has items.
   @discardableResult
@@ -118,8 +118,6 @@ extension FileOperations {
   }
 
   /// The items in a directory's trash that the caller may remove: entries with ``DirectoryEntry/trash``.
-  ///
-  /// - Throws: with the code `unimplemented` if the process is of an earlier release, which has no trash.
   public func trash(of path: String, includesInfo: Bool = false) async throws -> [DirectoryEntry] {
     var entries: [DirectoryEntry] = []
     var cursor: [UInt8]?
@@ -143,11 +141,6 @@ extension FileOperations {
     }
     let response = try await self.perform(FileRequest(call: request))
     guard case .list(let page) = response.result else { throw BlocktreeError.malformedAnswer("list") }
-    // A process of an earlier release ignores `trash`, and lists all entries.
-    guard page.entries.allSatisfy(\.hasTrash) else {
-      throw BlocktreeError(
-        code: .unimplemented, reason: nil, message: "The node is of an earlier release, which has no trash.")
-    }
     return try DirectoryPage(page)
   }
 }

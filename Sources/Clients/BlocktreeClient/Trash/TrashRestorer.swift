@@ -112,8 +112,6 @@ package struct TrashRestorer: Sendable {
     } catch let error as BlocktreeError where error.reason == .notFound {
       // Either the present file or the item has just gone.
       return try await self.restore(file, to: path.description)
-    } catch let error as BlocktreeError where error.reason == .invalidRequest && file.item.kind == .unknown {
-      throw TrashError.cannotExchange(path)
     }
   }
 

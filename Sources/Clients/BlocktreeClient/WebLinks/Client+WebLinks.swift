@@ -44,13 +44,8 @@ extension Client {
   /// The links at, above and below a path that the caller may know, oldest first.
   package func webLinks(around path: String = "/") async throws -> [WebLink] {
     let path: String = try self.treePath(path)
-    do {
-      return try await self.callWebLinks { service, options in
-        try await service.listWebLinks(.with { $0.path = path }, options: options).links.map(WebLink.init)
-      }
-    } catch let error as BlocktreeError where error.isUnknownCall {
-      // Earlier releases have no links.
-      return []
+    return try await self.callWebLinks { service, options in
+      try await service.listWebLinks(.with { $0.path = path }, options: options).links.map(WebLink.init)
     }
   }
 

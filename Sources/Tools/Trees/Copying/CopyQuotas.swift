@@ -19,8 +19,6 @@ package struct CopyQuotas: Sendable {
   /// A file that is known only by its size, and by the names on its path below the destination.
   package typealias ListedFile = (names: [String], byteCount: UInt64)
 
-  private static let rootGeneration: UInt64 = 1
-
   let client: Client
   /// The existing directory that gets the copy.
   let directory: RemotePath
@@ -109,8 +107,8 @@ package struct CopyQuotas: Sendable {
       demand = try await CopyDemand(of: sources, in: self, conflicts: conflicts)
     }
     for limit in self.limits where demand.growth > limit.availableByteCount {
-      if try await LiveFileSearch(quotas: self, limit: limit).leavesNoSpace(for: demand), try await self.applies(limit)
-      {
+      if case .owner(let owner) = limit.scope, !self.isCaller(owner) { continue }
+      if try await LiveFileSearch(quotas: self, limit: limit).leavesNoSpace(for: demand) {
         return (limit, demand.growth)
       }
     }
@@ -132,21 +130,6 @@ package struct CopyQuotas: Sendable {
     }
     var paths: Set<RemotePath> = []
     return entries.filter { paths.insert(self.directory.appending($0.name)).inserted }
-  }
-
-  /// Whether a limit certainly belongs to the cluster that stores the copy. A node of release 1.3 reports
-  /// the limits of its own cluster, also for a storage-only site below, and for files that are older than its site.
-  private func applies(_ limit: SpaceLimit) async throws -> Bool {
-    if case .owner(let owner) = limit.scope, !self.isCaller(owner) { return false }
-    if self.generation == Self.rootGeneration { return true }
-    let way: [(path: RemotePath, info: FileInfo?)] = await self.client.files(along: self.directory)
-    guard let destination = way.last?.info, self.storesEntries(of: destination) else { return false }
-    if limit.directoryInode != nil { return true }
-    guard let above = way.last(where: { $0.info?.servedByGeneration == self.generation })?.path.parent,
-      try await !self.client.statFilesystem(above.text).limits.contains(limit)
-    else { return false }
-    // The limits may also differ because their use has changed meanwhile.
-    return try await self.client.statFilesystem(self.directory.text).limits.contains(limit)
   }
 
   private func mayGiveFilesAway() async -> Bool {

@@ -17,15 +17,10 @@ struct MovedSettings: Sendable {
   /// Sets the rule that a directory has inherited as the rule of its copy, unless the copy inherits the same.
   mutating func keepInheritedRule(_ rule: TrashRule?, at copy: RemotePath, inheriting new: TrashRule?) async throws {
     guard case .kept(let seconds)? = rule, rule != new else { return }
-    var changes = AttributeChanges()
-    changes.trash = rule
-    let isKept: Bool = try await self.client.setAttributes(copy.text, changes, followsLink: false).trash == rule
+    try await self.client.setAttributes(copy.text, AttributeChanges(trash: rule), followsLink: false)
     let setting: String = seconds == 0 ? "off" : TrashText.retention(seconds)
-    let text: String =
-      isKept
-      ? "the directory keeps its former trash setting, \(setting); change it with 'btrpc trash keep'"
-      : "the trash setting \(setting) is lost, because the new cluster runs an earlier release"
-    self.notes.append((copy, text))
+    self.notes.append(
+      (copy, "the directory keeps its former trash setting, \(setting); change it with 'btrpc trash keep'"))
   }
 
   /// Gives a directory's limit to its copy. The copy must be complete, because it may exceed the limit.
@@ -55,7 +50,7 @@ struct MovedSettings: Sendable {
   mutating func countTrash(in directory: RemotePath, of name: String? = nil) async {
     var items: [TrashItem] = []
     do { items = try await self.client.trash(of: directory.text).compactMap(\.trash) } catch {
-      if LookupFailure(error) == .unknown, (error as? BlocktreeError)?.isUnknownCall != true {
+      if LookupFailure(error) == .unknown {
         self.notes.append((directory, "its trash could not be read; any former versions stay behind there"))
       }
     }

@@ -239,7 +239,6 @@ package enum ErrorText {
     switch cause {
     case "NOT_DELEGATED":
       "the directory has no cluster of its own; to remove nodes that are still in it, use 'btrpc node remove'"
-    // Earlier releases also report NESTED if a subdirectory has only credentials of processes left.
     case "NESTED":
       "a directory below it has nodes of its own; drain that directory first, and then remove its nodes with "
         + "'btrpc node remove'; see 'btrpc node list'"
@@ -267,7 +266,7 @@ package enum ErrorText {
         + "it may have been made; see --timeout, and 'btrpc cluster status' for failed nodes"
     case .unimplemented where error.metadata["directory"] != nil:
       "some nodes cannot be reached, and the others do not serve this call; see 'btrpc doctor'"
-    case .unimplemented: "the node does not know this call; is it older than this program?"
+    case .unimplemented: "the node does not serve this call; use another node, or see 'btrpc doctor'"
     case .unavailable: "the node does not answer: \(message)\(details); try again"
     case .internalError, .unknown: "the node failed: \(message)\(details); see its log"
     default: "\(message)\(details)"
@@ -283,7 +282,7 @@ package enum ErrorText {
   package static func missingStatusText(for error: BlocktreeError) -> String {
     switch error.code {
     case .deadlineExceeded: "it does not answer"
-    case .unimplemented: "it has no store yet, or is older than this program"
+    case .unimplemented: "it has no store yet"
     default: error.message.hasSuffix(".") ? String(error.message.dropLast()) : error.message
     }
   }

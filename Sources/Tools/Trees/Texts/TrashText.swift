@@ -114,10 +114,6 @@ package enum TrashText {
       Explanation(
         "\(path): its parent directory does not exist", remedy: "restore that first, or name another path with --to")
     case .gone(let path): "\(path): the item has just left the trash: it was deleted, moved or restored"
-    case .cannotExchange(let path):
-      Explanation(
-        "\(path): nothing was restored, as the node runs an earlier release",
-        remedy: "upgrade it, or name another path with --to")
     case .interrupted(let path, let cause):
       "\(path): only a part was restored: \(ErrorText.text(for: cause)); restore it again for the rest"
     }

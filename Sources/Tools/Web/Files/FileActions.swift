@@ -49,10 +49,7 @@ struct FileActions: Sendable {
         return self.noticePage(.badRequest, "The time must be a number of days, up to ten years.")
       }
       return await self.changeAndRedirect(first, then: first, page: "removed") {
-        let rule = TrashRule.kept(seconds: days * 86_400)
-        guard try await client.setAttributes(first.text, AttributeChanges(trash: rule)).trash == rule else {
-          throw BlocktreeError(code: .unimplemented, message: "The node runs a release that has no trash.")
-        }
+        _ = try await client.setAttributes(first.text, AttributeChanges(trash: .kept(seconds: days * 86_400)))
       }
     case "forget":
       form["job"].flatMap { Int($0) }.map(self.site.jobs.forget)

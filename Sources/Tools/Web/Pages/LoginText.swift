@@ -32,7 +32,6 @@ enum LoginText {
     case TrashError.removedWithDirectory: self.fact(of: error, remedy: "restore that folder")
     case TrashError.notInTrash, TrashError.unknownID, TrashError.onlyEarlierRemovals:
       self.fact(of: error, remedy: "open the trash, and choose an item there")
-    case TrashError.cannotExchange: self.fact(of: error, remedy: "ask the server's owner to upgrade it")
     case TrashError.interrupted(let path, let cause):
       "\(path): only a part was restored: \(self.text(for: cause)); restore it again for the rest"
     case is TreeRemoval.DelegatedDirectory: self.delegated
@@ -83,8 +82,7 @@ enum LoginText {
   private static func replacement(forCode code: BlocktreeError.Code) -> String? {
     switch code {
     case .deadlineExceeded: "the storage did not answer in time; if you asked for a change, it may have been made"
-    case .unavailable: self.unavailable
-    case .unimplemented: "the storage runs an earlier release; ask the server's owner to upgrade it"
+    case .unavailable, .unimplemented: self.unavailable
     case .internalError, .unknown: "the storage failed; try again, or tell the server's owner"
     default: nil
     }

@@ -55,12 +55,11 @@ struct PersonalFolders: Sendable {
     guard let person = client.profile.person.flatMap(WebPath.init(tree:)) else { return ([], []) }
     var found: [WebPath: FileInfo] = [:]
     var unreachable: [WebPath] = []
-    var withheld: WithheldEntries = WithheldEntries(client)
     for directory in Set([WebPath.root, WebPath(names: ["home"]), person.parent ?? .root]) {
       let page = try await self.ifVisible { try await client.listPage(directory.text, includesInfo: true) }
       for entry in page?.entries ?? [] where entry.type == .directory {
         let path: WebPath = directory.appending(entry.name, meansDirectory: true)
-        switch await withheld.marked(entry, at: path.text).listedInfo {
+        switch entry.listedInfo {
         case .known(let info): found[path] = info
         case .withheld: break
         case .damaged, .unavailable: unreachable.append(path)

@@ -120,7 +120,7 @@ extension DAVSite {
       var attributes: [String: [UInt8]] = [:]
       do { attributes = try await self.client.extendedAttributes(path.text) } catch let error as BlocktreeError {
         // If the caller may not read the stored properties, the file has none for it.
-        if LookupFailure(error) == .unknown, error.code != .unimplemented { missingStatus = HTTPResponse.Status(error) }
+        if LookupFailure(error) == .unknown { missingStatus = HTTPResponse.Status(error) }
       }
       for (key, value) in attributes {
         // Other programs may have written the attribute. Accept only an element with the right name, and rewrite it.

@@ -20,9 +20,9 @@ struct FileExtentTests {
     }
   }
 
-  @Test("A process of an earlier release reports no holes, so everything is data")
-  func earlierRelease() throws {
-    let stretch = try FileExtent(self.response(nil), at: 10)
+  @Test("The extent at the end of a file is empty")
+  func end() throws {
+    let stretch = try FileExtent(self.response(nil), at: 100)
     #expect(!stretch.isHole && !stretch.mayContinue && stretch.end == 100)
   }
 

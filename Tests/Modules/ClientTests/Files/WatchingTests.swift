@@ -61,21 +61,6 @@ struct WatchingTests {
     }
   }
 
-  @Test("Another member answers if the leader runs an earlier release")
-  func earlierLeader() async throws {
-    try await MockCluster.run { cluster in
-      cluster.state.withLock { state in
-        state.leaderLacksWatch = true
-        state.watchAnswers = [[Self.report(1, "/a/one")]]
-      }
-      try await cluster.withClient { client in
-        let paths = Mutex<[String]>([])
-        try await client.watch("/a") { report in paths.withLock { $0 += report.events.map(\.path) } }
-        #expect(paths.withLock { $0 } == ["/a/one"])
-      }
-    }
-  }
-
   @Test("An unknown kind of event means that changes were lost")
   func unknownKind() async throws {
     try await MockCluster.run { cluster in

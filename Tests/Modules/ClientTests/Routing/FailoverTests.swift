@@ -74,19 +74,6 @@ struct FailoverTests {
     }
   }
 
-  @Test("A search falls back to listing at an earlier release, whichever node is down", arguments: 0..<3)
-  func fallbackWithDeadNode(dead: Int) async throws {
-    try await MockCluster.run { cluster in
-      cluster.state.withLock { $0.leader = (dead + 1) % 3 }
-      cluster.members[dead].kill()
-      try await cluster.withClient { client in
-        let found = try await TreeSearch(client, for: .trash).run(from: [TreePath.root])
-        #expect(found.failures.isEmpty, "\(found.failures)")
-        #expect(found.trashDirectories == [TreePath.root])
-      }
-    }
-  }
-
   @Test("A cluster counts as unreachable if its only running node lacks the service")
   func deadGateway() async throws {
     try await MockCluster.run(2) { cluster in
