@@ -229,7 +229,7 @@ extension BlocktreeError {
     return self.isUnknownCall || self.code == .unavailable || self.reason == Reason(rawValue: "TOO_MANY_CONNECTIONS")
   }
 
-  /// Whether the process does not host the service, or runs a release without this call. Nothing was done.
+  /// Whether the node does not host the service, as a storage-only node or one without a store. Nothing was done.
   package var isUnknownCall: Bool { self.code == .unimplemented && self.reason == nil }
 
   /// A file changed between two reads that must belong together.

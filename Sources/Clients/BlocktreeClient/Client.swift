@@ -25,7 +25,7 @@ public struct ClientConfiguration: Hashable, Sendable {
   /// Programs with a tracer for swift-distributed-tracing do not need this: their calls belong to the current span.
   public var traceparent: String?
   /// Whether files that are replaced by writes and renames go into the trash, if the owner of the directory has enabled
-  /// it. Processes of earlier releases delete them.
+  /// it.
   public var keepsReplacedFiles: Bool
   /// The age in seconds from which the caller's own content goes to the trash, for programs that do not know about the
   /// trash, such as those in a mounted directory. 0 for programs that request the trash themselves.

@@ -84,8 +84,8 @@ struct OfflineRecoveryTests {
     #expect(try self.rescued() == [["/f": "AAA"]])
   }
 
-  @Test("Copies of an earlier release belong to the first incarnation", arguments: [false, true])
-  func earlierRelease(isRecovered: Bool) async throws {
+  @Test("Copies that record no incarnations belong to the first incarnation", arguments: [false, true])
+  func withoutIncarnations(isRecovered: Bool) async throws {
     self.kept.copy.store.remove(.incarnations)
     try self.kept.copy.upgrade()
     if isRecovered { self.recover(2) }

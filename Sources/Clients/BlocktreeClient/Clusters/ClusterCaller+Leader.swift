@@ -12,7 +12,7 @@ extension ClusterCaller {
 
   /// Switches to the leader before sending a request that cannot be sent twice. Any member can name the leader.
   ///
-  /// If this fails, send the request nevertheless: only processes of earlier releases refuse it when they do not lead.
+  /// If this fails, send the request nevertheless: a member that does not lead accepts it, too.
   ///
   /// - Returns: whether the client has switched to another process.
   func switchToLeaderIfNeeded() async throws -> Bool {

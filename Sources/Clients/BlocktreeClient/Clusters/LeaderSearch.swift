@@ -67,8 +67,7 @@ package struct LeaderSearch: Sendable {
   }
 
   /// Whether the refusal of the credential is final: at least half of the processes tried in this round refuse it, and
-  /// none has accepted it. One refusal is not enough: processes of the former release that store nothing refuse every
-  /// credential.
+  /// none has accepted it. One refusal is not enough: a node that lags may not know the credential yet.
   package var isCredentialRefused: Bool { !self.anyDeclined && self.credentialRefusalCount * 2 >= self.asked.count }
 
   /// Records that a process does not lead. Call `declined` of the ``ClusterEndpoints`` first.

@@ -55,8 +55,7 @@ struct ExposedName: Sendable {
       }
     } catch let error as RPCError where error.code == .unimplemented {
       throw BlocktreeError(
-        code: .unimplemented,
-        message: "\(connection.peer.path) cannot pass gRPC calls on: it has an earlier release, or is still joining")
+        code: .unimplemented, message: "\(connection.peer.path) cannot pass gRPC calls on: it is still joining")
     }
   }
 }

@@ -110,7 +110,7 @@ final class ExposureLink: Sendable {
 
   private func exposeOnce(whenSilent: @escaping @Sendable () -> Void) async throws {
     let (client, shared) = (self.name.client, try await self.name.connection(to: self.state.withLock { $0.process }))
-    // An earlier release would only close the reverse connection. Other errors concern callers, not hosts.
+    // A node that is still joining would only close the reverse connection. Other errors concern callers, not hosts.
     do { try await self.name.check(at: shared) } catch is RPCError {}
     // The client closes its shared connections after a few late answers, which would end the running calls.
     let control: NodeConnection = try await client.core.shared.dialer.performHandshake(

@@ -145,7 +145,7 @@ package struct ServerExposure: Sendable {
 
   private func drain(_ links: [ExposureLink]) async throws {
     for link in links { link.setHealth(.stopping) }
-    // Let the pause arrive first. A process of an earlier release does not retry a refused call.
+    // Let the pause arrive first, so that the nodes send no calls that would be refused.
     try await Task.sleep(for: .milliseconds(100))
     let connections = links.flatMap(\.connections)
     for connection in connections { connection.close(within: self.gracePeriod) }

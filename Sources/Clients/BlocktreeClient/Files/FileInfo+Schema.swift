@@ -58,7 +58,7 @@ extension Timestamp {
 extension Blocktree_V1_WriteHeader {
   /// Requests this modification time.
   mutating func setModified(_ time: Timestamp) {
-    // 0 means "not set". Earlier releases read only this field, and get the nearest time that it can express.
+    // 0 means "not set". This field gets the nearest time that it can express.
     self.modifiedNs = time.nanoseconds == 0 ? 1 : time.nanoseconds
     if Int128(self.modifiedNs) != time.sinceEpoch { self.modified = .init(nanoseconds: time.sinceEpoch) }
   }

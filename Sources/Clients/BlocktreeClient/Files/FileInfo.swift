@@ -103,7 +103,7 @@ public struct FileInfo: Hashable, Sendable {
   /// Increases by one with each change of the content, the attributes or the names. Can repeat after a restore.
   public var version: UInt64
   /// An opaque text that stands for this content of this file forever, also after a restore or recovery. Each write
-  /// changes it; attributes and renames do not. Nil if the process is of an earlier release.
+  /// changes it; attributes and renames do not. Nil if the description was stored without a token.
   public var contentToken: String?
   /// Number of names (hard links).
   public var linkCount: UInt32
@@ -194,7 +194,7 @@ public enum ListedInfo: Hashable, Sendable {
   /// The file is damaged. `stat` reports the details.
   case damaged
   /// The file could not be read, usually because its cluster cannot be reached; `stat` reports the cause. Also for
-  /// descriptions that were not requested, or that a process of an earlier release has withheld.
+  /// descriptions that were not requested.
   case unavailable
 }
 
@@ -246,8 +246,7 @@ public struct FilesystemStatus: Hashable, Sendable {
   public var trashByteCount: UInt64 = 0
   /// Number of items in the trash, as of the last count.
   public var trashItemCount: UInt64 = 0
-  /// The limits on space that cover the path or the caller, innermost directory first. Processes of earlier releases
-  /// report none.
+  /// The limits on space that cover the path or the caller, innermost directory first.
   public var limits: [SpaceLimit] = []
   /// Whether the node could not get the limits from the cluster that stores the path. ``limits`` is then empty, but a
   /// write can still exceed a limit.
@@ -288,11 +287,10 @@ public struct ReplacedFile: Hashable, Sendable {
 
   public static let any = ReplacedFile(id: nil, version: 0)
 
-  /// Expects the file to be as it was when this description was read. A process of an earlier release checks only the
-  /// id and the version.
+  /// Expects the file to be as it was when this description was read.
   public init(_ info: FileInfo) { self.init(id: info.id, version: info.version, contentToken: info.contentToken) }
 
-  /// Expects the content that a token stands for. A process of an earlier release refuses the write.
+  /// Expects the content that a token stands for.
   public init(contentToken: String) { self.init(id: nil, version: 0, contentToken: contentToken) }
 
   /// Expects an id and a version. After a restore or recovery, they can stand for other content.
@@ -323,12 +321,12 @@ public struct AttributeChanges: Hashable, Sendable {
   public var modified: Timestamp?
   /// The complete new access list.
   public var access: [AccessEntry]?
-  /// Unix owner, group and mode for a machine to store. Earlier releases ignore this, and leave it out of their answer.
+  /// Unix owner, group and mode for a machine to store.
   public var unix: UnixAttributes?
   /// Whether to clear the set-user-id bit if ``mode`` is nil, and also the set-group-id bit if the group may execute
   /// the file.
   public var clearsSetID: Bool
-  /// The trash rule for files removed from now on. Earlier releases ignore this, and leave it out of their answer.
+  /// The trash rule for files removed from now on.
   public var trash: TrashRule?
 
   public init(

@@ -17,13 +17,12 @@ package struct PathAndFileID: Hashable, Sendable, CustomStringConvertible {
     }
   }
 
-  /// The path, as far as it is known. Processes of earlier releases use only the path.
+  /// The path, as far as it is known.
   package let path: TreePath
   /// The expected file; nil for any file at the path.
   package let knownFile: KnownFileID?
   /// Whether `path` no longer leads to the file: it is only the last known path of the file or of a directory above it,
-  /// or the file lies deeper than a path can express. Processes of earlier releases refuse such a request, with the
-  /// rule `empty` for paths.
+  /// or the file lies deeper than a path can express.
   package let hasStalePath: Bool
 
   package init(_ path: TreePath, _ known: KnownFileID? = nil, isLost: Bool = false) {

@@ -18,8 +18,8 @@ public struct SpaceLimit: Hashable, Sendable {
   public var usedByteCount: UInt64
   /// Whether existing files are still being counted. The limit does not apply yet, and ``usedByteCount`` is too low.
   public var isCounting: Bool
-  /// The inode number of the limited directory, which a rename does not change. Nil for an owner, for the directory
-  /// that the cluster serves, and from earlier releases.
+  /// The inode number of the limited directory, which a rename does not change. Nil for an owner, and for the
+  /// directory that the cluster serves.
   package var directoryInode: UInt64?
 
   public init(_ scope: Scope, byteCountMax: UInt64, usedByteCount: UInt64, isCounting: Bool = false) {

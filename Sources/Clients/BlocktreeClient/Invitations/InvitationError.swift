@@ -8,9 +8,8 @@ package import Trust
 package enum InvitationError: Error, Hashable, Sendable {
   /// The meeting point has no open invitation for this code.
   case notOpen(NetworkAddress)
-  /// The process at the address does not offer the service: it is of an earlier release, or not a member of its cluster
-  /// yet.
-  case olderRelease(NetworkAddress)
+  /// The node at the address does not offer the service, because it is not a member of its cluster yet.
+  case notInCluster(NetworkAddress)
   /// The address cannot be reached, for the given reason.
   case unreachable(NetworkAddress, String)
   /// The certificate of the process has expired or is not valid yet, as the text explains. The clock of one of the two
@@ -32,7 +31,7 @@ package enum InvitationError: Error, Hashable, Sendable {
   case unconfirmed(String)
   /// A caller without the code has tried too often to use the invitation.
   case attacked
-  /// No reachable process knows the service.
+  /// No reachable node offers the service.
   case noMeetingPoint
 }
 
@@ -41,9 +40,9 @@ extension InvitationError: CustomStringConvertible {
     switch self {
     case .notOpen(let address):
       "this code is not valid at \(address): it was used, withdrawn, or has expired; ask for a new one"
-    case .olderRelease(let address):
-      "the node at \(address) cannot connect the two machines: it runs an earlier release, or is not in its cluster "
-        + "yet; upgrade it, or have the code made at another node"
+    case .notInCluster(let address):
+      "the node at \(address) cannot connect the two machines: it is not in its cluster yet; wait, or have the "
+        + "code made at another node"
     case .unreachable(let address, let why):
       "cannot reach \(address): \(why); is the node running there, and does its firewall let this machine in?"
     case .wrongClock(let address, let why):
@@ -66,7 +65,7 @@ extension InvitationError: CustomStringConvertible {
     case .attacked:
       "the invitation was withdrawn, as a machine tried to join with a wrong code; make another one"
     case .noMeetingPoint:
-      "the node runs an earlier release, which cannot connect the two machines: upgrade it, or name a newer "
+      "the node cannot connect the two machines, as it is not in its cluster yet: wait, or name another "
         + "one with --address; or carry files, see 'btrpc node add --help'"
     }
   }

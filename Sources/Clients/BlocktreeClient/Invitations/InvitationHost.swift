@@ -74,7 +74,7 @@ package struct InvitationHost: Sendable {
     case .receipt(let receipt) where receipt.domain == self.domain && self.package != nil:
       return .finish(self.authenticatedMessage(.farewell(.init())))
     default:
-      return .answer(self.refusal("it does not understand this; is one of the two programs of an earlier release?"))
+      return .answer(self.refusal("it does not understand this; do both machines run the same release?"))
     }
   }
 

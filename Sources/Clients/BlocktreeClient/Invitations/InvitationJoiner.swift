@@ -170,7 +170,7 @@ package struct InvitationJoiner: Sendable {
       let error = try BlocktreeError(thrown: error)
       switch error.code {
       case .permissionDenied: throw InvitationError.notOpen(self.address)
-      case .unimplemented: throw InvitationError.olderRelease(self.address)
+      case .unimplemented: throw InvitationError.notInCluster(self.address)
       default: throw InvitationError.unreachable(self.address, error.message)
       }
     }

@@ -59,8 +59,7 @@ extension LeaseHolder {
   /// Lists a directory and some below it with one call, and waits until their leases are usable.
   ///
   /// - Parameter name: the only entry of the directory to descend into; nil for all.
-  /// - Returns: the directory's first page. Then whole, leased listings of the leader's choice, parents first; none
-  ///   from an earlier release.
+  /// - Returns: the directory's first page. Then whole, leased listings of the leader's choice, parents first.
   package func listTree(
     _ directory: PathAndFileID, toward name: PathComponent?, limits: TreeListingLimits
   ) async throws -> [LeasedListing] {

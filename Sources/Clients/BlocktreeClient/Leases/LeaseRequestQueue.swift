@@ -44,8 +44,7 @@ final class LeaseRequestQueue: Sendable {
   private let user: any LeaseUser
   private let state = Mutex(State())
 
-  /// - Parameter renews: false if the stream only gives the leases back. A leader of an earlier release answers with
-  ///   `NOT_LEADER` if the end overtakes a renewal, and the holder would then try again forever.
+  /// - Parameter renews: false if the stream only gives the leases back.
   init(holder: Data, path: String, user: any LeaseUser, renews: Bool) {
     // The leader's recalls limit the number of confirmations.
     (self.requests, self.continuation) = AsyncStream.makeStream()
@@ -115,7 +114,7 @@ final class LeaseRequestQueue: Sendable {
   func close() {
     self.continuation.finish()
     guard self.stopUsingLeases(), self.hasHadLeases else { return }
-    // The next leader waits for this. But a leader of an earlier release would not, so begin at once.
+    // The next leader waits for this, so begin at once.
     Task { await self.user.finish(.everything) }
   }
 

@@ -9,6 +9,6 @@ final class LeasedLogIndex: Sendable {
   /// 0 if it is unknown.
   var value: UInt64 { self.index.withLock { $0 } }
 
-  /// - Parameter granted: the index of a lease; 0 from a leader of an earlier release.
+  /// - Parameter granted: the index of a lease; 0 if it is unknown.
   func note(_ granted: UInt64) { self.index.withLock { $0 = granted == 0 ? 0 : max($0, granted) } }
 }

@@ -170,7 +170,7 @@ final class MessageInbox: Sendable {
       let (message, taker, held, isOver) = self.state.withLock { state in
         if wasWoken { state.isWaking = false }
         let message = state.take()
-        // Ordered messages keep the port paused only far beyond their limit: earlier releases take no refusals.
+        // Ordered messages keep the port paused only far beyond their limit.
         guard state.messages.isEmpty, state.sendByteCount < 2 * Self.oneWayByteCountMax else {
           return (message, state.wake(), NIOLoopBound<StreamPort>?.none, state.isOver)
         }

@@ -193,7 +193,7 @@ extension Blocktree_V1_RenameRequest: FileChange, TwoNameCall {
 
 extension Blocktree_V1_RemoveRequest: FileChange, NameTargetCall {
   mutating func applyTrashRule(minimumAge seconds: UInt32) {
-    // Without `toTrash`, processes of earlier releases delete all files, as before, and not only new ones.
+    // A minimum age requests the trash, too. An explicit request applies to files of any age.
     if self.kind == .file || self.kind == .directory, !self.toTrash { self.minimumAgeSeconds = seconds }
   }
   mutating func requestTrashingWithoutRule(for seconds: UInt32) {

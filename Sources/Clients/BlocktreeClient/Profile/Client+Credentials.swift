@@ -51,7 +51,7 @@ extension Client {
     refusesFormerPath: Bool, device: DeviceClaim?
   ) async throws -> JoinPackage {
     let path = try self.treePath(path)
-    // Processes of earlier releases do not check this.
+    // Report a taken name before signing anything. The node checks it again in the commit.
     if !replaces, try await self.exists(path) {
       throw BlocktreeError(
         code: .alreadyExists, reason: .alreadyExists, message: "The name is taken.", metadata: ["path": path])
@@ -210,8 +210,7 @@ extension BlocktreeError {
   private static let refusedSerialMax = UInt64(Int64.max / 1_000_000)
 
   /// The serial for the next attempt, if a credential was refused because another one of its path or directory had a
-  /// higher serial; nil if it was refused for another reason. Processes of earlier releases do not name the serial of a
-  /// credential that would be replaced.
+  /// higher serial; nil if it was refused for another reason.
   ///
   /// - Parameter serial: the refused serial.
   func retrySerial(after serial: UInt64) -> UInt64? {

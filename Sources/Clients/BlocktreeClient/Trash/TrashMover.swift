@@ -59,7 +59,7 @@ struct TrashMover: Sendable {
       return rules.limited(toReadersOf: own)
     }
     if file.isVersion { return own.forOwnerAlone }
-    // An item of an earlier release may be a version of the file that has its name.
+    // An item without a kind may be a version of the file that has its name.
     let namesake = try (file.currentPath.parent ?? .root).child(file.item.originalName)
     return try await self.rules(ofFileAt: namesake).map { own.limited(toReadersOf: $0) }
   }

@@ -9,8 +9,8 @@ package import Trust
 /// as long as the kernel remembers it.
 ///
 /// The domain finds a file by its id, or by a name in the directory with an id. Requests also contain the path, which
-/// saves a search, and is all that processes of earlier releases know. So the table stores where each file was last
-/// seen. Other clients rename files, too: callers that find another file at a path must report it here.
+/// saves a search. So the table stores where each file was last seen. Other clients rename files, too:
+/// callers that find another file at a path must report it here.
 package struct NodeTable: Sendable {
   /// A name in a directory.
   package struct EntryName: Hashable, Sendable {

@@ -80,7 +80,7 @@ package final class OfflineCopy: Sendable {
     try self.store.setAside()
   }
 
-  /// Prepares a copy that an earlier release has made. Its files count as those of the first incarnation. Blocks.
+  /// Prepares a copy that records no incarnations. Its files count as those of the first incarnation. Blocks.
   package func upgrade() throws {
     guard try self.store.read(.incarnations) == nil, let root = try self.rootID() else { return }
     var incarnations = try OfflineIncarnations(of: self.store)

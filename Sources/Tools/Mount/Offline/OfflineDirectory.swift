@@ -59,7 +59,7 @@ struct OfflineDirectory: Hashable, Sendable {
       writer.write(entry.sameContentVersion)
       writer.write(entry.linkTarget ?? "")
     }
-    // Replaced files come last, so that directories without any have the format of earlier releases.
+    // Replaced files come last, and a stored directory may end before them.
     for (name, entry) in self.entries {
       guard let id = entry.replacedID else { continue }
       writer.write(bytes: name.bytes)

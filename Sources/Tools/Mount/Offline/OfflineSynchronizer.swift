@@ -180,8 +180,8 @@ package final class OfflineSynchronizer<Live: DomainTree>: Sendable {
           if isRoot { self.addScan(of: path) } else { break }
           pause = Self.unwatchedScanInterval
         } else if let failure, failure.code != .unavailable, failure.code != .deadlineExceeded {
-          // The watch is not possible: the directory has too many names, or the processes run an earlier release. A
-          // check of permissions needs further calls, so do not repeat it every minute.
+          // The watch is not possible, for example because the directory has too many names. A check of
+          // permissions needs further calls, so do not repeat it every minute.
           self.addScan(of: path, checksPermissions: isFirstScan)
           isFirstScan = false
           pause = Self.unwatchedScanInterval

@@ -119,7 +119,7 @@ struct OfflineWork: Sendable {
   ///
   /// - Parameters:
   ///   - version: the version in the copy.
-  ///   - token: the content token of that version; nil from an earlier release.
+  ///   - token: the content token of that version; nil if the copy was stored without one.
   ///   - former: the file as it was listed before; nil if it was not.
   /// - Returns: the value for ``OfflineDirectory/Entry/sameContentVersion``; nil if the content must be copied.
   func sameContentVersion(

@@ -19,7 +19,7 @@ final class Prefetcher: Sendable {
     var lastWaiterID: UInt64 = 0
   }
 
-  /// A member that lags, or runs an earlier release, is not asked for this time.
+  /// A member that lags is not asked for this time.
   private static let pauseAfterFailedRead: Duration = .seconds(2)
 
   private let holder: LeaseHolder

@@ -117,7 +117,7 @@ package struct CrossClusterMove: Sendable {
     return settings
   }
 
-  /// The trash rule that a path inherits. Earlier releases do not report it; then the visible directories decide.
+  /// The trash rule that a path inherits. If the node withholds it, the visible directories decide.
   private func trashRule(above path: RemotePath) async -> TrashRule? {
     if let parent = path.parent, let rule = try? await self.client.access(to: parent.text).trashRule {
       return rule == .asAbove ? nil : rule

@@ -4,8 +4,8 @@ package import BlocktreeClient
 
 /// Names a version of a file (RFC 9110, 8.8.3): `"1-17-3-TIME-TOKEN"`.
 ///
-/// Generation, number and version repeat after a restore, so the tag also has the content token. Processes of earlier
-/// releases send no token; the time of the last change then takes its place in comparisons.
+/// Generation, number and version repeat after a restore, so the tag also has the content token. In a tag without
+/// a token, the time of the last change takes its place in comparisons.
 package struct EntityTag: Hashable, Sendable, CustomStringConvertible {
   /// All parts but the token.
   private let record: String

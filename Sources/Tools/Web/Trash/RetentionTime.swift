@@ -32,7 +32,7 @@ extension Client {
       if case .kept(let seconds) = rule { return seconds }
       return 0
     }
-    // A process of an earlier release does not send the rule.
+    // The node sends no rule if it is unreadable, or if the path leads through a hidden directory.
     var next: WebPath? = directory
     while let path = next {
       let info = try await self.stat(path.text, followsLink: false)

@@ -16,7 +16,7 @@ struct FileReferenceTests {
     PathAndFileID(path(text), .init(self.directory, name: try name.map { try PathComponent($0) }), isLost: isLost)
   }
 
-  @Test("A request also has the path for earlier releases, unless the path is known to be wrong")
+  @Test("A request also has the path, unless the path is known to be wrong")
   func paths() throws {
     var request = Blocktree_V1_StatRequest.with { $0.path = "/a/b" }
     request.setFileReference(try Self.place("/a/b", "b"))

@@ -48,8 +48,8 @@ struct TrashChoiceTests {
     #expect(try self.tree([self.item("a", 1)], removed: 2, present: ["b"]).lastRemoval().isEmpty)
   }
 
-  @Test("Of the items of an earlier release, only the last one of each free name comes back")
-  func earlierRelease() throws {
+  @Test("Of the items without a kind, only the last one of each free name comes back")
+  func withoutKind() throws {
     let items = try [self.item("a", 1, .unknown), self.item("a", 2, .unknown), self.item("b", 3, .unknown)]
     let tree = try self.tree(items, removed: nil, present: ["b"])
     #expect(try tree.lastRemoval().map(\.id) == ["2"])

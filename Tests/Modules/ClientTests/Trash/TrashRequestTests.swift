@@ -21,7 +21,6 @@ struct TrashRequestTests {
 
   @Test("Programs in mounted folders keep only old files; all files if other folders show them, too")
   func mountedFolders() {
-    // Processes of earlier releases do not know about the minimum age, and must delete the file as before.
     let removal = Blocktree_V1_RemoveRequest.with { $0.kind = .file }
     #expect(!self.mounted(removal).toTrash && self.mounted(removal).minimumAgeSeconds == 3_600)
     let sibling = self.mounted(removal, hasSiblings: true)
