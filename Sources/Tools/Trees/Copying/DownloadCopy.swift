@@ -272,10 +272,7 @@ package struct DownloadCopy: Sendable {
       if item.depth == 0 { self.results.note("\(item.remote): skipped, because --exclude matches it") }
       return false
     }
-    if !item.isContents, !self.selection.exclusions.isEmpty {
-      self.selection.exclusions.noteIncluded(
-        item.remote.pathInDomain, depth: item.depth, isDirectory: isDirectory, self.results)
-    }
+    if !isDirectory { self.selection.exclusions.noteIncludedFile() }
     let present: LocalFile.Description? = item.compared?.description
     let replaces: Bool = !isDirectory && [.file, .symbolicLink].contains(present?.kind)
     let isPermitted: Bool = try await self.selection.permitsCopy(

@@ -68,7 +68,7 @@ package struct Exclusions: Sendable {
     return self.patterns.map(\.text).filter { seen.insert($0).inserted }
   }
 
-  /// Whether the patterns have matched, and ``noteIncluded(_:depth:isDirectory:_:)`` has seen only directories.
+  /// Whether the patterns have matched, and a copy has included only directories.
   package var leavesNoFile: Bool { !self.matches.hasIncludedFile.isSet && self.matches.texts.withLock { !$0.isEmpty } }
 
   /// - Parameter depth: the number of names in the path below the source that the user named.
@@ -78,26 +78,16 @@ package struct Exclusions: Sendable {
 
   /// Nil if the path is not excluded.
   package func match(_ path: String, depth: Int, isDirectory: Bool) -> Match? {
-    let matching: [Pattern] = self.matchingPatterns(path, depth: depth, isDirectory: isDirectory, seesUntyped: false)
+    let matching: [Pattern] = self.matchingPatterns(path, depth: depth, isDirectory: isDirectory)
     if matching.isEmpty { return nil }
     self.matches.texts.withLock { $0.formUnion(matching.map(\.text)) }
     return matching.contains { $0.names.count <= depth } ? .belowSource : .withSourceName
   }
 
-  /// Records a path that a copy includes. Warns if release 1.3 excluded it, whose patterns also saw untyped names:
-  /// a script for that release may rely on them to keep a secret at home.
-  package func noteIncluded(_ path: String, depth: Int, isDirectory: Bool, _ results: CopyResults) {
-    if !isDirectory { self.matches.hasIncludedFile.set() }
-    guard let former = self.matchingPatterns(path, depth: depth, isDirectory: isDirectory, seesUntyped: true).first
-    else { return }
-    let below: String = RemotePath.names(in: path).suffix(max(depth, 1)).joined(separator: "/")
-    results.note(
-      "warning: \(path.replacing("/./", with: "/")) is included, although '\(former.text)' excluded it in release "
-        + "1.3; to leave it out, add --exclude \(ShellWord.quoted(depth == 0 ? below : "/" + below))")
-  }
+  /// Records that a copy includes something other than a directory.
+  package func noteIncludedFile() { self.matches.hasIncludedFile.set() }
 
-  /// - Parameter seesUntyped: whether an unanchored pattern also sees the directories that the user has not typed.
-  private func matchingPatterns(_ path: String, depth: Int, isDirectory: Bool, seesUntyped: Bool) -> [Pattern] {
+  private func matchingPatterns(_ path: String, depth: Int, isDirectory: Bool) -> [Pattern] {
     if self.isEmpty { return [] }
     var names: [String] = path.utf8.first == UInt8(ascii: "/") ? [] : self.base
     let typed: [String] = RemotePath.names(in: path)
@@ -117,7 +107,7 @@ package struct Exclusions: Sendable {
     return self.patterns.filter { pattern in
       let count: Int = pattern.names.count
       guard isDirectory || !pattern.needsDirectory, count <= names.count,
-        pattern.isAnchored ? count == depth || count == names.count : seesUntyped || count <= typedCount
+        pattern.isAnchored ? count == depth || count == names.count : count <= typedCount
       else { return false }
       if !self.wildcardsMatchSourceName, count > depth {
         let own: String = pattern.names[count - depth - 1]

@@ -83,10 +83,7 @@ struct UploadScan: Sendable {
   }
 
   private func noteIncluded(_ items: [Item]) {
-    for item in items {
-      self.selection.exclusions.noteIncluded(
-        item.local, depth: item.pair.depth, isDirectory: item.description.kind == .directory, self.results)
-    }
+    if items.contains(where: { $0.description.kind != .directory }) { self.selection.exclusions.noteIncludedFile() }
   }
 
   private func isExcluded(_ item: Item) -> Bool {
