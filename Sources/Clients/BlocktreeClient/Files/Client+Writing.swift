@@ -53,23 +53,13 @@ extension Client {
   /// - Parameters:
   ///   - mode: the mode of a new file.
   ///   - modified: the modification time to set; nil for now.
+  ///   - expectedByteCount: the size of the file; nil if it is unknown. If this many bytes cannot fit, even by
+  ///     displacing the trash, a long write fails early. Without a size, or beyond it, the write displaces only the
+  ///     caller's own items in the trash. A wrong size that fits is not an error.
   @discardableResult
   public func write(
     to path: String, _ writeMode: WriteMode = .replace, mode: FileMode = 0o644, modified: Timestamp? = nil,
-    _ body: @Sendable @escaping (FileWriter) async throws -> Void
-  ) async throws -> FileInfo {
-    try await self.write(to: path, writeMode, mode: mode, modified: modified, expectedByteCount: nil, body)
-  }
-
-  /// Writes a file with the bytes that `body` sends, and announces their number.
-  ///
-  /// - Parameter expectedByteCount: the size of the file; nil if it is unknown. If this many bytes cannot fit, even by
-  ///   displacing the trash, a long write fails early. Without a size, or beyond it, the write displaces only the
-  ///   caller's own items in the trash. A wrong size that fits is not an error.
-  @discardableResult
-  public func write(
-    to path: String, _ writeMode: WriteMode = .replace, mode: FileMode = 0o644, modified: Timestamp? = nil,
-    expectedByteCount: UInt64?, _ body: @Sendable @escaping (FileWriter) async throws -> Void
+    expectedByteCount: UInt64? = nil, _ body: @Sendable @escaping (FileWriter) async throws -> Void
   ) async throws -> FileInfo {
     try await self.writeParts(
       to: path, writeMode, mode: mode, modified: modified, byteCount: expectedByteCount, UploadSource(once: body))
@@ -80,21 +70,11 @@ extension Client {
   ///
   /// The new version keeps the owner, mode and access list.
   ///
+  /// - Parameter expectedByteCount: as for ``write(to:_:mode:modified:expectedByteCount:_:)``.
   /// - Throws: with the reason ``BlocktreeError/Reason/fileChanged``.
   @discardableResult
   public func write(
-    to path: String, replacing former: ReplacedFile, modified: Timestamp? = nil,
-    _ body: @Sendable @escaping (FileWriter) async throws -> Void
-  ) async throws -> FileInfo {
-    try await self.write(to: path, replacing: former, modified: modified, expectedByteCount: nil, body)
-  }
-
-  /// Replaces a file only if it has not changed since it was read, and announces the new size.
-  ///
-  /// See ``write(to:replacing:modified:_:)`` and ``write(to:_:mode:modified:expectedByteCount:_:)``.
-  @discardableResult
-  public func write(
-    to path: String, replacing former: ReplacedFile, modified: Timestamp? = nil, expectedByteCount: UInt64?,
+    to path: String, replacing former: ReplacedFile, modified: Timestamp? = nil, expectedByteCount: UInt64? = nil,
     _ body: @Sendable @escaping (FileWriter) async throws -> Void
   ) async throws -> FileInfo {
     guard former.contentToken != "" else { throw BlocktreeError.invalid("The token is empty.", field: "content_token") }

@@ -102,30 +102,15 @@ extension FileOperations {
 
   /// All entries of a directory, in no particular order. An entry that exists throughout is listed exactly once, even
   /// if the directory changes at the same time.
-  public func list(_ path: String, includesInfo: Bool = false) -> DirectoryListing<Self> {
-    DirectoryListing(operations: self, path: path, includesInfo: includesInfo, noteStale: nil)
-  }
-
-  /// All entries of a directory, with a callback for stale pages.
   ///
   /// - Parameter noteStale: called when a page comes from a copy that may be old; see ``FileInfo/isStale``.
   public func list(
-    _ path: String, includesInfo: Bool = false, noteStale: @escaping @Sendable () -> Void
+    _ path: String, includesInfo: Bool = false, noteStale: (@Sendable () -> Void)? = nil
   ) -> DirectoryListing<Self> {
     DirectoryListing(operations: self, path: path, includesInfo: includesInfo, noteStale: noteStale)
   }
 
   /// Creates a directory.
-  ///
-  /// - Parameter makesParents: whether to create missing parents, and to accept an existing directory.
-  @discardableResult
-  public func makeDirectory(
-    _ path: String, mode: FileMode = 0o755, makesParents: Bool = false
-  ) async throws -> FileInfo {
-    try await self.makeDirectory(path, mode: mode, makesParents: makesParents, unix: nil)
-  }
-
-  /// Creates a directory with Unix attributes.
   ///
   /// - Parameters:
   ///   - makesParents: whether to create missing parents, and to accept an existing directory.
@@ -133,7 +118,7 @@ extension FileOperations {
   ///     directory inherits their group and the bit.
   @discardableResult
   public func makeDirectory(
-    _ path: String, mode: FileMode, makesParents: Bool = false, unix: UnixAttributes?
+    _ path: String, mode: FileMode = 0o755, makesParents: Bool = false, unix: UnixAttributes? = nil
   ) async throws -> FileInfo {
     let path = try self.treePath(path)
     return try await self.info(
@@ -148,19 +133,13 @@ extension FileOperations {
 
   /// Creates a symbolic link.
   ///
-  /// - Parameter target: the text of the link, 1 to 4,095 bytes: relative to its directory, or absolute in the domain.
-  @discardableResult
-  public func makeSymbolicLink(_ path: String, to target: String) async throws -> FileInfo {
-    try await self.makeSymbolicLink(path, to: target, unix: nil)
-  }
-
-  /// Creates a symbolic link with Unix attributes.
-  ///
   /// - Parameters:
   ///   - target: the text of the link, 1 to 4,095 bytes: relative to its directory, or absolute in the domain.
   ///   - unix: the Unix attributes to store, as for ``makeDirectory(_:mode:makesParents:unix:)``.
   @discardableResult
-  public func makeSymbolicLink(_ path: String, to target: String, unix: UnixAttributes?) async throws -> FileInfo {
+  public func makeSymbolicLink(
+    _ path: String, to target: String, unix: UnixAttributes? = nil
+  ) async throws -> FileInfo {
     let path = try self.treePath(path)
     return try await self.info(
       Blocktree_V1_MakeSymbolicLinkRequest.with {
@@ -179,18 +158,12 @@ extension FileOperations {
   }
 
   /// Gives an existing file another name (a hard link). Directories are refused.
-  @discardableResult
-  public func makeLink(_ path: String, to existing: String) async throws -> FileInfo {
-    try await self.makeLink(path, to: existing, acceptsReaders: false)
-  }
-
-  /// Gives an existing file another name, even if more principals can then read it.
   ///
   /// - Parameter acceptsReaders: whether the new name may be in a directory whose key belongs to principals that cannot
   ///   read the file now. Only the owners of the file and of the root directory may accept this.
   /// - Throws: ``BlocktreeError/Reason/moreReaders`` if that is the case and was not accepted.
   @discardableResult
-  public func makeLink(_ path: String, to existing: String, acceptsReaders: Bool) async throws -> FileInfo {
+  public func makeLink(_ path: String, to existing: String, acceptsReaders: Bool = false) async throws -> FileInfo {
     let (path, existing) = (try self.treePath(path), try self.treePath(existing))
     return try await self.info(
       Blocktree_V1_MakeLinkRequest.with {
@@ -279,14 +252,6 @@ extension FileOperations {
 
   /// Renames atomically, and replaces an existing file or empty directory.
   ///
-  /// - Parameter replaces: false to fail if the new path exists.
-  @discardableResult
-  public func rename(_ path: String, to newPath: String, replaces: Bool = true) async throws -> FileInfo {
-    try await self.rename(path, to: newPath, replaces: replaces, acceptsReaders: false)
-  }
-
-  /// Renames atomically, even if more principals can then read the file.
-  ///
   /// - Parameters:
   ///   - replaces: false to fail if the new path exists.
   ///   - acceptsReaders: whether the new directory's key may belong to principals that cannot read the file now. The
@@ -294,10 +259,9 @@ extension FileOperations {
   /// - Throws: ``BlocktreeError/Reason/moreReaders`` if that is the case and was not accepted.
   @discardableResult
   public func rename(
-    _ path: String, to newPath: String, replaces: Bool, acceptsReaders: Bool
+    _ path: String, to newPath: String, replaces: Bool = true, acceptsReaders: Bool = false
   ) async throws -> FileInfo {
-    try await self.rename(
-      path, to: newPath, replaces: replaces, acceptsReaders: acceptsReaders, inheriting: nil)
+    try await self.rename(path, to: newPath, replaces: replaces, acceptsReaders: acceptsReaders, inheriting: nil)
   }
 
   /// Renames atomically, and lets the file inherit access from the file that it replaces.

@@ -49,8 +49,9 @@ extension Client {
   private static var confirmationGracePeriod: Duration { .seconds(60) }
 
   /// Invites a person or process: waits at a process for a caller that has the code, and issues a credential to the
-  /// first one, as ``issueCredential(_:at:request:lifetime:replaces:)`` does. The authority's key stays on this
-  /// machine. Returns when the other side has stored the credential. Cancelling the task withdraws the invitation.
+  /// first one, as ``issueCredential(_:at:request:lifetime:replaces:refusesFormerPath:)`` does. The authority's key
+  /// stays on this machine. Returns when the other side has stored the credential. Cancelling the task withdraws the
+  /// invitation.
   ///
   /// - Parameter opened: called once, when the code can be used.
   /// - Returns: the issued credential.

@@ -24,21 +24,12 @@ extension Client {
   ///   - request: the receiver's public keys, signed by the receiver, in PEM.
   ///   - lifetime: how long the certificate is valid, at most as long as the authority's own; nil for that maximum.
   ///   - replaces: whether to replace an existing credential, whose keys then no longer work.
-  public func issueCredential(
-    _ kind: CredentialKind, at path: String, request: String, lifetime: Duration? = nil, replaces: Bool = false
-  ) async throws -> JoinPackage {
-    try await self.issueCredential(
-      kind, at: path, request: request, lifetime: lifetime, replaces: replaces, refusesFormerPath: false)
-  }
-
-  /// Issues a credential, and can refuse the path of a removed principal. Files and permissions refer to paths, so a
-  /// new principal at that path inherits them.
-  ///
-  /// - Parameter refusesFormerPath: whether to refuse such a path for a new person.
+  ///   - refusesFormerPath: whether to refuse a new user the path of a removed principal. Files and permissions refer
+  ///     to paths, so the new user would inherit them.
   /// - Throws: `BlocktreeError` with ``BlocktreeError/Reason/formerPrincipal`` in that case. Nothing was done.
   public func issueCredential(
     _ kind: CredentialKind, at path: String, request: String, lifetime: Duration? = nil, replaces: Bool = false,
-    refusesFormerPath: Bool
+    refusesFormerPath: Bool = false
   ) async throws -> JoinPackage {
     try await self.issueCredential(
       kind, at: path, request: request, lifetime: lifetime, replaces: replaces, refusesFormerPath: refusesFormerPath,
@@ -140,8 +131,8 @@ extension Client {
     }.keysOnly
   }
 
-  /// Throws the errors of ``issueCredential(_:at:request:lifetime:replaces:)`` that concern the authority. Sends
-  /// nothing.
+  /// Throws the errors of ``issueCredential(_:at:request:lifetime:replaces:refusesFormerPath:)`` that concern the
+  /// authority. Sends nothing.
   func requireIssuable(_ kind: CredentialKind, at path: String, lifetime: Duration?) throws {
     _ = try self.signCredential(
       kind, at: path, request: Profile.credentialRequest(for: PrincipalKeys()), lifetime: lifetime)
