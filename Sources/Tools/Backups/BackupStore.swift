@@ -82,7 +82,7 @@ package struct BackupStore: Sendable {
     let text = """
       \(Self.formatPrefix)\(Self.formatNumber)
 
-      Each file *\(Self.suffix) here is a backup of a Blocktree domain, or of a directory with processes of its own.
+      Each file *\(Self.suffix) here is a backup of a Blocktree domain, or of a directory with nodes of its own.
       What they hold is in the folder "\(StoredBackup.piecesFolder)": keep all of it together. To restore one:
 
           btnode restore --dir DIR --backup FILE\(Self.suffix) --root-key root-key.pem

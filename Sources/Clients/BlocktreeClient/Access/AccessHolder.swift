@@ -69,9 +69,9 @@ package struct AccessHolder: Hashable, Sendable, Encodable {
     case .person where self.absence == .removed: "\(self.path) (removed)"
     case .person where self.absence == .expired: "\(self.path) (expired, unless renewed)"
     case .person: self.path
-    case .group: self.path == "/" ? "all people of the domain" : "all people in \(self.path)"
+    case .group: self.path == "/" ? "all users of the domain" : "all users in \(self.path)"
     case .anonymous: "anonymous callers"
-    case .process: "process \(self.path)"
+    case .process: "node \(self.path)"
     case .root: "the domain's root key"
     }
   }

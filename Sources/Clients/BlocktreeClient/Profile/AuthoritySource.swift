@@ -17,19 +17,19 @@ package enum AuthoritySource: Hashable, Sendable {
       try PrivateFiles.requirePrivate(directory: directory)
       guard let authority = try Profile.readAuthority(directory) else {
         throw ProfileError(
-          directory, .untrusted("it holds no authority; use the domain owner's profile, or the root principal's key"))
+          directory, .untrusted("it holds no authority; use the domain owner's profile, or the root key"))
       }
       do {
         return try CertificateAuthority(key: authority.keys.signing, chain: authority.chain, root: root, at: now)
       } catch {
         let path = "\(directory)/\(Profile.FileName.authority)"
         guard error == .expired else { throw ProfileError(path, .untrusted(error.sentence)) }
-        throw ProfileError(path, .untrusted("it has expired; the root principal's key renews it (--root-key FILE)"))
+        throw ProfileError(path, .untrusted("it has expired; the root key renews it (--root-key FILE)"))
       }
     case .rootKey(let path):
       let key: SigningKey = try Self.readRootKey(path)
       do { return try CertificateAuthority(rootKey: key, root: root) } catch {
-        throw ProfileError(path, .untrusted("it is not the key of this domain's root principal"))
+        throw ProfileError(path, .untrusted("it is not this domain's root key"))
       }
     }
   }

@@ -126,7 +126,7 @@ extension Profile {
     {
       return Reminder(
         problem: "the authority in \(self.directory) ends on \(Timestamp(validity.notAfter).day)",
-        remedy: "renew it with the root principal's key",
+        remedy: "renew it with the root key",
         command: "btrpc --profile \(self.directory) profile renew --root-key FILE")
     }
     guard let credential = self.caller?.credential, now >= Self.warningTime(of: credential.validity) else { return nil }
@@ -135,7 +135,7 @@ extension Profile {
       remedy: Self.renewalRemedy, command: Self.renewalCommand(self.directory))
   }
 
-  private static let renewalRemedy = "renew it with an authority's profile or the root principal's key"
+  private static let renewalRemedy = "renew it with an authority's profile or the root key"
 
   private static func renewalCommand(_ directory: String) -> String {
     "btrpc --profile \(directory) profile renew --authority PROFILE (or --root-key FILE)"
