@@ -22,7 +22,6 @@ class Domain(Cluster):
 
     def __enter__(self) -> "Domain":
         self._start(self.add())
-        self.btrpc("cluster", "raise-format")
         return self
 
     def add_site(self, directory: str, is_hidden: bool = False) -> Member:

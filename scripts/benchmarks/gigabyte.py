@@ -33,7 +33,6 @@ class Gigabyte:
 
     def blocktree(self, cluster: Cluster) -> None:
         cluster.grow(1)
-        cluster.btrpc("cluster", "raise-format")
         node: Member = cluster.members[0]
         target: Path = self.top / "backups"
         self._measure("put", [*cluster.command, "put", "-r", self.source, "/files"], node)

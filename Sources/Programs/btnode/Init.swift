@@ -69,12 +69,6 @@ struct Init: AsyncParsableCommand {
       valueName: "days"))
   var trashDays = 0
 
-  @Option(
-    help: ArgumentHelp(
-      "The format level, at most \(DomainCreation.formatLevelMax). Shared folders and devices need 3, which earlier "
-        + "releases cannot open. 'btrpc cluster raise-format' can raise it later.", valueName: "level"))
-  var formatLevel: UInt32 = 1
-
   @OptionGroup var rootKey: RootKeyDestination
 
   func run() async throws {
@@ -82,11 +76,10 @@ struct Init: AsyncParsableCommand {
     var creation = DomainCreation(
       listen: self.listen, advertise: self.advertise, processName: self.name, userName: self.user,
       sectorSize: self.sectorSize, dns: self.dns, isClosed: self.refusesAnonymousCallers,
-      trashDays: self.trashDays, formatLevel: self.formatLevel)
+      trashDays: self.trashDays)
     creation.rootKeyPath = self.rootKey.path
     let options = [
       "name": "--name", "user": "--user", "sector-size": "--sector-size", "dns": "--dns", "trash-days": "--trash-days",
-      "format-level": "--format-level",
     ]
     let made = try await withUsageErrors(options) { try await creation.run(at: directory) }
     Output.line(

@@ -139,8 +139,7 @@ struct Setup: AsyncParsableCommand {
     try await self.startOrPrintCommand(directory)
     let words =
       ["btnode", "init", "--closed", "--trash-days", "\(NodeSetup.trashDays)", "--dir", directory.path]
-      + outcome.addressOptions + ["--format-level", "\(DomainCreation.formatLevelMax)"]
-      + (self.rootKey.path.map { ["--root-key-to", $0] } ?? [])
+      + outcome.addressOptions + (self.rootKey.path.map { ["--root-key-to", $0] } ?? [])
     let names = (self.name.map { ["--name", $0] } ?? []) + (self.user.map { ["--user", $0] } ?? [])
     Output.line(
       """

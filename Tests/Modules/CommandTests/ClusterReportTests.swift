@@ -113,7 +113,6 @@ struct ClusterReportTests {
         "generation:  1, term 7",
         "leader:      /node1",
         "log:         committed to 999, ends at 1000",
-        "format:      level 1",
         "membership:  is changing",
         "",
         "Process  Role               Term  Applied  Lag  Heard  Used  Log  Free  Scrubbed",
@@ -144,75 +143,6 @@ struct ClusterReportTests {
     #expect(last["end"] as? String == "2023-11-14T22:14:35.000000000Z")
     #expect(scrub["damages"] as? [String] == ["sector 5 of 1:24: no process has it"])
     #expect(members[1]["scrub"] == nil)
-  }
-
-  @Test("The report shows the format level, and a higher one only if all processes support it")
-  func formatLevel() {
-    func line(_ level: UInt32, _ supported: UInt32?...) -> String {
-      var view = Self.answer(1, .leader)
-      view.formatLevel = level
-      let members = supported.enumerated().map { number, supported -> ClusterOverview.Member in
-        var own = Self.answer(UInt64(number) + 1, .follower)
-        own.supportedFormatLevel = supported ?? 0
-        let silent = BlocktreeError(code: .deadlineExceeded, message: "late")
-        return .init(
-          Self.member(UInt64(number) + 1, .voter, lag: 0), own: supported == nil ? .failure(silent) : .success(own))
-      }
-      return ClusterReport(ClusterOverview(view: view, members: members)).lines[3]
-    }
-    #expect(line(1, 2, 3) == "format:      level 1; all processes support level 2")
-    #expect(line(2, 2, 3) == "format:      level 2")
-    #expect(line(1, 2, nil) == "format:      level 1")
-    // A process of an earlier release reports no level.
-    #expect(line(0, 2, 0) == "format:      level 1")
-  }
-
-  /// An overview of members with these format levels; nil for a member that does not answer.
-  private static func overview(levels: [UInt32?]) -> ClusterOverview {
-    let members = levels.enumerated().map { number, level -> ClusterOverview.Member in
-      var member = Self.member(UInt64(number) + 1, .voter, lag: 0)
-      member.process = "/node\(number + 1)"
-      var own = Self.answer(member.member, .follower)
-      own.formatLevel = level ?? 0
-      let silent = BlocktreeError(code: .deadlineExceeded, message: "late")
-      return .init(member, own: level == nil ? .failure(silent) : .success(own))
-    }
-    return ClusterOverview(view: Self.answer(1, .leader), members: members)
-  }
-
-  @Test("Raising the format level waits until each member has confirmed it once")
-  func formatLevelConfirmed() async throws {
-    var rounds: [[UInt32?]] = [[2, 1, nil], [2, 2, 1], [2, nil, 2]]
-    let unconfirmed = try await ClusterRaiseFormat.waitForMembers(toApply: 2, within: .seconds(300)) {
-      Self.overview(levels: rounds.isEmpty ? [nil, nil, nil] : rounds.removeFirst())
-    }
-    #expect(unconfirmed == [] && rounds.isEmpty)
-  }
-
-  @Test("Members that do not confirm the format level in time are named")
-  func formatLevelUnconfirmed() async throws {
-    let late = try await ClusterRaiseFormat.waitForMembers(toApply: 2, within: .zero) {
-      Self.overview(levels: [2, 1, nil])
-    }
-    #expect(late == ["/node2", "/node3"])
-    let unknown = try await ClusterRaiseFormat.waitForMembers(toApply: 2, within: .zero) {
-      throw BlocktreeError(code: .deadlineExceeded, message: "late")
-    }
-    #expect(unknown == nil)
-  }
-
-  @Test("A refusal to raise the format level says what to do")
-  func formatLevelRefusal() throws {
-    func text(_ metadata: [String: String]) -> String {
-      let error = BlocktreeError(
-        code: .failedPrecondition, reason: .formatLevelRefused, message: "", metadata: metadata)
-      return "\(ClusterRaiseFormat.explained(error))"
-    }
-    #expect(text(["cause": "TOO_OLD", "processes": "/a,/b"]).contains("/a, /b must first get a newer release"))
-    #expect(text(["cause": "UNREACHABLE", "processes": "/a"]).contains("no answer from /a"))
-    #expect(text(["cause": "CHANGING"]).contains("being added or removed"))
-    #expect(try Btrpc.parseAsRoot(["cluster", "raise-format", "--level", "2"]) is ClusterRaiseFormat)
-    #expect(throws: (any Error).self) { try Btrpc.parseAsRoot(["cluster", "raise-format", "--level", "0"]) }
   }
 
   @Test("The report says where damage is, and why it is not repaired")

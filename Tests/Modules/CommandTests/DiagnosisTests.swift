@@ -133,15 +133,6 @@ struct DiagnosisTests {
     #expect(twins.findings.first?.about == ["/node2", "/node3"])
   }
 
-  @Test("A format level that all members can raise is a remark")
-  func formatLevel() {
-    func diagnosis(_ levels: [UInt32]) -> Diagnosis {
-      Self.diagnosis(Self.members { ($1.formatLevel, $1.supportedFormatLevel) = (3, levels[$0 - 1]) })
-    }
-    self.expect(diagnosis([4, 4, 4]), [(.info, "the cluster of / has format level 3, but supports 4")])
-    self.expect(diagnosis([4, 3, 4]), [])
-  }
-
   @Test("Backups that all share the store's disk are a remark, and an incomplete one is a problem")
   func backupsBesideStore() {
     func diagnosis(_ disks: [UInt8], lostFiles: [String]? = nil) -> Diagnosis {
@@ -198,7 +189,7 @@ struct DiagnosisTests {
       [(.info, "/node2 has handed over leadership: its round trip to a majority took \(times)")])
   }
 
-  @Test("A stale address or an earlier release replaces the report that the process does not answer")
+  @Test("A stale address replaces the report that the node does not answer")
   func explainedSilence() {
     let moved = Self.diagnosis([Self.silent(1, .timedOut)]) {
       $0.staleAddresses = [
@@ -208,11 +199,6 @@ struct DiagnosisTests {
     self.expect(
       moved, [(.critical, "/node1 runs on this machine, which no longer has the address 10.0.0.1:7777 in your profile")]
     )
-    let outdated = Self.diagnosis(Self.members() + [Self.silent(4, .other("closed"))]) {
-      $0.outdatedProcesses = [.init(process: "/node4", formatLevel: 3)]
-    }
-    self.expect(
-      outdated, [(.warning, "/node4 waits to join its cluster, but its release does not support format level 3")])
   }
 
   @Test(

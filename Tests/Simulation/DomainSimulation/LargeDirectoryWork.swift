@@ -33,9 +33,9 @@ final class LargeDirectoryWork: Sendable {
     for name in 0..<self.preparedNameCount { try await owner.writeBytes([], to: self.path(name), .create, mode: 0o660) }
   }
 
-  /// The work for half of the worlds that have format level 2; nil in the others. Call this before the first fault.
+  /// The work for half of the worlds; nil in the others. Call this before the first fault.
   static func inSomeWorlds(_ people: [Person], _ transcript: Transcript) async throws -> LargeDirectoryWork? {
-    guard WorldRandom().chance(50), try await people[0].client.cluster.status().formatLevel >= 2 else { return nil }
+    guard WorldRandom().chance(50) else { return nil }
     return try await LargeDirectoryWork(people, transcript)
   }
 

@@ -12,7 +12,7 @@ struct ProcessLimits: Sendable {
   static let initial = ProcessLimits(checkpointEntryCount: 150, hasSmallPieces: true)
   /// With these limits, the processes alone decide how much of an upload is in flight.
   static let withUsualPieces: ProcessLimits = ProcessLimits(checkpointEntryCount: 1_000, hasSmallPieces: false)
-  /// At format level 2, a directory with more names becomes a large one.
+  /// A directory with more names becomes a large one.
   static let smallDirectoryNameCountMax = 24
   static let uploadPieceBytes: Int = 32 << 10
 

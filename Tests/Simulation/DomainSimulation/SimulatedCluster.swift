@@ -41,8 +41,8 @@ final class SimulatedCluster: Sendable {
     (self.program, self.clientProgram) = (program, clientProgram)
     self.environment = defect.map { ["\(DefectNames.variable)=\($0)"] } ?? []
     self.processes = Mutex([])
-    // These are the settings of `btnode setup`, except for the format level, which a world could not lower again.
-    let settings: [String] = ["--closed", "--trash-days", "30", "--format-level", "1"]
+    // These are the settings of `btnode setup`.
+    let settings: [String] = ["--closed", "--trash-days", "30"]
     try Self.run(
       [program, "init", "--dir", "node1", "--listen", "\(Self.addresses[0]):7777"] + settings, at: Self.addresses[0])
     try Self.copyProfile(from: "node1/profile")

@@ -36,8 +36,6 @@ package struct SimulatedWorld: Sendable {
   private let people: [Person]
   private let values: Counter
   private let catchUp: CatchUpFault?
-  /// The first level grants leases only while all members answer, and keeps fewer promises about the trash.
-  private let staysAtFirstLevel: Bool
   private let transcript = Transcript()
 
   /// How long the operations may take that have not ended when people have nothing more to do.
@@ -65,18 +63,12 @@ package struct SimulatedWorld: Sendable {
 
   private init(plan: SimulationPlan, cluster: SimulatedCluster, people: [Person], values: Counter, seed: UInt64) {
     self.catchUp = CatchUpFault(seed: seed)
-    self.staysAtFirstLevel = (7...11).contains(seed % 25)
     (self.plan, self.cluster, self.people, self.values) = (plan, cluster, people, values)
   }
 
   private func run(seed: UInt64) async throws -> WorldResult {
     let (began, truncation) = (WorldTime.now, TruncationMeter())
     let supervisor = Supervisor(self.cluster, self.transcript)
-    if !self.staysAtFirstLevel {
-      try await self.transcript.attempt("raise the format level", on: "cluster", by: self.people[0]) {
-        _ = try await self.people[0].client.cluster.raiseFormatLevel()
-      }
-    }
     if self.plan.hasFaults { try await self.checkUploads(seed: seed, supervisor) }
     // Such changes cost time, so few worlds have one. The seed alone selects it: the first six seeds have all kinds,
     // with any build.
@@ -141,7 +133,7 @@ package struct SimulatedWorld: Sendable {
     defer { watching.cancel() }
     let changing = Task { try await change?.run(during: work, hasFaults: self.plan.hasFaults) }
     let promises = PromiseWork(in: "/mixed", self.people, self.transcript)
-    let mixing = Task { if !self.staysAtFirstLevel { try await promises.run() } }
+    let mixing = Task { try await promises.run() }
     let injector = FaultInjector(self.cluster, supervisor, recovery)
     // Changes take a while, so people must not finish before.
     if try await self.run(work, leases, large, isSlow: change != nil, with: injector) {

@@ -102,7 +102,6 @@ class Domain:
         self._folder.mkdir()
         self.run("btnode", "init", *self._assign_address("/node1"), "--trash-days", 30, *options)
         self._start("/node1")
-        self.btrpc("cluster", "raise-format")
 
     def _join(self, process: str, *options: str, services: str = "sector,filesystem") -> None:
         request, package = self._folder / "request", self._folder / "package"
@@ -168,7 +167,7 @@ class HiddenDomain(Domain):
 
 
 class ReplicatedDomain(Domain):
-    """Three processes in the root directory, and one in /site, which stays at the format level of a new cluster."""
+    """Three processes in the root directory, and one in /site."""
 
     MEMBERS = ("/node1", "/node2", "/node3")
 

@@ -85,7 +85,6 @@ struct AnyMemberTests {
       try await cluster.withClient { client in
         try await client.makeDirectory("/home")
         try await client.setAttributes("/home", AttributeChanges(trash: .kept(seconds: 86_400)))
-        try await eventually("the format allows limits") { (try? await client.cluster.raiseFormatLevel()) != nil }
         try await client.cluster.setSpaceLimit(below: "/home", to: 8_192)
         try await eventually("the limit applies") { try await client.cluster.spaceLimits().first?.isCounting == false }
         let paths: [String] = ["/home/open", "/home/closed"]
@@ -305,7 +304,7 @@ struct AnyMemberTests {
     }
   }
 
-  @Test("a follower names the leader to clients that ask for the leader, and in sessions, as earlier releases expect")
+  @Test("a follower names the leader to clients that ask for the leader, and in sessions")
   func leaderOnly() async throws {
     try await Self.withSteadyLeader { cluster in
       var number = 0

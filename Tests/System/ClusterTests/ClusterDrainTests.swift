@@ -19,7 +19,6 @@ struct ClusterDrainTests {
   @Test("trash rules and limits follow directories through a delegation, a move and a drain")
   func settings() async throws {
     try await DaemonCluster.with(1) { cluster in
-      try await cluster.btrpc("cluster", "raise-format")
       try await cluster.btrpc("mkdir", "-p", "/site", "/a/moved/sub")
       try await cluster.btrpc("trash", "keep", "/a", "1h")
       try await cluster.btrpc("trash", "keep", "/a/moved/sub", "2h")

@@ -39,7 +39,6 @@ struct DeferringMountTests {
 
   /// At a quota, writes fail at once, so even programs that the mount does not know keep their sources.
   private static let refusals: String = """
-    btrpc cluster raise-format
     btrpc mkdir /small; btrpc quota set /small 300K
     head -c 400K /dev/zero | tr -c x x > text; gzip < text | btrpc put - /small/a.gz
     folder=$PWD/small; mkdir $folder

@@ -89,18 +89,12 @@ struct DoctorTests {
         "- the root key is in the directory of /node1, so a thief of that disk would own the domain",
         "  copy it to two offline places, and then overwrite it: shred -u DIR/root-key.pem",
       ]
-      let level: [String] = [
-        "- the cluster of / has format level 1, but supports 4",
-        "  raise it once you will not go back to an earlier release: btrpc cluster raise-format",
-      ]
       try await Self.eventuallySays(
-        cluster, status: 0, ["All is well: 3 processes in 1 cluster"] + level + unkept + open + key)
+        cluster, status: 0, ["All is well: 3 processes in 1 cluster"] + unkept + open + key)
       try FileManager.default.removeItem(atPath: cluster.directory(0) + "/root-key.pem")
-      try await cluster.btrpc("cluster", "raise-format")
       try await cluster.btrpc("chmod", "o=", "/")
       try await cluster.btrpc("mkdir", "/site")
       let site = try await cluster.add(1, to: "/site")
-      try await cluster.btrpc("cluster", "raise-format", "--path", "/site")
       try await Self.eventuallySays(
         cluster, status: 0,
         [

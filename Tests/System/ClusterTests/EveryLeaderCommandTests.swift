@@ -127,7 +127,6 @@ struct EveryLeaderCommandTests {
     // On a busy machine, another member may lead by now, or none for a moment.
     Case(["cluster status"], #"until btrpc cluster status | grep -q "leader: */node"; do sleep 0.1; done"#),
     Case(["cluster transfer"], #"until btrpc cluster transfer --to $leader; do sleep 0.1; done"#),
-    Case(["cluster raise-format"], #"btrpc cluster raise-format | grep -q "format level 4""#),
     Case(
       ["share link", "share links", "share unlink"],
       #"link=$(btrpc share link $d/file) && btrpc share links | grep -q $d/file && btrpc share unlink $link"#),

@@ -45,10 +45,7 @@ struct LargeDirectoryTests {
       "BLOCKTREE_INJECTED_SMALL_DIRECTORY_NAMES": "1000", "BLOCKTREE_INJECTED_CONVERTED_BYTES_PER_COMMIT": "52000",
     ]
     try await DaemonCluster.with(3, settings: usually(tenth, soak: [:])) { cluster in
-      _ = try await cluster.withClient { client in
-        try await client.makeDirectory(Self.directory)
-        return try await client.cluster.raiseFormatLevel()
-      }
+      try await cluster.btrpc("mkdir", Self.directory)
       try await Self.create(0..<limit, in: cluster)
       #expect(try await Self.format(in: cluster) == 1)
       // Each of these changes moves a part of the names.

@@ -119,7 +119,6 @@ struct LeasedMountTests {
   func failures() async throws {
     try await Mounts.with(members: 3) { mounts in
       let (cluster, disk) = (mounts.cluster, try Scratch())
-      try #require(try await cluster.withClient { try await $0.cluster.raiseFormatLevel(to: 2) } == 2)
       try await mounts.prepare(["disk", "stopped", "killed", "both"])
       let place = "\(mounts.first)/disk/empty"
       try await mounts.awaitCached("disk/empty")

@@ -7,7 +7,6 @@ import Testing
 @Suite("Moving shared folders by a copy", .needsMake, .timeLimit(.minutes(15)))
 struct NestedShareMoveTests {
   private static let people: String = """
-    btrpc cluster raise-format
     for name in ann bob; do btrpc user add /$name --create-profile $name; done
     btrpc mkdir /site; btrpc trash keep / 30d
     """

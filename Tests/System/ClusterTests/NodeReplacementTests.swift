@@ -88,10 +88,7 @@ struct NodeReplacementTests {
     defer { withExtendedLifetime(scratch) {} }
     let (logins, host, writer) = ("\(scratch.path)/logins", NodeUnderTest.newHost(), Writer())
     try await EmbeddedCluster.with(1) { cluster in
-      try await cluster.withClient { client in
-        _ = try await client.cluster.raiseFormatLevel()
-        _ = try await client.makeDirectory("/work")
-      }
+      try await cluster.withClient { _ = try await $0.makeDirectory("/work") }
       // The server reads the members with one of these. Only its list can help the other one.
       let added = try await Program.succeed(
         "btrpc",

@@ -16,7 +16,6 @@ struct SharedFolderWorkTests {
     """
 
   private static let copies: String = """
-    btrpc cluster raise-format
     btrpc user add /ann --create-profile ann
     btrpc mkdir --parents $team /site /tree/inner; btrpc chmod 700 /closed
     btrpc share add $team /ann; btrpc share add --read-only /tree/inner /ann

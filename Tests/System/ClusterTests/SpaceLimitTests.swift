@@ -41,12 +41,7 @@ struct SpaceLimitTests {
       try await cluster.btrpc("mkdir", "-p", "/home/ann/deep")
       try await cluster.withClient { client in
         for number in 0..<20 { _ = try await client.write(Self.bytes(10_000), to: "/home/ann/deep/\(number)") }
-        // The cluster does not allow limits yet.
-        try await eventuallyRefused("the format level is 1", { $0.metadata["format_level"] == "2" }) {
-          try await client.cluster.setSpaceLimit(below: "/home/ann", to: 1 << 20)
-        }
       }
-      try await cluster.btrpc("cluster", "raise-format")
       try await cluster.btrpc("quota", "set", "/home/ann", "1M")
       try await eventually("everything is counted") {
         try await cluster.withClient { try await $0.cluster.spaceLimits().allSatisfy { !$0.isCounting } }

@@ -14,7 +14,6 @@ struct AccessCommandTests {
       run() { btrpc "$@" 2>&1 | tr -s ' ' | tee said; }
       has() { grep -qF -- "$1" said; }
       lacks() (! grep -qE -- "$1" said)
-      btrpc cluster raise-format
       for person in ann bob eve; do btrpc user add /$person --create-profile $person; done
       btrpc mkdir -m 0700 /team
 
@@ -72,7 +71,6 @@ struct AccessCommandTests {
       run() { btrpc "$@" 2>&1 | tr -s ' ' | tee said; }
       has() { grep -qF -- "$1" said; }
       lacks() (! grep -qE -- "$1" said)
-      btrpc cluster raise-format
       for person in ann bob eve; do btrpc user add /$person --create-profile $person; done
       btrpc user add /ann --device laptop --create-profile laptop
       s=/closed/hidden/share

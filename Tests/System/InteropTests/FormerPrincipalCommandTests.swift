@@ -84,7 +84,6 @@ struct FormerPrincipalCommandTests {
     var node = try await self.node.start()
     try await Shell(directory: self.directory, profile: "\(self.node.directory)/profile").succeed(
       """
-      btrpc cluster raise-format
       for name in ann zoe; do btrpc user add /$name --create-profile $name; done
       for name in ann owner zoe; do btrpc user add /$name --device pc --create-profile $name@pc; done
       for name in ann ann@pc owner@pc zoe zoe@pc; do

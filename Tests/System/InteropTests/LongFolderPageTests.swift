@@ -12,7 +12,6 @@ struct LongFolderPageTests {
     let bash = try Shell(directory: scratch.path, profile: "\(Scene.current.directory)/node/profile")
     let output = try await bash.succeed(
       """
-      btrpc cluster raise-format >&2
       '\(Installed.python)' -B '\(Installed.clients)/python/folder_page.py'
       """)
     #expect(output == "ok\n")

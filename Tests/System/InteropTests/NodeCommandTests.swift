@@ -24,7 +24,6 @@ struct NodeCommandTests {
       "init --dir DIR/new --listen 127.0.0.1:0 --sector-size 5000",
       "init --dir DIR/new --listen 127.0.0.1:0 --name a/b", "init --dir DIR/new --listen 127.0.0.1:0 --user node1",
       "init --dir DIR/new --listen 127.0.0.1:0 --trash-days 3651", "request --dir DIR/new",
-      "init --dir DIR/new --listen 127.0.0.1:0 --format-level 5",
       "run --dir DIR/new --log-level loud",
     ] {
       let end = try await self.btnode(line)

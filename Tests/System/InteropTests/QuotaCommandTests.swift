@@ -21,7 +21,6 @@ struct QuotaCommandTests {
   private func limit(_ path: String) async throws {
     try await self.bash.succeed(
       """
-      btrpc cluster raise-format
       btrpc mkdir \(path)
       btrpc quota set \(path) 1M
       head -c 2000000 /dev/urandom > large
@@ -116,7 +115,6 @@ struct QuotaCommandTests {
   func largeMove() async throws {
     try await self.bash.succeed(
       """
-      btrpc cluster raise-format
       btrpc mkdir /limited-move
       btrpc quota set /limited-move 1G
       mkdir -p album/{1..6}

@@ -13,7 +13,6 @@ struct SharingPageTests {
     let bash = try Shell(directory: scratch.path, profile: "\(Scene.current.directory)/node/profile")
     let output = try await bash.succeed(
       """
-      btrpc cluster raise-format >&2
       '\(Installed.python)' -B '\(Installed.clients)/python/sharing_page.py'
       '\(Installed.python)' -B '\(Installed.clients)/python/album_page.py'
       """)
@@ -26,7 +25,6 @@ struct SharingPageTests {
     let process = try await node.start()
     let output: String = try await Shell(directory: node.scratch.path, profile: "\(node.directory)/profile").succeed(
       """
-      btrpc cluster raise-format >&2
       '\(Installed.python)' -B '\(Installed.clients)/python/family_page.py'
       """)
     #expect(output == "ok\n")
@@ -39,7 +37,6 @@ struct SharingPageTests {
     let process = try await node.start()
     let output: String = try await Shell(directory: node.scratch.path, profile: "\(node.directory)/profile").succeed(
       """
-      btrpc cluster raise-format >&2
       '\(Installed.python)' -B '\(Installed.clients)/python/search_page.py'
       """)
     #expect(output == "ok\n")
@@ -52,7 +49,6 @@ struct SharingPageTests {
     let process = try await node.start()
     let output: String = try await Shell(directory: node.scratch.path, profile: "\(node.directory)/profile").succeed(
       """
-      btrpc cluster raise-format >&2
       '\(Installed.python)' -B '\(Installed.clients)/python/trash_page.py'
       """)
     #expect(output == "ok\n")
@@ -65,7 +61,6 @@ struct SharingPageTests {
     let process = try await node.start()
     let output: String = try await Shell(directory: node.scratch.path, profile: "\(node.directory)/profile").succeed(
       """
-      btrpc cluster raise-format >&2
       '\(Installed.python)' -B '\(Installed.clients)/python/phone_page.py'
       """)
     #expect(output == "ok\n")

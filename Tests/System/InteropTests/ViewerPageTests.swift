@@ -14,7 +14,6 @@ struct ViewerPageTests {
     let bash = try Shell(directory: scratch.path, profile: "\(Scene.current.directory)/node/profile")
     let output = try await bash.succeed(
       """
-      btrpc cluster raise-format >&2
       '\(Installed.python)' -B '\(Installed.clients)/python/viewer_page.py'
       """)
     #expect(output == "ok\n")

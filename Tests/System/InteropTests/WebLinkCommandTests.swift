@@ -16,8 +16,6 @@ struct WebLinkCommandTests {
       ann() { btrpc --profile ann "$@"; }
       get() { curl --silent --insecure --noproxy '*' --path-as-is "$@"; }
       is() { test "$(get --output answer --write-out '%{http_code}' "${@:2}")" = $1; }
-      { btrpc share link / 2>&1 || true; } | grep raise-format
-      btrpc cluster raise-format
       btrpc user add /ann --create-profile ann
       btrpc mkdir -p /team/trip/sub /team/trip/closed
       btrpc share add /team /ann
@@ -83,7 +81,6 @@ struct WebLinkCommandTests {
       #"""
       export BLOCKTREE_LOGINS=$PWD/logins
       is() { test "$(curl --silent --insecure --noproxy '*' -o answer --write-out '%{http_code}' "${@:2}")" = $1; }
-      btrpc cluster raise-format
       for person in ann bob; do btrpc user add /$person --create-profile $person; done
       btrpc mkdir -p /team/p/hr /team/p/same /team/new /team/old
       for folder in /team /team/p/same; do btrpc share add $folder /ann /bob; done

@@ -13,7 +13,6 @@ struct WebSelectionTests {
     try await Shell(directory: node.scratch.path, profile: "\(node.directory)/profile").succeed(
       #"""
       export BLOCKTREE_LOGINS=$PWD/logins
-      btrpc cluster raise-format
       btrpc user add /ann --create-profile ann
       btrpc mkdir -p /team/to/sub
       btrpc share add /team /ann

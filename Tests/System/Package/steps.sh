@@ -131,7 +131,6 @@ systemctl is-active btnode@nas1
 
 step 'When all is lost, a backup and the root key make the process again, for whoever has called sudo'
 btrpc mkdir /kept
-# The first share needs all processes, and the site will be lost.
 btrpc user add /eve --create-profile /root/eve
 btrpc share add /kept /eve
 btrpc backup create /root/saved

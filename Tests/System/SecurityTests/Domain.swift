@@ -91,11 +91,10 @@ final class Domain: Sendable {
   ///
   /// - Parameters:
   ///   - members: the number of processes in the root directory's cluster.
-  ///   - isSharing: whether the domain has devices, and allows shares.
+  ///   - isSharing: whether the domain has devices and shared folders.
   static func with(members: Int = 1, isSharing: Bool = false, _ body: () async throws -> Void) async throws {
     try await EmbeddedCluster.with(members) { cluster in
       try await cluster.withClient { rootOwner in
-        if isSharing { _ = try await rootOwner.cluster.raiseFormatLevel() }
         for path in ["/drop", "/safe", "/shop", "/site", "/vault"] { try await rootOwner.makeDirectory(path) }
         let vault = try await cluster.add(1, to: "/vault", services: ["sector"])
         let neighbour = try #require(try await cluster.add(1, to: "/site").first)

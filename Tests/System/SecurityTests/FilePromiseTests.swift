@@ -14,26 +14,23 @@ import Testing
   private static let seedsPerNodeMax: Int = 40
   private static let users: [String] = ["/ann", "/team/bob", "/team/cat"]
 
-  /// The seed selects the level. Most seeds have level 2, because quotas need it.
-  @Test(arguments: [1, 2] as [UInt32])
-  func closedContentStaysClosedAndCommandsDoWhatTheyReport(formatLevel: UInt32) async throws {
-    let seeds: [UInt64] = Seeds.first(Self.seedCount).filter { ($0.isMultiple(of: 3) ? 1 : 2) == formatLevel }
+  @Test func closedContentStaysClosedAndCommandsDoWhatTheyReport() async throws {
+    let seeds: [UInt64] = Seeds.first(Self.seedCount)
     for start in stride(from: 0, to: seeds.count, by: Self.seedsPerNodeMax) {
-      try await Self.run(seeds[start...].prefix(Self.seedsPerNodeMax), formatLevel: formatLevel)
+      try await Self.run(seeds[start...].prefix(Self.seedsPerNodeMax))
     }
   }
 
-  private static func run(_ seeds: ArraySlice<UInt64>, formatLevel: UInt32) async throws {
+  private static func run(_ seeds: ArraySlice<UInt64>) async throws {
     try await EmbeddedCluster.with { cluster in
       try await cluster.withClient { administrator in
-        if formatLevel > 1 { _ = try await administrator.cluster.raiseFormatLevel(to: formatLevel) }
         try await administrator.makeDirectory("/team")
         try await Self.withUsers(of: cluster) { users in
           var commands: Set<String> = []
           for seed in seeds {
             do {
               let participants = Participants(administrator: administrator, users: users)
-              commands.formUnion(try await Self.run(seed: seed, participants, hasQuota: formatLevel > 1))
+              commands.formUnion(try await Self.run(seed: seed, participants))
             } catch {
               // The files of this seed would count for the quotas of the next one.
               Issue.record("\(Seeds.again(seed))\n\(error)")
@@ -48,11 +45,11 @@ import Testing
   }
 
   /// - Returns: the names of the commands that have succeeded.
-  private static func run(seed: UInt64, _ participants: Participants, hasQuota: Bool) async throws -> Set<String> {
+  private static func run(seed: UInt64, _ participants: Participants) async throws -> Set<String> {
     var work = try await MixedWork(in: "/\(seed)", participants, random: SeededRandom(seed: seed))
     try await work.runCommands(10)
     try await work.undoMistake()
-    if hasQuota { try await work.limitSpace() }
+    try await work.limitSpace()
     try await work.runCommands(12)
     try await work.verify()
     try await work.removeAll()

@@ -6,7 +6,6 @@ import DaemonClusters
 import EmbeddedClusters
 import Foundation
 import GRPCCore
-import NIOPosix
 import SwiftProtobuf
 import TestSupport
 import Testing
@@ -35,29 +34,6 @@ extension TableTests {
       return nil
     } catch {
       return StatusDetails(describing: error)
-    }
-  }
-
-  @Test("a locked-out process of an earlier release is refused by message, too", arguments: ["sector", "discovery"])
-  func lockout(service: String) async throws {
-    let domain = try Domain.current
-    let gateway = try #require(domain.identities[.gateway])
-    let security = try TransportSecurity(
-      root: domain.cluster.profile.root, identity: .init(chain: gateway.chain, key: gateway.key))
-    var dialer = Dialer(security, group: .singletonMultiThreadedEventLoopGroup)
-    dialer.capabilities = []
-    for call in Self.unaryCalls(of: service) {
-      for target in [nil, service] {
-        var failure: StatusDetails?
-        // The member closes such connections once, soon after the lockout has begun.
-        try await eventually {
-          failure = try await dialer.withConnection(to: domain.cluster.networkAddress(of: 0)) {
-            await Self.failure(of: call, messageTo: target, over: $0)
-          }
-          return failure?.code != .unavailable
-        }
-        #expect(failure?.message.contains("Upgrade this node") == true, "\(call.name), \(target ?? "directly")")
-      }
     }
   }
 

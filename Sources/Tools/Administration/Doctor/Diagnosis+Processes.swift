@@ -17,8 +17,7 @@ extension Diagnosis {
     var kinds: [FaultGroup] = []
     var groups: [FaultGroup: [DomainFacts.Process]] = [:]
     let explained: [String] =
-      facts.staleAddresses.filter { $0.source == .profile }.map(\.process) + facts.outdatedProcesses.map(\.process)
-      + facts.splits.flatMap(\.former)
+      facts.staleAddresses.filter { $0.source == .profile }.map(\.process) + facts.splits.flatMap(\.former)
     for process in facts.processes where !explained.contains(process.name) {
       guard let fault = self.fault(of: process, facts) else { continue }
       // If one process refuses the caller, all processes do. Report this only once.
@@ -169,20 +168,6 @@ extension Diagnosis {
         .info, [], "no node answers; one that cannot start names the next step in its log",
         "only if no node has its data any more, restore a backup", self.restoreCommand)
     ]
-  }
-
-  static func raisableFormatLevels(_ facts: DomainFacts, _ clusters: [DomainFacts.Cluster]) -> [Finding] {
-    clusters.filter(\.hasLeader).compactMap { cluster -> Finding? in
-      let supported: [UInt32] = cluster.view.members.map { member in
-        facts.processes.first { $0.status?.member == member.member }?.status?.supportedFormatLevel ?? 0
-      }
-      guard let level = supported.min(), level > max(cluster.view.formatLevel, 1) else { return nil }
-      return Finding(
-        .info, [cluster.directory],
-        "the cluster of \(cluster.directory) has format level \(cluster.view.formatLevel), but supports \(level)",
-        "raise it once you will not go back to an earlier release",
-        "btrpc cluster raise-format\(self.pathOption(cluster.directory))")
-    }
   }
 
   /// How long the leader has not heard from any of these processes, if that is at least two days.

@@ -95,8 +95,6 @@ package struct Diagnosis: Sendable {
       ("recovery.md#a-member-refuses-newer-ones", self.outdatedMemberships(facts, clusters)),
       ("recovery.md#most-processes-are-lost", self.leaderless(clusters)),
       ("clusters.md#lose-one", self.unresponsive(facts, clusters)),
-      ("upgrades.md#format-levels", facts.outdatedProcesses.map(\.finding)),
-      ("upgrades.md#format-levels", self.raisableFormatLevels(facts, clusters)),
       ("recovery.md#restore", self.silentDomain(facts)),
       ("recovery.md#one-disk-is-lost", self.failedStores(facts)),
       ("recovery.md#damaged-data", self.storageDamage(facts)),

@@ -92,8 +92,6 @@ package struct DomainExamination: Sendable {
     if facts.processes.allSatisfy({ $0.examination == nil }) { facts.dnsProblem = dnsProblem }
     let reached: DomainFacts = facts
     async let stale: [StaleAddress] = StaleAddress.find(in: reached, self.client, within: self.queryTimeout)
-    async let outdated: [OutdatedProcess] = OutdatedProcess.find(
-      in: reached, self.client.profile, within: self.queryTimeout)
     async let splits: [ClusterSplit] = ClusterSplit.find(in: reached, self.client, within: self.queryTimeout)
     let directoriesWithLeader = facts.clusters.filter(\.hasLeader).map(\.directory)
     async let spaceLimits = ClusterListing.spaceLimits(in: directoriesWithLeader, self.client)
@@ -105,7 +103,7 @@ package struct DomainExamination: Sendable {
     let tasks = await ClusterListing.tasks(in: facts.clusters.map(\.directory), self.client)
     facts.tasks = tasks.items
     (facts.splits, facts.isolatedKeylessSites) = await (splits, isolated)
-    (facts.staleAddresses, facts.outdatedProcesses) = await (stale, outdated)
+    facts.staleAddresses = await stale
     facts.storageOnlyNodesBesideServices = await besideServices
     facts.isOpenToAnonymous = await root?.anonymous.mayEnter ?? false
     facts.spaceLimits = await spaceLimits.items ?? []

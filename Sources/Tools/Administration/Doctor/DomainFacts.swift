@@ -93,7 +93,6 @@ package struct DomainFacts: Sendable {
   /// Whether callers without a credential may enter `/`.
   package var isOpenToAnonymous: Bool = false
   package var staleAddresses: [StaleAddress] = []
-  package var outdatedProcesses: [OutdatedProcess] = []
   /// Sentences about the checks that have failed.
   package var gaps: [String] = []
   /// Whether the caller does not own `/`, so that private directories may hide processes.

@@ -24,7 +24,6 @@ struct FullTrash {
     }
     let old = (0..<3_000).map { "/team/\($0 % 30)/\($0)" }
     for file in old + (0..<100).map({ "/new/\($0)" }) { try content.write(to: URL(filePath: local + file)) }
-    try await cluster.btrpc("cluster", "raise-format")
     try await cluster.btrpc("put", "-r", local + "/team", "/team")
     try await cluster.btrpc("trash", "keep", "/team", "1d")
     try await Program.succeed("btrpc", ["rm", "--profile", cluster.profileDirectory] + old)

@@ -10,7 +10,7 @@ import Trust
 /// directory, and reads it, too.
 final class Scene: Sendable {
   @TaskLocal private static var open: Scene?
-  /// The scene of ``Workplace/share``. It is a separate one, because shares need a higher format level.
+  /// The scene of ``Workplace/share``.
   @TaskLocal static var sharing: Scene?
 
   /// The scene of the running suite.
@@ -170,7 +170,6 @@ struct SceneTrait: SuiteTrait, TestScoping {
       let scene = try Scene.current
       try await Shell(directory: scene.directory, profile: "\(scene.directory)/node/profile").succeed(
         """
-        btrpc cluster raise-format
         btrpc mkdir -p -m 0700 \(Workplace.share)
         btrpc share add \(Workplace.share) \(Workplace.share.person)
         """)

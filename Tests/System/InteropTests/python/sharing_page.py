@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Shares a photo from a phone, in Chromium: python sharing_page.py [SCREENSHOT_FOLDER].
 
-Needs `btrpc` in the PATH, the owner's profile of a domain at format level 3, and an empty working directory. Prints
-`ok` at the end, or fails with the reason.
+Needs `btrpc` in the PATH, the owner's profile of a domain, and an empty working directory. Prints `ok` at the end, or
+fails with the reason.
 """
 
 import contextlib

@@ -84,7 +84,6 @@ enum Clusters {
 
   static let getStatus: Attempt = { try await $0.ask(Blocktree_V1_ClusterServiceGetStatusRequest()) }
   static let transferLeadership: Attempt = { try await $0.ask(Blocktree_V1_TransferLeadershipRequest()) }
-  static let raiseFormatLevel: Attempt = { try await $0.ask(Blocktree_V1_RaiseFormatLevelRequest()) }
   static let removeMember: Attempt = {
     try await $0.ask(Blocktree_V1_RemoveMemberRequest.with { $0.process = "/vault/stranger" })
   }

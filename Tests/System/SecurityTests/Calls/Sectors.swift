@@ -176,10 +176,6 @@ enum Sectors {
     try await visit.ask(Blocktree_V1_SetTaskRequest.with { $0.id = "none" })
   }
 
-  static func prepareSharing(_ step: Blocktree_V1_SharingStep) -> Attempt {
-    { try await $0.ask(Blocktree_V1_PrepareSharingRequest.with { ($0.step, $0.timeoutMs) = (step, 8_000) }) }
-  }
-
   static let findKeyUse: Attempt = { try await $0.ask(Blocktree_V1_FindKeyUseRequest()) }
 
   static func reportRemoval(_ path: String) -> Attempt {

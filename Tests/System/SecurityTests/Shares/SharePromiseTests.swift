@@ -7,14 +7,14 @@ import TestSupport
 import Testing
 
 extension FilePromiseTests {
-  /// Odd seeds have format level 3, and even seeds the highest. `BLOCKTREE_SOAK=10` runs 1,000 seeds.
+  /// `BLOCKTREE_SOAK=10` runs 1,000 seeds.
   @Test func sharesDevicesAndLinksGiveExactlyThePromisedRights() async throws {
     let seeds = Seeds.first(usually(16, soak: 100))
     var counts: [ShareSituation: Int] = [:]
     // A new quota counts all files of its node, so each node serves only 50 seeds.
-    let batches = Dictionary(grouping: seeds) { ($0 &- 1) / 100 * 2 + $0 % 2 }
-    for (number, batch) in batches.sorted(by: { $0.key < $1.key }) {
-      try await Self.withPeople(formatLevel: number.isMultiple(of: 2) ? nil : 3) { clients, cluster in
+    let batches = Dictionary(grouping: seeds) { ($0 &- 1) / 50 }
+    for (_, batch) in batches.sorted(by: { $0.key < $1.key }) {
+      try await Self.withPeople { clients, cluster in
         for seed in batch {
           let world = try ShareWorld(seed: seed, clients: clients) {
             await cluster.stop(0)
@@ -36,12 +36,9 @@ extension FilePromiseTests {
     #expect(expected.filter { counts[$0] == nil } == [])
   }
 
-  private static func withPeople(formatLevel: UInt32?, _ body: ([Client], EmbeddedCluster) async throws -> Void)
-    async throws
-  {
+  private static func withPeople(_ body: ([Client], EmbeddedCluster) async throws -> Void) async throws {
     try await EmbeddedCluster.with { cluster in
       try await cluster.withClient { owner in
-        _ = try await owner.cluster.raiseFormatLevel(to: formatLevel)
         try await owner.setAttributes("/", AttributeChanges(trash: .kept(seconds: 86_400)))
         try await owner.makeDirectory(ShareWorld.group)
       }

@@ -25,12 +25,6 @@ extension Table {
       Row("a cluster below",                             yes, yes, no,  no,   no,  no,  no,  no,   no,  no,
           at: .vault, try: Clusters.scrub, why: "For the owner of its directory, too."),
     ]),
-    CallRows("blocktree.v1.ClusterService/RaiseFormatLevel", [
-      Row("of the root directory's cluster",             yes, no,  no,  no,   no,  no,  no,  no,   no,  no,
-          try: Clusters.raiseFormatLevel, why: "It cannot be undone: for the owner alone."),
-      Row("of a cluster below",                          yes, yes, no,  no,   no,  no,  no,  no,   no,  no,
-          at: .vault, try: Clusters.raiseFormatLevel, why: "For the owner of its directory, too."),
-    ]),
     CallRows("blocktree.v1.ClusterService/SetQuota", [
       Row("of the root directory's cluster",             yes, no,  no,  no,   no,  no,  no,  no,   no,  no,
           try: Clusters.setQuota, why: "Users must not raise their own limits."),

@@ -119,14 +119,6 @@ extension Table {
           try: Sectors.setTask,
           why: "It is done with the keys of the leader. Filesystem services have judged those who want it."),
     ]),
-    CallRows("blocktree.v1.SectorService/PrepareSharing", [
-      Row("enabling, at the root's cluster",             no,  no,  no,  no,   no,  no,  no,  yes,  no,  no,
-          try: Sectors.prepareSharing(.enable), ends: ["SHARING_REFUSED"],
-          why: "A cluster below asks before its first share."),
-      Row("locking out, at a cluster below",             no,  no,  no,  no,   yes, yes, no,  no,   no,  no,
-          at: .vault, try: Sectors.prepareSharing(.lockOut), ends: ["SHARING_REFUSED"],
-          why: "Only the clusters above know that all processes were checked."),
-    ]),
     CallRows("blocktree.v1.SectorService/FindShares", [
       Row("of all people",                               no,  no,  no,  no,   yes, no,  yes, yes,  no,  no,
           try: Sectors.findShares, why: "Filesystem services get the ids of those below their own directories."),

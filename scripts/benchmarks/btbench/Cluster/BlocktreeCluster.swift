@@ -62,9 +62,6 @@ struct BlocktreeCluster: MeasuredCluster {
     }
   }
 
-  /// Raises the format level to the highest that this release knows.
-  func raiseFormat() async throws { try await self.btrpc("cluster", "raise-format") }
-
   func restartKilledMember(_ member: Int) async throws {
     try await self.launch(member)
     try await self.waitForLeader()

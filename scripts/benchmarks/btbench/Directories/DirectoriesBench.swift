@@ -49,7 +49,6 @@ struct DirectoriesBench: Bench {
   }
 
   private func fill(_ site: BlocktreeCluster, _ record: inout RunResults) async throws {
-    try await site.raiseFormat()
     for size in Size.allCases {
       BTBench.printProgress("filling the \(size) directory")
       let rate = try await self.withLoads(size, site) { try await $0.measureFillRate() }

@@ -22,7 +22,6 @@ struct ClusterCommand: AsyncParsableCommand {
       ClusterStatusCommand.self,
       ClusterTransfer.self,
       ClusterScrub.self,
-      ClusterRaiseFormat.self,
       ClusterRecover.self,
       ClusterBackup.self,
       ClusterVerifyBackup.self,

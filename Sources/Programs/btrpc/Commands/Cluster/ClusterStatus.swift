@@ -26,7 +26,7 @@ struct ClusterStatusCommand: ClientCommand {
 
       DETAILS:
       Only a leader knows Lag and Heard. Each node reports the other columns itself, and they are empty if it does not \
-      respond within two seconds. 'btrpc help cluster raise-format' explains the format level.
+      respond within two seconds.
 
       The progress of a node that is catching up (catchUp in JSON) includes the data that it already has. It stays at \
       0 until the records of all files are compared.
@@ -140,10 +140,6 @@ struct ClusterReport: Encodable {
   var membershipIndex: UInt64
   var membershipIsChanging: Bool
   var transferTarget: String?
-  /// Determines which storage formats the cluster may use.
-  var formatLevel: UInt32
-  /// The highest level that all processes support; nil if one of them does not answer.
-  var supportedFormatLevel: UInt32?
   var members: [Member]
 
   init(_ overview: ClusterOverview) {
@@ -158,10 +154,6 @@ struct ClusterReport: Encodable {
     self.membershipIndex = view.membershipIndex
     self.membershipIsChanging = view.membershipIsChanging
     self.transferTarget = view.members.first { $0.member == view.transferTarget }?.process
-    // Earlier releases do not report a level, and support only the first one.
-    self.formatLevel = max(view.formatLevel, 1)
-    let supported = overview.members.map { member in (try? member.own.get()).map { max($0.supportedFormatLevel, 1) } }
-    self.supportedFormatLevel = supported.contains(nil) ? nil : supported.compactMap { $0 }.min()
     self.members = overview.members.map(Member.init)
   }
 
@@ -173,20 +165,12 @@ struct ClusterReport: Encodable {
     return leader == self.answeredBy ? leader : "\(leader), according to \(self.answeredBy)"
   }
 
-  private var formatText: String {
-    guard let supported = self.supportedFormatLevel, supported > self.formatLevel else {
-      return "level \(self.formatLevel)"
-    }
-    return "level \(self.formatLevel); all processes support level \(supported)"
-  }
-
   /// The report as text.
   var lines: [String] {
     var rows = [
       ["generation:", "\(self.generation), \(self.incarnationText)term \(self.term)"],
       ["leader:", self.leaderText],
       ["log:", "committed to \(self.commitIndex), ends at \(self.lastLogIndex)"],
-      ["format:", self.formatText],
     ]
     if self.membershipIsChanging { rows.append(["membership:", "is changing"]) }
     if let target = self.transferTarget { rows.append(["leadership:", "is being transferred to \(target)"]) }

@@ -41,8 +41,6 @@ struct QuotaSet: ClientCommand {
       The quota applies once the existing files are counted, which can take minutes in a large domain. The command \
       waits for that. If you interrupt it, the count continues.
 
-      The cluster needs format level 2; see 'btrpc help cluster raise-format'.
-
       A renamed directory keeps its quota, but the list shows the old path until you set the quota again. The quota of \
       a deleted directory ends when the directory leaves the trash. 'off' ends it sooner, along with the quota of any \
       new directory at the same path.
@@ -158,10 +156,6 @@ struct QuotaSet: ClientCommand {
 
   /// An error that says what to do after a refusal.
   static func explained(_ error: BlocktreeError, _ path: String) -> any Error {
-    if let level = error.metadata["format_level"] {
-      return CommandFailure(
-        "nothing was changed: limits need format level \(level) of the cluster; see 'btrpc help cluster raise-format'")
-    }
     if error.reason == .wrongGeneration {
       return CommandFailure(
         "\(path): nothing was changed: this directory existed before the nodes that serve it; limit the directory "

@@ -68,7 +68,7 @@ def check_tree(client: Client, top: str) -> None:
     btrpc("check", top)
 
 
-def test_format_levels_and_new_keys(client: Client, tmp_path: Path) -> None:
+def test_tree_and_new_keys(client: Client, tmp_path: Path) -> None:
     (tmp_path / "many").mkdir()
     files = {"empty": b"", "log": b"", "Zürich": DATA[:20_000]} | {f"many/{name}": name.encode() for name in NAMES}
     for name, data in files.items():
@@ -81,17 +81,11 @@ def test_format_levels_and_new_keys(client: Client, tmp_path: Path) -> None:
         sparse.write(b"end")
 
     btrpc("put", "-r", tmp_path, "/tree")
-    assert status(client).format_level == 1
     check_tree(client, "/tree")
 
-    btrpc("cluster", "raise-format")
-    assert status(client).format_level >= 3
-    btrpc("put", "-r", tmp_path, "/raised")
-    check_tree(client, "/raised")
-
-    btrpc("rekey", "/raised", "--wait")
-    assert client.find("/raised/log").content.part.key_epoch > 1
-    check_tree(client, "/raised")
+    btrpc("rekey", "/tree", "--wait")
+    assert client.find("/tree/log").content.part.key_epoch > 1
+    check_tree(client, "/tree")
 
 
 @pytest.mark.skipif(not os.environ.get("LARGE_DIRECTORY"), reason="only in make soak")
@@ -99,7 +93,6 @@ def test_large_directory(client: Client, tmp_path: Path) -> None:
     names = [str(number) for number in range(10_000)]
     for name in names:
         (tmp_path / name).touch()
-    btrpc("cluster", "raise-format")
     btrpc("put", "-r", tmp_path, "/large")
     # Each change converts a part of the directory.
     while True:
@@ -192,7 +185,6 @@ def test_retries_and_wrong_commits(client: Client, path: str) -> None:
 
 
 def test_cannot_hide_sectors_from_quotas(client: Client, path: str) -> None:
-    btrpc("cluster", "raise-format")
     btrpc("mkdir", "/limited")
     btrpc("quota", "set", "/limited", "1M")
     false_count = client.find(path)
