@@ -119,7 +119,7 @@ class Cluster:
             request, credential = self.top / "request", self.top / "credential"
             request.write_text(member.btnode("request", *addresses))
             credential.write_text(
-                self.btrpc("process", "add", member.name, "--services", "sector,filesystem", "--request", request)
+                self.btrpc("node", "add", member.name, "--services", "sector,filesystem", "--request", request)
             )
             member.btnode("join", "--credential", credential)
         else:

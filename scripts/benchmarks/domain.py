@@ -32,7 +32,7 @@ class Domain(Cluster):
         request.write_text(site.btnode("request", "--listen", site.listen, "--advertise", address))
         self.btrpc("mkdir", "-p", directory)
         credential.write_text(
-            self.btrpc("process", "add", f"{directory}/nas", "--services", "sector,filesystem", "--request", request)
+            self.btrpc("node", "add", f"{directory}/nas", "--services", "sector,filesystem", "--request", request)
         )
         site.btnode("join", "--credential", credential)
         self._start(site)

@@ -41,7 +41,7 @@ SIZES: dict[str, Size] = {
 # The highest values that --check accepts. Unit tests count the work of watchers and batches.
 LIMITS: dict[str, float] = {
     "calls to a site to remove a user without keys": 30,
-    "calls of process list": 30,
+    "calls of node list": 30,
     "calls of trash list with one item": 30,
     "sites behind NAT that are not examined and mounted": 0,
     "traffic of an idle site, KiB/s": 1.5,
@@ -84,7 +84,7 @@ def lists(domain: Domain, count: int, column: Column) -> None:
     put_tree(domain, count, "/tree")
     domain.btrpc("rm", "/tree/1/10")
     root: Member = domain.members[0]
-    column.add("calls of process list", calls_during(lambda: domain.btrpc("process", "list"), root))
+    column.add("calls of node list", calls_during(lambda: domain.btrpc("node", "list"), root))
     column.add("calls of trash list with one item", calls_during(lambda: domain.btrpc("trash", "list"), root))
 
 

@@ -71,12 +71,6 @@ struct Run: AsyncParsableCommand {
   @Option(help: ArgumentHelp("The number of event loops. Default: half of the cores, up to 4.", valueName: "count"))
   var threads: Int?
 
-  @Option(
-    name: .customLong("checkpoint-bytes"),
-    help: ArgumentHelp(
-      "Size of the store's log after which a checkpoint begins.", valueName: "bytes", visibility: .hidden))
-  var logBytesBeforeCheckpoint: String?
-
   func run() async throws {
     let directory = NodeDirectory(self.directoryOption.directory)
     let configuration = try await withUsageErrors(self.givenOptionsBySetting) {
@@ -108,7 +102,7 @@ struct Run: AsyncParsableCommand {
 
   private static let optionsBySetting = [
     "listen": "--listen", "log.level": "--log-level", "log.format": "--log-format", "shutdown.graceSeconds": "--grace",
-    "threads": "--threads", "store.checkpointBytes": "--checkpoint-bytes",
+    "threads": "--threads",
   ]
 
   /// The options that were given, by setting. They override all other sources, so the value of such a setting comes
@@ -128,7 +122,6 @@ struct Run: AsyncParsableCommand {
       flags["shutdown.graceSeconds"] = Int(exactly: seconds).map { "\($0)" } ?? "\(seconds)"
     }
     if let threads { flags["threads"] = String(threads) }
-    if let logBytesBeforeCheckpoint { flags["store.checkpointBytes"] = logBytesBeforeCheckpoint }
     return flags
   }
 }

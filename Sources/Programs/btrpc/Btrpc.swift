@@ -79,10 +79,7 @@ struct Btrpc: AsyncParsableCommand {
 
   private static func isUnknownCommand(_ word: String) -> Bool {
     let commands = self.configuration.groupedSubcommands.flatMap(\.subcommands)
-    return !word.hasPrefix("-") && word != "help"
-      && !commands.contains { command in
-        command._commandName == word || command.configuration.aliases.contains(word)
-      }
+    return !word.hasPrefix("-") && word != "help" && !commands.contains { $0._commandName == word }
   }
 
   private static func printUsageError(_ error: any Error) {

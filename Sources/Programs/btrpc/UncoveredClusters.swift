@@ -46,7 +46,6 @@ enum UncoveredClusters {
   private static func gaps(in searches: [TreeSearch.Findings]) -> [TreePath: String] {
     var gaps: [TreePath: String] = [:]
     for found in searches {
-      for path in found.walked { gaps[path] = "the nodes run an earlier release; see 'btrpc node list'" }
       for (path, error) in found.failures where LookupFailure(error) == .unknown || error.reason == .noKey {
         gaps[path] = error.code == .deadlineExceeded ? "it timed out; see 'btrpc doctor'" : ErrorText.text(for: error)
       }

@@ -175,7 +175,7 @@ struct BackupPlanTests {
     for wrong in ["", "-", "bt://elsewhere/kept"] { #expect(BackupTarget(argument: wrong) == nil) }
   }
 
-  @Test("Stored targets of earlier releases, which did not encode percent signs, lead to the same directory")
+  @Test("Stored targets with unencoded percent signs lead to the same directory")
   func earlierTargets() throws {
     let scratch = try Scratch()
     let domain = "bt://ztn46f5yexsfi5coiqpvxajplrv53pdskokyzmntfpmjxalmrgoa"

@@ -64,7 +64,7 @@ struct BackupTargetTests {
     _ = try await target.open(place, for: "", .firstUse)
   }
 
-  @Test("a plan of an earlier release protects its target, which gets an identity when it is back")
+  @Test("a plan protects a target without an identity, which gets one when it is back")
   func earlierRelease() async throws {
     let place = LocalBackupLocation("\(self.scratch.path)/usb")
     try BackupPlans.change(self.profile) { $0 = [BackupPlan(target: place.storePath, since: 0)] }

@@ -15,7 +15,7 @@ import Trust
 struct ClusterListingTests {
   /// Lists the limits on space of a cluster that gives this answer.
   private static func withLimits(
-    _ answer: Result<[Blocktree_V1_SpaceLimit], Declined>?, _ check: (ClusterListing<SpaceLimit>) -> Void
+    _ answer: Result<[Blocktree_V1_SpaceLimit], Declined>, _ check: (ClusterListing<SpaceLimit>) -> Void
   ) async throws {
     try await MockCluster.run(1) { cluster in
       let member = try #require(cluster.members.first)
@@ -54,10 +54,9 @@ struct ClusterListingTests {
     }
   }
 
-  @Test("A refusal and a release without limits are not reported")
-  func expectedErrors() async throws {
-    let refusal = Declined(reason: "PERMISSION_DENIED", code: .permissionDenied)
-    try await Self.withLimits(.failure(refusal)) { #expect($0.items == nil && $0.omissions.isEmpty) }
-    try await Self.withLimits(nil) { #expect($0.items == nil && $0.omissions.isEmpty) }
+  @Test("A refusal is not reported")
+  func refusal() async throws {
+    let denied = Declined(reason: "PERMISSION_DENIED", code: .permissionDenied)
+    try await Self.withLimits(.failure(denied)) { #expect($0.items == nil && $0.omissions.isEmpty) }
   }
 }

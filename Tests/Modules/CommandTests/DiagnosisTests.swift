@@ -651,20 +651,15 @@ struct DiagnosisTests {
       [(.info, "/ is stored by only two nodes, and stops when either of them stops")])
   }
 
-  @Test("Processes of other releases are listed, including earlier ones that do not report theirs")
+  @Test("Nodes of other releases are listed")
   func releases() {
-    let mixed = Self.members { number, status in status.release = ["2.0.0", "1.0.0", ""][number - 1] }
+    let mixed = Self.members { number, status in status.release = number == 1 ? "2.1.0" : "2.0.0" }
     self.expect(
       Self.diagnosis(mixed),
-      [
-        (
-          .warning,
-          "nodes are of different releases: /node1 of 2.0.0; /node2 of 1.0.0; /node3 of an earlier one"
-        )
-      ])
+      [(.warning, "nodes are of different releases: /node1 of 2.1.0; /node2 and /node3 of 2.0.0")])
     self.expect(
-      Self.diagnosis(Self.members { $1.release = "" }),
-      [(.info, "btrpc has release 1.0.0, but the nodes have an earlier one")])
+      Self.diagnosis(Self.members { $1.release = "2.0.0" }),
+      [(.info, "btrpc has release 1.0.0, but the nodes have 2.0.0")])
   }
 
   @Test("A handover that waits is listed as waiting, and names the space that it needs")

@@ -48,18 +48,6 @@ struct HabitTests {
   }
 
   @Test(
-    "'process' is an alias of 'node', with all its subcommands",
-    arguments: ["invite /a", "add /a --services sector --request r", "list", "remove /a", "rm /a", "drain /a"])
-  func processAlias(line: String) async throws {
-    let words: [String] = line.split(separator: " ").map(String.init)
-    let byName: any ParsableCommand.Type = type(of: try await Btrpc.asyncParseAsRoot(["node"] + words))
-    let byAlias: any ParsableCommand.Type = type(of: try await Btrpc.asyncParseAsRoot(["process"] + words))
-    #expect(ObjectIdentifier(byName) == ObjectIdentifier(byAlias))
-    #expect(ProcessCommand.configuration.subcommands.map { ObjectIdentifier($0) }.contains(ObjectIdentifier(byName)))
-    #expect(self.suggestion("process \(line)") == nil)
-  }
-
-  @Test(
     "a mistyped command gets the nearest ones as a suggestion",
     arguments: [
       ("docter", "'btrpc doctor'"), ("sl /", "'btrpc ls'"), ("LS", "'btrpc ls'"), ("ndoe list", "'btrpc node'"),

@@ -8,12 +8,12 @@ import Testing
 
 @Suite("The list of services")
 struct ServicesReportTests {
-  @Test("each exposed server has a line, also if it is down or its process does not describe it")
+  @Test("each exposed server has a line, also if it is down or its health is unknown")
   func servers() throws {
     let json = """
       {"hosts": [
         {"service": "clock", "kind": 1, "process": "/a", "actor": "/a@1.2"},
-        {"service": "stock", "kind": 2, "process": "/a"}, {"service": "stock", "kind": 2, "process": "/b"}],
+        {"service": "stock", "kind": 2, "process": "/b"}],
       "exposedServers": [
         {"service": "stock", "process": "/b", "principal": "/ann", "health": "serving"},
         {"service": "stock", "process": "/b", "principal": "/bob"},
@@ -23,13 +23,12 @@ struct ServicesReportTests {
     let table = """
       Service  Kind      Process  Program  Health
       clock    messages  /a       /a@1.2
-      stock    grpc      /a       ?        ?
       stock    grpc      /b       /ann     serving
       stock    grpc      /b       /bob     ?
       till     grpc      /b       /ann     down
       """
     #expect(report.lines.joined(separator: "\n") == table)
-    #expect(report.hosts.map(\.service) == ["clock", "stock", "stock"])
+    #expect(report.hosts.map(\.service) == ["clock", "stock"])
     #expect(ServicesReport(.init()).lines.isEmpty)
   }
 }

@@ -144,21 +144,19 @@ struct TreeToolsTests {
     try await self.succeed(
       """
       (cd t; btrpc put -r --exclude 't/*' --exclude far . /one 2> ../said)
-      test "$(grep -v 'release 1.3' said)" = "btrpc: --exclude 't/*' has matched nothing"
+      test "$(cat said)" = "btrpc: --exclude 't/*' has matched nothing"
       ends 0 btrpc diff --exclude far t /one
       ends 0 btrpc get -r --exclude '*/Docs' /t/. two; test -d two/Docs; grep 'matched nothing' said
       ends 0 btrpc get -r --exclude '*/Docs' /t three; test ! -e three/Docs; test ! -s said
       """)
   }
 
-  @Test("copies warn of a file that release 1.3 excluded, and of patterns that leave no file")
+  @Test("copies warn of patterns that leave no file")
   func exclusionWarnings() async throws {
     try await self.succeed(
       """
       touch t/.env t/Docs/.env
       ends 0 btrpc put -r --exclude '*/.env' t/. /one; btrpc stat /one/.env
-      grep 'warning: t/.env is included.*--exclude .*/.env' said; test $(grep -c 'release 1.3' said) = 1
-      ends 0 btrpc get -r --dry-run --exclude '*/.env' /one/. two; grep 'warning: /one/.env is included' said
       ends 0 btrpc put -r --exclude '*/.env' --exclude /.env --exclude far t/. /two; test ! -s said
       ends 0 btrpc put -r --exclude 't/*' t /none; grep 'left out everything' said
       ends 0 btrpc get -r --exclude film /t/Docs/deep none; grep 'left out everything' said

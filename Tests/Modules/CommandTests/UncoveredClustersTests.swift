@@ -27,7 +27,6 @@ struct UncoveredClustersTests {
       try self.notes { ($0.delegated, $0.failures) = ([site], [site: late]) } == [
         "this does not cover the site /site; use --path", gap("/site"),
       ])
-    #expect(try self.notes { $0.walked = [.root] }.first?.contains("earlier release") == true)
   }
 
   @Test("A file, or a directory that the caller may not list, is no gap")

@@ -97,7 +97,7 @@ final class SimulatedCluster: Sendable {
     try Self.run([self.program, "join", "--dir", name, "--credential", "\(name).join"], at: address)
   }
 
-  /// Adds the other members to the owner's profile, as `btrpc process add` does. The owner's client is running by then.
+  /// Adds the other members to the owner's profile, as `btrpc node add` does. The owner's client is running by then.
   static func addMembersToProfile() throws {
     for member in 1..<Self.memberCount {
       let process = Profile.Process(path: "/\(Self.name(member))", addresses: ["\(Self.addresses[member]):7777"])

@@ -106,7 +106,7 @@ class Domain:
     def _join(self, process: str, *options: str, services: str = "sector,filesystem") -> None:
         request, package = self._folder / "request", self._folder / "package"
         request.write_bytes(self.run("btnode", "request", *self._assign_address(process), *options))
-        package.write_bytes(self.btrpc("process", "add", process, "--services", services, "--request", request))
+        package.write_bytes(self.btrpc("node", "add", process, "--services", services, "--request", request))
         self.run("btnode", "join", "--dir", self._directory(process), "--credential", package)
         self._start(process)
 

@@ -31,7 +31,7 @@ struct ClusterDrainTests {
       try await cluster.btrpc("mkdir", "/site/d")
       try await cluster.btrpc("mv", "/a/moved", "/site/d")
       for isDrained in [false, true] {
-        if isDrained { try await cluster.btrpc("process", "drain", "/site", "--wait") }
+        if isDrained { try await cluster.btrpc("node", "drain", "/site", "--wait") }
         try await cluster.withClient { client in
           let limits = try await client.statFilesystem("/site/d/moved/sub").limits
           #expect(limits.map(\.byteCountMax) == [1 << 20, 2 << 20])
@@ -78,7 +78,7 @@ struct ClusterDrainTests {
         group.addTask {
           defer { load.isDone.store(true, ordering: .relaxed) }
           try await eventually("the writers have begun") { load.count.load(ordering: .relaxed) > 10 }
-          try await cluster.btrpc("process", "drain", "/site", "--wait")
+          try await cluster.btrpc("node", "drain", "/site", "--wait")
           let count = load.count.load(ordering: .relaxed)
           try await eventually("the writers go on") { load.count.load(ordering: .relaxed) > count + 10 }
         }
@@ -88,7 +88,7 @@ struct ClusterDrainTests {
         let info = try await client.stat("/site")
         #expect(info.servedByGeneration == nil || info.servedByGeneration == 0)
         // The processes can be removed now.
-        for member in site { try await cluster.btrpc("process", "remove", cluster.path(of: member)) }
+        for member in site { try await cluster.btrpc("node", "remove", cluster.path(of: member)) }
         for member in site {
           cluster.forget(member)
           try await cluster.stop(member)
@@ -120,14 +120,14 @@ struct ClusterDrainTests {
       let member = try #require(try await cluster.add(1, to: "/site").first)
       let before = try await cluster.withClient { try await $0.write([1], to: "/site/before").id }
       #expect(before.generation == 2)
-      try await cluster.btrpc("process", "drain", "/site", "--wait")
+      try await cluster.btrpc("node", "drain", "/site", "--wait")
       // A restart alone does not take the directory over again.
       try await cluster.stop(member)
       try await cluster.start(member)
       #expect(cluster.logText(member).contains("the directory was taken back"), "\(cluster.logText(member))")
       let between = try await cluster.withClient { try await $0.write([2], to: "/site/between").id }
       #expect(between.generation == 1)
-      try await cluster.btrpc("process", "remove", cluster.path(of: member))
+      try await cluster.btrpc("node", "remove", cluster.path(of: member))
       try await cluster.stop(member)
       try await cluster.addAgain(member)
       try await cluster.settle("/site")
@@ -164,7 +164,7 @@ struct ClusterDrainTests {
           #expect(try await client.readAll(place).bytes == [UInt8(number)])
         }
         for (directory, members, generation) in [("/site/lab", lab, 2), ("/site", site, 1)] {
-          try await cluster.btrpc("process", "drain", directory, "--wait")
+          try await cluster.btrpc("node", "drain", directory, "--wait")
           for (number, place) in places.enumerated() where place.hasPrefix(directory) {
             #expect(try await client.readAll(place).bytes == [UInt8(number)])
             #expect(try await client.stat(place).id.generation == UInt64(generation), "\(place)")
@@ -175,7 +175,7 @@ struct ClusterDrainTests {
             #expect(refusal?.metadata["processes"] == lab.map { cluster.path(of: $0) }.joined(separator: ","))
           }
           for member in members {
-            try await cluster.btrpc("process", "remove", cluster.path(of: member))
+            try await cluster.btrpc("node", "remove", cluster.path(of: member))
             cluster.forget(member)
             try await cluster.stop(member)
           }
@@ -201,7 +201,7 @@ struct ClusterDrainTests {
       let bytes = [UInt8](repeating: 7, count: 6 << 20)
       try await cluster.withClient { client in
         for number in 0..<4 { try await client.write(bytes + [UInt8(number)], to: "/site/f\(number)") }
-        try await cluster.btrpc("process", "drain", "/site")
+        try await cluster.btrpc("node", "drain", "/site")
         try await eventually("something is copied") {
           let tasks = (try? await client.tasks(at: "/site")) ?? []
           return tasks.contains { $0.bytesDone > 1 << 20 || $0.state == .finished }

@@ -152,7 +152,7 @@ struct ClusterMembershipTests {
       // The former members are lost with their disks.
       for member in former {
         try FileManager.default.removeItem(atPath: "\(cluster.directory(member))/generation-1")
-        try await cluster.btrpc("process", "remove", DaemonCluster.path(member))
+        try await cluster.btrpc("node", "remove", DaemonCluster.path(member))
       }
       try await workload.run { load in
         try await load.progress(by: 40)

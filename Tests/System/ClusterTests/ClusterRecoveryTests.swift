@@ -293,7 +293,7 @@ struct ClusterRecoveryTests {
   @Test("the credential of a cluster's last process cannot be removed")
   func lastProcess() async throws {
     try await DaemonCluster.with(1) { cluster in
-      await #expect(throws: TestError.self) { try await cluster.btrpc("process", "remove", DaemonCluster.path(0)) }
+      await #expect(throws: TestError.self) { try await cluster.btrpc("node", "remove", DaemonCluster.path(0)) }
       try await cluster.withClient { client in
         await Self.expect(.lastProcess) { _ = try await client.remove(DaemonCluster.path(0)) }
         _ = try await client.makeDirectory("/still")

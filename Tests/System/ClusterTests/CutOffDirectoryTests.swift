@@ -38,7 +38,7 @@ struct CutOffDirectoryTests {
         let bytes = try await client.readAll("/site/direct").bytes
         #expect(bytes == [2])
       }
-      try await cluster.btrpc("process", "remove", cluster.path(of: added))
+      try await cluster.btrpc("node", "remove", cluster.path(of: added))
       cluster.forget(added)
       try await cluster.settle("/site")
 

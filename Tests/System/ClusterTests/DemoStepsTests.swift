@@ -190,7 +190,7 @@ struct DemoStepsTests {
         count += 1
         if count == others.count { break }
       }
-      try await cluster.btrpc("process", "remove", path)
+      try await cluster.btrpc("node", "remove", path)
       cluster.forget(revoked)
       try await group.waitForAll()
     }

@@ -111,7 +111,7 @@ struct DoctorTests {
       let lost = "\(cluster.path(of: site[0])) does not answer: nothing listens at \(siteAddress)"
       try await Self.eventuallySays(cluster, status: 1, ["1. \(lost)", "   \(start)", "   \(page)"] + unkept)
       let list = try await Program.run(
-        "btrpc", ["--profile", cluster.profileDirectory, "--json", "--timeout", "10", "process", "list"])
+        "btrpc", ["--profile", cluster.profileDirectory, "--json", "--timeout", "10", "node", "list"])
       #expect(list.status == 1 && list.errors.contains(#""path":"/site""#), "\(list)")
 
       // Lose one of three members. The doctor warns of losing another one.
@@ -157,7 +157,7 @@ struct DoctorTests {
       let request = try await Program.run("btrpc", ["profile", "request", directory])
       try Data(request.output.utf8).write(to: URL(filePath: "\(directory).request"))
       let package = try await cluster.btrpc(
-        "process", "add", "/program", "--services", "shout", "--request", "\(directory).request")
+        "node", "add", "/program", "--services", "shout", "--request", "\(directory).request")
       try Data((package.joined(separator: "\n") + "\n").utf8).write(to: URL(filePath: "\(directory).join"))
       let joined = try await Program.run(
         "btrpc", ["profile", "join", directory, "--credential", "\(directory).join"])

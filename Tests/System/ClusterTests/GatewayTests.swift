@@ -111,7 +111,7 @@ struct GatewayTests {
         // Without the gateway, processes above serve the directory again. Clients skip processes that they cannot
         // reach.
         await cluster.kill(gateway)
-        try await cluster.btrpc("process", "remove", cluster.path(of: gateway))
+        try await cluster.btrpc("node", "remove", cluster.path(of: gateway))
         try await eventually("those above serve the directory") {
           (try? await client.readAll("/vault/file").bytes) == Self.bytes
         }
@@ -140,7 +140,7 @@ struct GatewayTests {
       try await withClient(owner) { client in
         try await Self.expect("/site/file", client, has: [1])
       }
-      try await cluster.btrpc("process", "remove", cluster.path(of: gateway))
+      try await cluster.btrpc("node", "remove", cluster.path(of: gateway))
       // Other processes cache what they know of the gateway for a while.
       try await eventually("it is locked out") {
         try await withClient(owner) { client in

@@ -19,7 +19,7 @@ struct MovedProcessTests {
     var lines: [String]?
     // The process may just be restarting with data from the other members.
     try await eventually("the process answers") {
-      lines = try? await cluster.btrpc("process", "list", "--json", "--address", "\(address)")
+      lines = try? await cluster.btrpc("node", "list", "--json", "--address", "\(address)")
       return lines != nil
     }
     let text = try #require(lines).joined(separator: "\n")

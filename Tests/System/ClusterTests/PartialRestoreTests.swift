@@ -61,7 +61,7 @@ struct PartialRestoreTests {
       try await cluster.btrpc("chmod", "0700", "/site")
       try await Self.expectFile(in: cluster)
 
-      try await cluster.btrpc("process", "drain", "/site", "--wait")
+      try await cluster.btrpc("node", "drain", "/site", "--wait")
       try await cluster.stop(site)
       try await Self.restore(0, generation: 1, from: "\(prefix)-first", in: cluster)
       try await cluster.btrpc("mkdir", "/site")

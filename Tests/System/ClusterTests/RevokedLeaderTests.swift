@@ -54,7 +54,7 @@ struct RevokedLeaderTests {
       let leader = try await cluster.leader(of: "/site")
       try await cluster.keepNewConnections(from: site.filter { $0 != leader }, to: leader)
       try await Self.expectHandover(from: leader, in: "/site", of: cluster) {
-        try await cluster.btrpc("process", "remove", "--force", cluster.path(of: leader))
+        try await cluster.btrpc("node", "remove", "--force", cluster.path(of: leader))
         cluster.forget(leader)
         try await cluster.settle("/site")
       }

@@ -332,7 +332,7 @@ struct CommandTests {
     #expect(rooms.count == 1 && rooms.allSatisfy { $0.freeBytes > 0 && $0.freeBytes <= $0.totalBytes })
     #expect(try await self.shell("btrpc df /").hasPrefix("Path  Generation"))
     #expect(try await self.shell("btrpc user list").contains("/alice"))
-    for command in ["user list", "process list", "profile show", "rpc --list", "tree /"] {
+    for command in ["user list", "node list", "profile show", "rpc --list", "tree /"] {
       let end = try await self.run("btrpc --json \(command)")
       #expect(end.status == 0 && (try? JSONSerialization.jsonObject(with: Data(end.output.utf8))) != nil, "\(end)")
     }
@@ -362,7 +362,7 @@ struct CommandTests {
   @Test("Credentials are also listed by a path with the domain, without a problem")
   func credentialsByURI() async throws {
     let root = "bt://\(try self.scene.owner.domain)/"
-    for (kind, name) in [("user", "owner"), ("process", "node1")] {
+    for (kind, name) in [("user", "owner"), ("node", "node1")] {
       let row = try await self.shell("btrpc \(kind) list \(root) | grep '^\(root)\(name) '")
       #expect(!row.contains("!"), "\(row)")
     }

@@ -39,7 +39,7 @@ struct ForwardCommandTests {
       """
       btrpc mkdir \(directory)
       btnode request --dir node --listen \(host):0 --advertise \(host):1 > request
-      btrpc process add \(path) --services sector,filesystem --request request > package
+      btrpc node add \(path) --services sector,filesystem --request request > package
       btnode join --dir node --credential package
       """)
     return node

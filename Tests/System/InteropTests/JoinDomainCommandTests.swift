@@ -95,7 +95,7 @@ struct JoinDomainCommandTests {
     #expect(try await self.btrpc(["chmod", "o=rx", "/"]).status == 0)
     #expect(try await self.btrpc(["--anonymous", "ls", "/"]).status == 0)
     // btrpc finds the owner's profile by itself.
-    let (machine, machineCode) = try await self.invite(["process", "invite", "/node2"])
+    let (machine, machineCode) = try await self.invite(["node", "invite", "/node2"])
     let joined = try await self.btnode(
       ["setup", "--code", machineCode.lowercased(), "--dir", self.place("node2"), "--listen", "\(self.host):0"])
     #expect(joined.status == 0 && joined.output.hasPrefix("joined as /node2, at \(self.host):"), "\(joined)")
@@ -122,7 +122,7 @@ struct JoinDomainCommandTests {
   @Test("setup prints the commands that do the same by hand, and they work")
   func byHand() async throws {
     let process = try await self.begin()
-    let (machine, code) = try await self.invite(["process", "invite", "/disk", "--services", "sector"])
+    let (machine, code) = try await self.invite(["node", "invite", "/disk", "--services", "sector"])
     let joined = try await self.btnode([
       "setup", "--code", code, "--dir", self.place("disk"), "--listen", "\(self.host):0",
     ])
@@ -179,7 +179,7 @@ struct JoinDomainCommandTests {
   @Test("setup refuses a code of the other kind, and names the right command")
   func kinds() async throws {
     let process = try await self.begin()
-    let (machine, machineCode) = try await self.invite(["process", "invite", "/node2"])
+    let (machine, machineCode) = try await self.invite(["node", "invite", "/node2"])
     let wrong = try await self.btrpc(["setup", "--code", machineCode], home: "ann")
     #expect(wrong.status == 1 && wrong.errors.contains("use it with 'btnode setup'"), "\(wrong)")
     let (person, personCode) = try await self.invite(["user", "invite", "/ann"])
@@ -196,7 +196,7 @@ struct JoinDomainCommandTests {
     let process = try await self.begin()
     let taken = try #require(
       try Profile(contentsOf: self.place("owner/.config/blocktree")).startingPoints.first?.address)
-    let (machine, code) = try await self.invite(["process", "invite", "/node2"])
+    let (machine, code) = try await self.invite(["node", "invite", "/node2"])
     let setup = ["setup", "--code", code, "--dir", self.place("node2"), "--listen"]
     let refused = try await self.btnode(setup + ["\(taken)"])
     #expect(refused.status == 1 && refused.errors.contains("cannot listen on \(taken)"), "\(refused)")
@@ -225,7 +225,7 @@ struct JoinDomainCommandTests {
       #expect(end.status == 64 && end.output.isEmpty, "\(words): \(end)")
     }
     for (path, text) in [("/node1", "the name is taken"), ("/people/ann", "'btrpc mkdir -p' creates it")] {
-      let end = try await self.btrpc(["process", "invite", path])
+      let end = try await self.btrpc(["node", "invite", path])
       #expect(end.status == 1 && end.output.isEmpty && end.errors.contains(text), "\(end)")
     }
     // A profile exists already, and its owner would lose it.

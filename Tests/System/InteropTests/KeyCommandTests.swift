@@ -216,9 +216,9 @@ struct KeyCommandTests {
   @Test("a directory without a cluster of its own cannot be drained")
   func drain() async throws {
     try await self.owner.succeed("btrpc mkdir /undrained")
-    let refused = try await self.owner.run("btrpc process drain /undrained")
+    let refused = try await self.owner.run("btrpc node drain /undrained")
     #expect(refused.status == 1 && refused.errors.contains("no cluster of its own"), "\(refused)")
-    #expect(try await self.owner.run("btrpc process drain /undrained --cancel").status == 1)
+    #expect(try await self.owner.run("btrpc node drain /undrained --cancel").status == 1)
   }
 }
 

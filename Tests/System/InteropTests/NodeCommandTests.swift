@@ -36,7 +36,7 @@ struct NodeCommandTests {
   func settings() async throws {
     let made = try await self.btnode("init --dir DIR/node --listen 127.0.0.1:0")
     try #require(made.status == 0, "\(made.errors)")
-    for (option, value) in [("--threads", 0), ("--grace", -1), ("--checkpoint-bytes", 1)] {
+    for (option, value) in [("--threads", 0), ("--grace", -1)] {
       let end = try await self.btnode("run --dir DIR/node \(option)=\(value)")
       #expect(end.status == 64 && end.errors.hasPrefix("Error: \(option) must be from "), "\(end)")
     }

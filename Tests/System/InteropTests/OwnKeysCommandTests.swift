@@ -57,8 +57,8 @@ struct OwnKeysCommandTests {
     let request = ["--request", self.place("other.request")]
     for words in [
       ["user", "add", "/owner", "--replace"] + request, ["user", "invite", "/owner", "--replace"],
-      ["process", "add", "/owner", "--replace", "--services", "sector"] + request,
-      ["process", "invite", "/owner", "--replace"],
+      ["node", "add", "/owner", "--replace", "--services", "sector"] + request,
+      ["node", "invite", "/owner", "--replace"],
     ] {
       let end = try await self.call(self.former, words)
       #expect(end.status == 1 && end.errors.contains("--create-profile"), "\(words): \(end)")

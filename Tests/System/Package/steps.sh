@@ -123,7 +123,7 @@ btnode setup --new --listen 127.0.0.1:7777
 systemctl is-active btnode@node1
 systemctl is-enabled btnode@node1
 btrpc mkdir /site
-btrpc process invite /site/nas1 > /tmp/code &
+btrpc node invite /site/nas1 > /tmp/code &
 eventually test -s /tmp/code
 btnode setup --code "$(head -1 /tmp/code)" --listen 127.0.0.1:7778
 wait $!

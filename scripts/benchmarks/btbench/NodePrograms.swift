@@ -41,7 +41,7 @@ struct NodePrograms: Sendable {
     _ = try await ExternalProgram.run(
       self.btrpcPath,
       [
-        "process", "add", "--profile", owner, path, "--services", services, "--request", request, "--output", package,
+        "node", "add", "--profile", owner, path, "--services", services, "--request", request, "--output", package,
       ], log: self.log)
     _ = try await ExternalProgram.run(
       self.btnodePath, ["join", "--dir", directory, "--credential", package], log: self.log)

@@ -118,8 +118,8 @@ package enum BackupPlans {
     }
   }
 
-  /// Converts a stored target to the present form. Earlier releases did not encode percent signs, so each one that
-  /// is not followed by `25` stands for itself.
+  /// Converts a stored target to the present form. Its percent signs may be unencoded, so each one that is not
+  /// followed by `25` stands for itself.
   private static func upgradedTarget(_ text: String) -> String {
     guard text.utf8.starts(with: "bt://".utf8), !text.utf8.starts(with: "bt:///".utf8) else { return text }
     var rest = Array(text.utf8)[...]

@@ -165,7 +165,7 @@ extension BackupRetention {
     for series in [future, future.filter { !$0.coverage.mayBeStale }] {
       kept.formUnion(self.indicesToKeep(series.compactMap(\.futureTime)).map { series[$0].id })
     }
-    // Processes of earlier releases do not mark their stale backups.
+    // A stored backup can be stale without having the mark.
     if let furthest = backups.reversed().max(by: { $1.coverage.isAhead(of: $0.coverage) }) { kept.insert(furthest.id) }
     // The last backup before a restore may be the only copy of the work that the restore has undone.
     for (former, next) in zip(backups, backups.dropFirst()) where !next.coverage.continues(former.coverage) {

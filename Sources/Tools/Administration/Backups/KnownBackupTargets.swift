@@ -4,7 +4,7 @@ internal import Trees
 internal import BlocktreeClient
 internal import FoundationEssentials
 
-/// A profile's memory of backup targets. It has its own file, because earlier releases drop unknown fields of plans.
+/// A profile's memory of backup targets. It is stored apart from the plans.
 package struct KnownBackupTargets: Codable, Equatable, Sendable {
   private struct Target: Codable, Equatable {
     /// The normalized paths or URIs. Disks that take turns have the same ones.

@@ -7,8 +7,7 @@ package import BlocktreeClient
 package struct ClusterListing<Item: Sendable>: Sendable {
   /// Nil if no cluster has returned a list.
   package private(set) var items: [Item]?
-  /// One sentence for each cluster that failed, sorted. A cluster has not failed if it refuses the caller, or if its
-  /// release does not know the call.
+  /// One sentence for each cluster that failed, sorted. A cluster has not failed if it refuses the caller.
   package private(set) var omissions: [String] = []
 
   /// - Parameters:
@@ -28,7 +27,7 @@ package struct ClusterListing<Item: Sendable>: Sendable {
     for (directory, answer) in answers.sorted(by: { $0.0 < $1.0 }) {
       switch answer {
       case .success(let found): self.items = (self.items ?? []) + found
-      case .failure(let error as BlocktreeError) where error.code == .permissionDenied || error.isUnknownCall: break
+      case .failure(let error as BlocktreeError) where error.code == .permissionDenied: break
       case .failure(let error):
         let reason = ErrorText.sentence(for: error)
         self.omissions.append("\(subject) in \(Terminal.escaped(directory)) were not checked: \(reason)")

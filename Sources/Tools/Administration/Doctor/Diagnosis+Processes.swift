@@ -257,16 +257,15 @@ extension Diagnosis {
   static func releaseMismatches(_ facts: DomainFacts) -> [Finding] {
     let members = facts.processes.compactMap { process in process.status.map { (process.name, $0.release) } }
     let releases = Dictionary(grouping: members, by: \.1).sorted { $0.key > $1.key }
-    func name(_ release: String) -> String { release.isEmpty ? "an earlier one" : release }
     guard releases.count > 1 else {
       guard let release = releases.first?.key, release != facts.release else { return [] }
       return [
         Finding(
-          .info, [], "btrpc has release \(facts.release), but the nodes have \(name(release))",
+          .info, [], "btrpc has release \(facts.release), but the nodes have \(release)",
           "install the newer release everywhere")
       ]
     }
-    let parts = releases.map { "\(self.list($0.value.map(\.0))) of \(name($0.key))" }
+    let parts = releases.map { "\(self.list($0.value.map(\.0))) of \($0.key)" }
     return [
       Finding(
         .warning, members.map(\.0), "nodes are of different releases: \(parts.joined(separator: "; "))",

@@ -294,7 +294,7 @@ extension Diagnosis {
           "it continues when the problem is fixed",
           "btrpc tasks \(path)")
       case (.finished, let problem?) where task.kind == .handover:
-        // Earlier releases do not count the remaining files.
+        // A stored task may lack the count of the remaining bytes.
         let space: String =
           task.bytesTotal > task.bytesDone ? "\(Format.size(task.bytesTotal - task.bytesDone))B free" : "space"
         return Finding(

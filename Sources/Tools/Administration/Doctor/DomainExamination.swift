@@ -14,7 +14,7 @@ package struct DomainExamination: Sendable {
   /// A second attempt to reach a process has this long, which is enough for round trips of 1.5 seconds.
   package static let slowLinkTimeoutMax: Duration = .seconds(8)
   private static let secondAttemptDelay: Duration = .seconds(1)
-  /// The time limit for finding processes. It matters where nodes run an earlier release, or many sites are silent.
+  /// The time limit for finding processes. It matters where many sites are silent.
   private static let searchTimeout = Duration.seconds(30)
   /// A relay handles a limited number of requests of one user at a time.
   private static let concurrentQueriesMax: Int = 48

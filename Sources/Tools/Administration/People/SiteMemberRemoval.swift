@@ -84,10 +84,10 @@ package struct SiteMemberRemoval {
     return !status.membershipIsChanging && !status.members.contains { $0.process == "\(self.node)" }
   }
 
-  /// Returns whether the node may return; nil if the leader runs an earlier release, or the caller is not an owner.
+  /// Returns whether the node may return; nil if the caller is not an owner.
   private func removeMemberIfPossible() async throws -> Bool? {
     do { return try await self.site.removeMember(self.node) } catch let error as BlocktreeError {
-      guard error.isUnknownCall || error.reason == .permissionDenied else { throw error }
+      guard error.reason == .permissionDenied else { throw error }
       return nil
     }
   }

@@ -10,7 +10,7 @@ internal import Transport
 internal import Trust
 
 /// A new domain, served by several processes on this machine. It is created like a real one: the first process with
-/// `btnode init`, each further one with `btnode request`, `btrpc process add` and `btnode join`.
+/// `btnode init`, each further one with `btnode request`, `btrpc node add` and `btnode join`.
 struct BlocktreeCluster: MeasuredCluster {
   /// The directory for all test files.
   static let testDirectory = "/bench"

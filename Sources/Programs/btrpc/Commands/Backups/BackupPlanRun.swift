@@ -37,7 +37,7 @@ struct BackupTrialResult: Codable, Sendable {
       && (self.domain, self.generation) == (backup.domain, backup.generation)
   }
 
-  /// Earlier releases also recorded trials that could not run.
+  /// False for a stored result of a trial that could not run.
   private var isVerdict: Bool {
     guard let problem, problem.hasPrefix("\(self.id) was not restored: ") else { return true }
     return problem.hasSuffix(Self.damageSuffix)

@@ -85,7 +85,7 @@ struct RememberedTarget: Sendable {
           "\(spelling) is not a folder of this machine. To keep backups there, mount it, or copy a local target with "
             + "rclone; see docs/backups.md#keep-a-copy-off-site. For a local folder of that name, put ./ before it")
       }
-      // Profiles of earlier releases know their targets only from plans.
+      // A profile without a file of known targets has them only in its plans.
       let isKnown: Bool = try !known.isEmpty || BackupPlans.read(self.profile).contains(where: self.isTarget)
       guard admission == .newTarget || admission == .firstUse && !isKnown else {
         throw self.refusal("There are no backups at \(self.target.text) any more; is its disk there?")
@@ -103,7 +103,7 @@ struct RememberedTarget: Sendable {
   {
     if known.isEmpty { return true }
     if let identity = try await BackupStoreIdentity.read(at: store.location) { return known.contains(identity) }
-    // An earlier release may have used several disks in turn.
+    // A store without an identity may be one of several disks that were used in turn.
     return try await store.readableBackups().contains { $0.backup.summary.domain == domain }
   }
 

@@ -46,11 +46,8 @@ package struct TrialDirectory: Sendable {
       guard fstat(directory, &status) == 0, status.st_uid == geteuid(), flock(directory, LOCK_EX | LOCK_NB) == 0 else {
         continue
       }
-      // Trials of earlier releases lock only the store.
-      let store = Glibc.open("\(Self.storePath(in: path))/lock", O_RDWR | O_NOFOLLOW | O_CLOEXEC)
-      guard store >= 0 else { continue }
-      defer { close(store) }
-      if flock(store, LOCK_EX | LOCK_NB) == 0 { try? FileManager.default.removeItem(atPath: path) }
+      // A trial that has no store yet may be about to lock its directory.
+      if access(Self.storePath(in: path), F_OK) == 0 { try? FileManager.default.removeItem(atPath: path) }
     }
   }
 

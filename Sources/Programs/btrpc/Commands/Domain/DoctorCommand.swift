@@ -31,8 +31,7 @@ struct DoctorCommand: AsyncParsableCommand {
       the trash early in the last seven days.
 
       It also names background jobs that have been failing for ten seconds, unless they are only waiting for a leader \
-      or another node. Gateways and earlier releases report no jobs. Only owners see quotas, tasks and the errors of \
-      jobs.
+      or another node. Gateways report no jobs. Only owners see quotas, tasks and the errors of jobs.
 
       The command finds the nodes in all directories that you can read. If a check fails, it says so on standard \
       error, or in the JSON field omissions, and the exit status is 1.

@@ -13,11 +13,11 @@ struct ServicesReport: Encodable {
     let actor: String?
   }
 
-  /// An exposed server at one process. Nil stands for an unknown value.
+  /// An exposed server at one node. Its health is nil if it is unknown.
   struct Server: Encodable {
     let service: String
     let process: String
-    let principal: String?
+    let principal: String
     let health: String?
   }
 
@@ -29,22 +29,17 @@ struct ServicesReport: Encodable {
     self.hosts = list.hosts.map(ServiceHost.init).map {
       Host(service: $0.service, kind: $0.kind.rawValue, process: $0.process, actor: $0.actor.isEmpty ? nil : $0.actor)
     }
-    let described: [Server] = list.exposedServers.map {
+    self.servers = list.exposedServers.map {
       Server(
         service: $0.service, process: $0.process, principal: $0.principal, health: $0.health.isEmpty ? nil : $0.health)
     }
-    // A process of an earlier release names only the service.
-    let known: Set<[String]> = Set(described.map { [$0.service, $0.process] })
-    let undescribed: [Server] = list.hosts.filter { $0.kind == .grpc && !known.contains([$0.service, $0.process]) }
-      .map { Server(service: $0.service, process: $0.process, principal: nil, health: nil) }
-    self.servers = described + undescribed
     self.unlistedProcesses = list.unlistedProcesses
   }
 
   /// The table. Only exposed servers have a health.
   var lines: [String] {
     let grpc: String = ServiceHost.Kind.grpc.rawValue
-    var rows: [[String]] = self.servers.map { [$0.service, grpc, $0.process, $0.principal ?? "?", $0.health ?? "?"] }
+    var rows: [[String]] = self.servers.map { [$0.service, grpc, $0.process, $0.principal, $0.health ?? "?"] }
     rows += self.hosts.filter { $0.kind != grpc }.map { [$0.service, $0.kind, $0.process, $0.actor ?? "-"] }
     guard !rows.isEmpty else { return [] }
     rows.sort { ($0[0], $0[2]) < ($1[0], $1[2]) }

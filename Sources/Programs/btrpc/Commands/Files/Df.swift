@@ -50,8 +50,6 @@ struct Df: ClientCommand {
     var trashItems: UInt64?
     /// The limits that apply to the path or the caller; nil if there are none.
     var limits: [SpaceLimitJSON]?
-    /// True if the node could not get the limits; nil otherwise.
-    var limitsUnknown: Bool?
   }
 
   func run(_ client: Client) async throws {
@@ -69,14 +67,10 @@ struct Df: ClientCommand {
           usedBytes: status.usedByteCount, freeBytes: status.freeByteCount, inodes: status.inodeCount,
           sectorSize: status.sectorSize, trashBytes: status.trashItemCount == 0 ? nil : status.trashByteCount,
           trashItems: status.trashItemCount == 0 ? nil : status.trashItemCount,
-          limits: status.limits.isEmpty ? nil : status.limits.map(SpaceLimitJSON.init),
-          limitsUnknown: status.areLimitsUnknown ? true : nil))
+          limits: status.limits.isEmpty ? nil : status.limits.map(SpaceLimitJSON.init)))
       for limit in status.limits where !limits.contains(limit) { limits.append(limit) }
     }
     try self.print(rooms, limits)
-    for room in rooms where room.limitsUnknown == true {
-      CommandOutput.printNote("\(room.path): a quota may apply, but the nodes that store it did not say; upgrade them")
-    }
     await UncoveredClusters.printNote(
       below: rooms.compactMap { try? RemotePath(text: $0.path).treePathCheckingDomain(in: client.profile) }, client,
       advice: "each site has disks of its own: add its path to see them")

@@ -53,8 +53,8 @@ struct Put: ClientCommand {
       running command can resume: Ctrl-C frees the uploaded chunks, and a new command starts the file again.
 
       Resuming is not possible if the file has changed or is a block device, if the uploaded chunks are gone, if the \
-      directory or your credential has a new key, if the cluster was restored or recovered, or if the leader's release \
-      is too old. A file then starts again, and a pipe fails.
+      directory or your credential has a new key, or if the cluster was restored or recovered. A file then starts \
+      again, and a pipe fails.
 
       If no node responds, -r gives up soon after --timeout. If only a directory with its own cluster is unreachable, \
       the rest is still copied.

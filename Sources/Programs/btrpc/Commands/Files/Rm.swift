@@ -106,7 +106,7 @@ struct Rm: ClientCommand {
   /// Listing the trash of a larger directory would take much longer than the removal.
   private static let checkedDirectoryByteCountMax: UInt64 = 4 << 20
 
-  /// Reports versions that were not deleted with their files, for example by a process of an earlier release.
+  /// Reports versions that were not deleted with their files, such as those that do not record their file.
   private static func noteRemainingVersions(of paths: [RemotePath], _ client: Client) async {
     for case (let directory?, let files) in Dictionary(grouping: paths, by: \.parent) {
       guard let size = try? await client.stat(directory.text).size, size <= Self.checkedDirectoryByteCountMax,

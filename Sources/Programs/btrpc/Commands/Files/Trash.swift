@@ -59,9 +59,6 @@ struct SetTrashRetention: ClientCommand {
     let info = try await withErrorPath(path) {
       try await client.setAttributes(path, AttributeChanges(trash: self.time.rule))
     }
-    guard info.trash ?? .asAbove == self.time.rule else {
-      throw CommandFailure("\(path): nothing was changed, as the node runs a release that has no trash; upgrade it")
-    }
     if self.options.json { try JSONOutput.print(FileJSON(path: path, info: info)) }
   }
 }

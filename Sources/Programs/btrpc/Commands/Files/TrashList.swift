@@ -37,7 +37,7 @@ struct TrashList: ClientCommand {
     var keptUntil: String
     /// The file's current path, at which it can be read.
     var place: String
-    /// `removed`, `version`, or `unknown` for an item of an earlier release.
+    /// `removed`, `version`, or `unknown` for an item that was stored without a kind.
     var kind: String
     /// For a version: the current path of its file; nil if the version stayed behind.
     var versionOf: String?

@@ -77,7 +77,7 @@ struct Versions: ClientCommand {
     var keptUntil: String
     /// The current path of the version, at which it can be read.
     var place: String
-    /// `version`, `removed` for the removed file itself, or `unknown` for an item of an earlier release.
+    /// `version`, `removed` for the removed file itself, or `unknown` for an item that was stored without a kind.
     var kind: String
     /// Whether the version was written after it was kept: true or nil.
     var isChanged: Bool?

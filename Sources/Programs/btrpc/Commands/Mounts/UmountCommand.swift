@@ -66,8 +66,7 @@ struct UmountCommand: AsyncParsableCommand {
   /// - Returns: false if the mount has a failure to report.
   private static func waitUntilStored(_ folder: String) throws -> Bool {
     do { return try MountStatus.waitUntilStored(folder) } catch {
-      // Ignore other errors: other filesystems and mounts of earlier releases cannot answer, and a process that has
-      // ended stores nothing more.
+      // Ignore other errors: other filesystems cannot answer, and a process that has ended stores nothing more.
       guard error.errorNumber == EIO || error.errorNumber == ETIMEDOUT else { return true }
       throw CommandFailure("\(folder): some written data is not stored yet; try again, or use --lazy")
     }

@@ -17,10 +17,9 @@ struct ProcessCommand: AsyncParsableCommand {
         btrpc node remove /node2
 
       A node is a running btnode. The commands 'add', 'list' and 'remove' also manage other programs that have a \
-      credential, such as your own services. 'btrpc process' is an alias of 'btrpc node'.
+      credential, such as your own services.
       """,
-    subcommands: [ProcessInvite.self, ProcessAdd.self, ProcessList.self, ProcessRemove.self, ClusterDrain.self],
-    aliases: ["process"])
+    subcommands: [ProcessInvite.self, ProcessAdd.self, ProcessList.self, ProcessRemove.self, ClusterDrain.self])
 }
 
 /// `btrpc user`

@@ -81,7 +81,7 @@ struct ProcessRemove: ClientCommand {
       if info.type == .credential { file = try await client.storedCredential(info.id, at: self.path.text) }
     }
     guard let file, file.credential.kind == .process else {
-      throw CommandFailure("\(self.path): this is not the credential of a process; see 'btrpc process list'")
+      throw CommandFailure("\(self.path): this is not the credential of a node or program; see 'btrpc node list'")
     }
     return file
   }
@@ -107,9 +107,6 @@ struct ProcessRemove: ClientCommand {
       return Removed(path: path, keysOnly: keysOnly, rewriteBytes: keysOnly ? 0 : used)
     }
     await self.options.updateProfile { try Profile.removeUnlessOnlyProcess(at: path, in: $0) }
-    if self.keysOnly, !removed.keysOnly {
-      CommandOutput.printNote("the cluster runs an earlier release, which ignores --keys-only", about: path)
-    }
     for member in outdated ?? [] {
       CommandOutput.printNote(
         "it is away, and may not know the newer members; start it now, because it can catch up and vote only "

@@ -86,7 +86,7 @@ struct ProfileRecover: AsyncParsableCommand {
 
   private static func advice(after error: BlocktreeError) -> String {
     if error.code == .alreadyExists { return "name a free path with --owner, or replace a user there with --replace" }
-    if error.code == .permissionDenied { return "this needs the address of a member of /, with this release or later" }
+    if error.code == .permissionDenied { return "this needs the address of a member of /" }
     return OwnerProfileRecovery.isRefusal(error)
       ? "if the owner's path cannot be used, name a new one directly in / with --owner"
       : "check the key and the address, and run the command again with a new directory"
