@@ -91,7 +91,7 @@ struct DemoSteps: Sendable {
   // MARK: Steps
 
   private func makeDomain() async throws -> DomainCreation.Result {
-    self.title(1, "Make a domain: a root principal, this machine's node, and an owner")
+    self.title(1, "Make a domain: a root key, this machine's node, and an owner")
     let node = "\(self.scratchDirectory)/node1"
     let made = try await DomainCreation(listen: ListenAddress(host: "127.0.0.1", port: 0)).run(at: NodeDirectory(node))
     self.result("domain \(made.domain)")

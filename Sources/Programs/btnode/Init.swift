@@ -85,9 +85,9 @@ struct Init: AsyncParsableCommand {
     Output.line(
       """
       domain   \(made.domain)
-      process  \(made.process), at \(made.address)
+      node     \(made.process), at \(made.address)
       TLS name \(made.tlsName)
-      person   \(made.user), with the profile \(directory.profile)
+      user     \(made.user), with the profile \(directory.profile)
 
       \(self.rootKey.handOver(besides: directory))
 

@@ -22,7 +22,7 @@ struct RestoreReport {
     let (result, backup): (ClusterRestoration.Result, BackupSummary) = (self.result, self.result.backup)
     self.lines.append(
       "restored \(result.process) from log entry \(backup.index): \(backup.recordCount) records; "
-        + "it is the only process of its cluster now"
+        + "it is the only node of its cluster now"
         + (result.incarnation.map { ", in incarnation \($0)" }
           ?? "; make sure that no other node runs with its old store"))
     let hours: Int64 = max(Timestamp.now.seconds - Timestamp(nanoseconds: backup.nanoseconds).seconds, 0) / 3_600
@@ -133,7 +133,8 @@ struct RestoreReport {
     _ principals: [ClusterRestoration.PrincipalInBackup], note: (ClusterRestoration.PrincipalInBackup) -> String
   ) {
     for principal in principals.prefix(Self.listedPrincipalCountMax) {
-      self.lines.append("  \(principal.path)  \(principal.kind == .process ? "process" : "person"), \(note(principal))")
+      let kind: String = principal.kind == .process ? "node or program" : "user"
+      self.lines.append("  \(principal.path)  \(kind), \(note(principal))")
     }
     let more: Int = principals.count - Self.listedPrincipalCountMax
     if more > 0 { self.lines.append("  and \(more) more") }

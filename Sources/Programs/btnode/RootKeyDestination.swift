@@ -23,7 +23,7 @@ struct RootKeyDestination: ParsableArguments {
   func handOver(besides directory: NodeDirectory) -> String {
     guard let path else {
       return """
-        \(directory.rootKey) is the root principal's key. It is not needed from day to day: move it to a safe place
+        \(directory.rootKey) is the root key. It is not needed from day to day: move it to a safe place
         that is offline. Its holder controls the domain, and without it a lost authority cannot be replaced.
         """
     }

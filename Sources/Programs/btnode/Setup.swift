@@ -130,8 +130,8 @@ struct Setup: AsyncParsableCommand {
     Output.line(
       """
       domain   \(made.domain)
-      process  \(made.process), at \(made.address), in \(directory.path)
-      person   \(made.user), with the profile \(profile.path)
+      node     \(made.process), at \(made.address), in \(directory.path)
+      user     \(made.user), with the profile \(profile.path)
       \(profile.advice.map { "\n\($0)\n" } ?? "")
       \(self.rootKey.handOver(besides: directory))
 

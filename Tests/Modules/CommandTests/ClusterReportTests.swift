@@ -115,16 +115,16 @@ struct ClusterReportTests {
         "log:         committed to 999, ends at 1000",
         "membership:  is changing",
         "",
-        "Process  Role               Term  Applied  Lag  Heard  Used  Log  Free  Scrubbed",
-        "/node1   leader                7      998    0   0.0s  2.0K  512  1.0G  25 %",
-        "/node2   ?, going                           12   1.2s                   ",
-        "/node3   learner, snapshot     7      998  900   1.2s  2.0K  512  1.0G  ",
+        "Node    Role               Term  Applied  Lag  Heard  Used  Log  Free  Scrubbed",
+        "/node1  leader                7      998    0   0.0s  2.0K  512  1.0G  25 %",
+        "/node2  ?, going                           12   1.2s                   ",
+        "/node3  learner, snapshot     7      998  900   1.2s  2.0K  512  1.0G  ",
         "",
         "/node2: it does not answer",
         "/node3: its store has failed: it is broken",
         "",
         "/node1: verified 3.0MB in 1m 15s, 3 damaged, 2 healed",
-        "/node1: damaged: sector 5 of 1:24: no process has it",
+        "/node1: damaged: sector 5 of 1:24: no node has it",
         "/node1: damaged: 2 more",
         "/node1: an old store is kept as generation-1.damaged-20261124T010203Z; remove it when you do not need it",
       ])
@@ -141,7 +141,7 @@ struct ClusterReportTests {
     let last = try #require(scrub["last"] as? [String: Any])
     #expect(last["number"] as? Int == 7 && last["found"] as? Int == 3 && last["healed"] as? Int == 2)
     #expect(last["end"] as? String == "2023-11-14T22:14:35.000000000Z")
-    #expect(scrub["damages"] as? [String] == ["sector 5 of 1:24: no process has it"])
+    #expect(scrub["damages"] as? [String] == ["sector 5 of 1:24: no node has it"])
     #expect(members[1]["scrub"] == nil)
   }
 
@@ -159,13 +159,13 @@ struct ClusterReportTests {
         $0.level = 2
         $0.index = 9
         $0.cause = .unreachable
-      } == "tree node 9 of level 2 of 1:7: not all of the other processes could be asked")
+      } == "tree node 9 of level 2 of 1:7: not all of the other nodes could be asked")
     #expect(
       line {
         $0.part = "index"
         $0.cause = .needsNewStore
         $0.detail = "there is no other member"
-      } == "index: the process needs a new store (there is no other member)")
+      } == "index: the node needs a new store (there is no other member)")
     #expect(ScrubText.found(0, healed: 0) == "nothing damaged")
     #expect(ScrubText.found(2, healed: 2) == "2 damaged, all healed")
   }

@@ -242,12 +242,12 @@ struct DiagnosisTests {
   @Test("A healthy domain gets one line with its size")
   func well() {
     let site = (1...3).map { Self.process(Self.status($0, in: "/site")) }
-    #expect(Self.diagnosis(Self.members() + site).lines == ["All is well: 6 processes in 2 clusters"])
+    #expect(Self.diagnosis(Self.members() + site).lines == ["All is well: 6 nodes in 2 clusters"])
     let task = BackgroundTask(
       id: "1", kind: .rekey, path: "/a", file: FileID(generation: 1, inode: 2), started: Self.now, state: .running)
     #expect(
       Self.diagnosis(Self.members()) { $0.tasks = [task] }.lines == [
-        "All is well: 3 processes in 1 cluster, 1 task under way"
+        "All is well: 3 nodes in 1 cluster, 1 task under way"
       ])
   }
 
@@ -436,7 +436,7 @@ struct DiagnosisTests {
   func restricted() {
     let diagnosis = Self.diagnosis((1...3).map { Self.process(Self.status($0)) }) { $0.isRestricted = true }
     #expect(diagnosis.isWell)
-    #expect(diagnosis.lines.first == "No problems in the part that you may see: 3 processes in 1 cluster")
+    #expect(diagnosis.lines.first == "No problems in the part that you may see: 3 nodes in 1 cluster")
   }
 
   @Test("A wrong clock is found if more than half of the clocks agree")
@@ -558,11 +558,11 @@ struct DiagnosisTests {
       [
         (
           .critical,
-          "data of /node3 is damaged: sector 5 of 1:24: no process has it, and \((UInt64(1) << 32) + 1) more"
+          "data of /node3 is damaged: sector 5 of 1:24: no node has it, and \((UInt64(1) << 32) + 1) more"
         ),
         (
           .warning,
-          "data of /node2 is damaged: sector 5 of 1:24: not all of the other processes could be asked"
+          "data of /node2 is damaged: sector 5 of 1:24: not all of the other nodes could be asked"
         ),
         (.info, "the last check of /node1 found 2 damaged places, and repaired them"),
         (.info, "/node3 has set stores aside: generation-1.damaged-1"),
@@ -642,7 +642,7 @@ struct DiagnosisTests {
     let one = Self.diagnosis([Self.process(Self.status(1, of: 1, in: "/my site"))])
     #expect(
       one.lines == [
-        "All is well: 1 process in 1 cluster",
+        "All is well: 1 node in 1 cluster",
         "- /my site is stored by only one node, and would be lost with its disk",
         "  add two nodes, or keep backups: btrpc backup schedule --path '/my site' FOLDER",
       ])
@@ -710,7 +710,7 @@ struct DiagnosisTests {
     let diagnosis = Self.diagnosis(processes)
     #expect(
       diagnosis.lines == [
-        "All is well: 3 processes in 1 cluster",
+        "All is well: 3 nodes in 1 cluster",
         "- /node3 can only be reached through /no\\u{1b}[2Jde1, which is slower",
         "  to connect directly, allow connections to 10.0.0.3:7777 in its firewall",
       ])

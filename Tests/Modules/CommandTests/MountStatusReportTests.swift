@@ -38,7 +38,7 @@ struct MountStatusReportTests {
       """
     #expect(
       try MountStatusReport(parsing: Array(answer.utf8)).lines.suffix(5) == [
-        "no process can be reached: the folder shows the kept files, read-only, since 2026-03-01T13:00:00.000000000Z",
+        "no node can be reached: the folder shows the kept files, read-only, since 2026-03-01T13:00:00.000000000Z",
         "1,200 of 1,234 files are kept here, 2.0 KiB (2,048 bytes) of at most 4.0 KiB (4,096 bytes)",
         "3 files are still to be copied",
         "31 files are not kept, because there is not enough space", "nothing waits",

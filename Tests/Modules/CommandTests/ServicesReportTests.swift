@@ -21,11 +21,11 @@ struct ServicesReportTests {
       """
     let report = ServicesReport(try .init(jsonString: json))
     let table = """
-      Service  Kind      Process  Program  Health
-      clock    messages  /a       /a@1.2
-      stock    grpc      /b       /ann     serving
-      stock    grpc      /b       /bob     ?
-      till     grpc      /b       /ann     down
+      Service  Kind      Node  Program  Health
+      clock    messages  /a    /a@1.2
+      stock    grpc      /b    /ann     serving
+      stock    grpc      /b    /bob     ?
+      till     grpc      /b    /ann     down
       """
     #expect(report.lines.joined(separator: "\n") == table)
     #expect(report.hosts.map(\.service) == ["clock", "stock"])

@@ -261,7 +261,7 @@ struct ClusterScrubTests {
         }
       }
       let lines = try await cluster.btrpc("cluster", "status")
-      #expect(lines.contains { $0.contains("sector 5 of \(id): no process has it") }, "\(lines)")
+      #expect(lines.contains { $0.contains("sector 5 of \(id): no node has it") }, "\(lines)")
       await #expect(throws: (any Error).self) { try await cluster.btrpc("check", file.path) }
       try await cluster.btrpc("check", "/file-1")
     }

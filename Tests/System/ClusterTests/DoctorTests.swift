@@ -51,7 +51,7 @@ struct DoctorTests {
       try await cluster.btrpc("user", "add", "/ann", "--create-profile", profile)
       try await eventually("the doctor says it") {
         let end = try await Program.run("btrpc", ["--profile", profile, "doctor"])
-        return end.status == 0 && end.lines.first == "No problems in the part that you may see: 1 process in 1 cluster"
+        return end.status == 0 && end.lines.first == "No problems in the part that you may see: 1 node in 1 cluster"
       }
     }
   }
@@ -90,7 +90,7 @@ struct DoctorTests {
         "  copy it to two offline places, and then overwrite it: shred -u DIR/root-key.pem",
       ]
       try await Self.eventuallySays(
-        cluster, status: 0, ["All is well: 3 processes in 1 cluster"] + unkept + open + key)
+        cluster, status: 0, ["All is well: 3 nodes in 1 cluster"] + unkept + open + key)
       try FileManager.default.removeItem(atPath: cluster.directory(0) + "/root-key.pem")
       try await cluster.btrpc("chmod", "o=", "/")
       try await cluster.btrpc("mkdir", "/site")
@@ -98,7 +98,7 @@ struct DoctorTests {
       try await Self.eventuallySays(
         cluster, status: 0,
         [
-          "All is well: 4 processes in 2 clusters",
+          "All is well: 4 nodes in 2 clusters",
           "- /site is stored by only one node, and would be lost with its disk",
           "  add two nodes, or keep backups: btrpc backup schedule --path /site FOLDER",
         ])

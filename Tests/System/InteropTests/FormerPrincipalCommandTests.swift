@@ -41,7 +41,7 @@ struct FormerPrincipalCommandTests {
     // Lose the store, but not the other files of the process's directory.
     try FileManager.default.removeItem(atPath: self.store)
     var said = try await self.restore(["--backup", backup])
-    #expect(said.contains("kept out") && said.contains("\n  /zoe  person, removed at "), "\(said)")
+    #expect(said.contains("kept out") && said.contains("\n  /zoe  user, removed at "), "\(said)")
     #expect(!said.contains("/ann"), "\(said)")
     node = try await self.node.start()
     #expect(try await self.mayCall("ann"))
@@ -55,7 +55,7 @@ struct FormerPrincipalCommandTests {
     try FileManager.default.removeItem(atPath: "\(self.node.directory)/former-1")
     said = try await self.restore(["--backup", backup])
     #expect(said.contains("have access again") && said.contains("--except"), "\(said)")
-    for name in ["ann", "owner", "zoe"] { #expect(said.contains("\n  /\(name)  person, issued at "), "\(said)") }
+    for name in ["ann", "owner", "zoe"] { #expect(said.contains("\n  /\(name)  user, issued at "), "\(said)") }
     try FileManager.default.removeItem(atPath: self.store)
     let unknown = try await Program.run(
       "btnode",
@@ -63,9 +63,9 @@ struct FormerPrincipalCommandTests {
     #expect(unknown.status == 1 && unknown.errors.contains("/nobody"), "\(unknown)")
     #expect(!FileManager.default.fileExists(atPath: self.store))
     said = try await self.restore(["--backup", backup, "--except", "/zoe", "--except", "/ann"])
-    #expect(said.contains("\n  /ann  person, removed at ") && said.contains("\n  /zoe  person, removed at "), "\(said)")
+    #expect(said.contains("\n  /ann  user, removed at ") && said.contains("\n  /zoe  user, removed at "), "\(said)")
     // The first restore has learned nothing about removals, so this one names the remaining users again.
-    #expect(said.contains("have access again") && said.contains("\n  /owner  person, issued at "), "\(said)")
+    #expect(said.contains("have access again") && said.contains("\n  /owner  user, issued at "), "\(said)")
     node = try await self.node.start()
     for name in ["ann", "zoe"] { #expect(try await !self.mayCall(name), "\(name)") }
     try await node.stop()

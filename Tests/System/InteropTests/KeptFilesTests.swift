@@ -54,7 +54,7 @@ struct KeptFilesTests {
       if touch m/new 2> error; then exit 1; fi
       grep --quiet 'Read-only file system' error
       btrpc mount --status m > status
-      grep --quiet 'no process can be reached' status
+      grep --quiet 'no node can be reached' status
       btrpc umount m
 
       btrpc mount --keep /photos m 2> said

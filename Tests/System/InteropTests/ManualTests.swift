@@ -60,8 +60,8 @@ struct ManualTests {
 
   @Test("outputs may differ in numbers, sizes, times and ids, but not in words")
   func shapes() {
-    let shown = ["Process  Used  Age", "/node1   3.0M  2m 12s", "domain   ztn46f5yexsfi5coiqpvxajplrv53pd"]
-    let printed = "domain aaaaaaaaaaaaaaaaaaaa\nProcess  Used  Age\n/node2  512  0.3s\n"
+    let shown = ["Node  Used  Age", "/node1   3.0M  2m 12s", "domain   ztn46f5yexsfi5coiqpvxajplrv53pd"]
+    let printed = "domain aaaaaaaaaaaaaaaaaaaa\nNode  Used  Age\n/node2  512  0.3s\n"
     #expect(ManualStep(command: "", output: shown).isShown(by: printed))
     #expect(!ManualStep(command: "", output: shown).isShown(by: printed + "and more\n"))
     #expect(ManualStep(command: "", output: shown + ["…"]).isShown(by: printed + "and more\n"))

@@ -249,7 +249,7 @@ struct StoredBackupTests {
     #expect(try await self.shell.succeed("btrpc backup run").isEmpty)
     #expect(try await self.shell.succeed("btrpc backup list kept | wc -l").hasPrefix("2"))
     let well = try await self.shell.run("btrpc chmod o= / && btrpc doctor")
-    #expect(well.status == 0 && well.lines.first == "All is well: 1 process in 1 cluster", "\(well)")
+    #expect(well.status == 0 && well.lines.first == "All is well: 1 node in 1 cluster", "\(well)")
     #expect(well.lines.contains("- all backups of / are on the same disk as the store of /node1"), "\(well)")
 
     // Take the backup disk away. No folder is made in its place, and backups go on when the disk is back.

@@ -117,7 +117,7 @@ systemctl start btnode@home
 serves
 systemctl stop btnode@home
 
-step 'One command sets a domain up that starts with the machine, and one more has another process join it'
+step 'One command sets a domain up that starts with the machine, and one more has another node join it'
 rm -r "$profile"
 btnode setup --new --listen 127.0.0.1:7777
 systemctl is-active btnode@node1
@@ -129,7 +129,7 @@ btnode setup --code "$(head -1 /tmp/code)" --listen 127.0.0.1:7778
 wait $!
 systemctl is-active btnode@nas1
 
-step 'When all is lost, a backup and the root key make the process again, for whoever has called sudo'
+step 'When all is lost, a backup and the root key make the node again, for whoever has called sudo'
 btrpc mkdir /kept
 btrpc user add /eve --create-profile /root/eve
 btrpc share add /kept /eve

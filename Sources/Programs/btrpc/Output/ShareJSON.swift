@@ -20,6 +20,6 @@ struct ShareJSON: Encodable {
   var text: String {
     if self.isAutomatic == true { return "shared automatically, for \(self.manager) alone" }
     let members: [String] = self.writers + self.readers.map { "\($0) (read-only)" }
-    return "shared by \(self.manager) with \(members.isEmpty ? "no other person" : members.joined(separator: ", "))"
+    return "shared by \(self.manager) with \(members.isEmpty ? "no other user" : members.joined(separator: ", "))"
   }
 }

@@ -155,7 +155,7 @@ package struct Diagnosis: Sendable {
       let tasks = self.runningTaskCount == 0 ? "" : ", \(counted(self.runningTaskCount, "task", "tasks")) under way"
       let verdict: String = self.isRestricted ? "No problems in the part that you may see" : "All is well"
       lines.append(
-        "\(verdict): \(counted(self.answeringProcessCount, "process", "processes")) in "
+        "\(verdict): \(counted(self.answeringProcessCount, "node", "nodes")) in "
           + "\(counted(self.clusterCount, "cluster", "clusters"))\(tasks)")
     }
     for (index, finding) in self.findings.enumerated() {

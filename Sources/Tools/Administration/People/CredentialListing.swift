@@ -132,11 +132,11 @@ package struct CredentialListing {
         var bounded: Row = row
         let end: Timestamp = Timestamp(clampingSeconds: person.credential.notAfter.timeIntervalSince1970)
         if let own = row.end, end < own { (bounded.end, bounded.expires) = (end, end.description) }
-        if person.credential.notAfter < .now { bounded.problem = "its person has expired" }
+        if person.credential.notAfter < .now { bounded.problem = "its user has expired" }
         return bounded
       }
       var orphan: Row = row
-      orphan.problem = "its person was removed or has new keys"
+      orphan.problem = "its user was removed or has new keys"
       return orphan
     }
   }

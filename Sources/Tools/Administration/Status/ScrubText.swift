@@ -26,11 +26,11 @@ package enum ScrubText {
       }
     let cause =
       switch damage.cause {
-      case .lost: "no process has it"
-      case .unreachable: "not all of the other processes could be asked"
+      case .lost: "no node has it"
+      case .unreachable: "not all of the other nodes could be asked"
       case .waits: "the repair is waiting, and will be tried again"
       case .failed: "the repair could not be written to the disk"
-      case .needsNewStore: "the process needs a new store"
+      case .needsNewStore: "the node needs a new store"
       case .unspecified, .UNRECOGNIZED: "not healed"
       }
     return "\(place): \(cause)" + (damage.detail.isEmpty ? "" : " (\(damage.detail))")

@@ -46,9 +46,9 @@ struct ClusterBackup: ClientCommand {
   /// Explains which files and keys are necessary to restore the backup.
   private static func restoreAdvice(_ summary: BackupSummary) -> String {
     summary.generation == 1
-      ? "to restore it, you need only this file and the root principal's key (root-key.pem, of 'btnode setup'); keep "
+      ? "to restore it, you need only this file and the root key (root-key.pem, of 'btnode setup'); keep "
         + "both away from the machines of the domain"
-      : "to restore it, you need this file, the root principal's key (root-key.pem, of 'btnode setup'), and the parent "
+      : "to restore it, you need this file, the root key (root-key.pem, of 'btnode setup'), and the parent "
         + "cluster or a backup of it; keep all of them"
   }
 

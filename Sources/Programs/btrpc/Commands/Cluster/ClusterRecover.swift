@@ -88,7 +88,7 @@ struct ClusterRecover: ClientCommand {
     }
     try CommandOutput.printLine(
       Terminal.escaped(
-        "\(status.process) is the only process of its cluster now, in incarnation \(status.incarnation)"))
+        "\(status.process) is the only node of its cluster now, in incarnation \(status.incarnation)"))
   }
 
   private static func explained(_ error: BlocktreeError, _ process: String) -> any Error {
@@ -160,13 +160,13 @@ struct RecoveryTable {
 
   /// The table as text.
   var lines: [String] {
-    let header = ["Process", "Incarnation", "Log ends in term", "and at"]
+    let header = ["Node", "Incarnation", "Log ends in term", "and at"]
     var lines = Format.table([header] + self.rows.map(Self.cells), right: [1, 2, 3])
     lines.append("")
     for row in self.rows {
       if let problem = row.problem { lines.append(Terminal.escaped("\(row.process): \(problem)")) }
     }
-    lines.append(Terminal.escaped("of the processes that answer, \(self.survey.best) has the longest log"))
+    lines.append(Terminal.escaped("of the nodes that answer, \(self.survey.best) has the longest log"))
     for objection in self.objections { lines.append(Terminal.escaped("beware: \(objection)")) }
     return lines
   }

@@ -174,7 +174,7 @@ struct ClusterReport: Encodable {
     ]
     if self.membershipIsChanging { rows.append(["membership:", "is changing"]) }
     if let target = self.transferTarget { rows.append(["leadership:", "is being transferred to \(target)"]) }
-    let header = ["Process", "Role", "Term", "Applied", "Lag", "Heard", "Used", "Log", "Free", "Scrubbed"]
+    let header = ["Node", "Role", "Term", "Applied", "Lag", "Heard", "Used", "Log", "Free", "Scrubbed"]
     var lines = Format.table(rows.map { $0.map(Terminal.escaped) })
     lines.append("")
     lines += Format.table([header] + self.members.map(\.memberRow), right: [2, 3, 4, 5, 6, 7, 8])

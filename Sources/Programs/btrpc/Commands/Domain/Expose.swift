@@ -87,7 +87,7 @@ struct ExposeCommand: ClientCommand {
         try CommandOutput.write(try JSONOutput.text(report, pretty: false) + "\n")
       } else {
         try CommandOutput.printLine(
-          "exposing \(self.service) in \(self.scope.text) at \(processes.count) of \(count) processes")
+          "exposing \(self.service) in \(self.scope.text) at \(processes.count) of \(count) nodes")
       }
       try CommandOutput.flush()
     case .serving(let process): CommandOutput.printNote("exposing at \(process)")

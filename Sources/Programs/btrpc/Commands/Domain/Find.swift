@@ -252,7 +252,7 @@ struct RoutesCommand: ClientCommand {
               lifetimeMilliseconds: $0.lifetime.milliseconds)
           }))
     }
-    let header = ["Scope", "Service", "For", "Processes"]
+    let header = ["Scope", "Service", "For", "Nodes"]
     let rows = routes.map { route in
       [
         route.scope, route.service, Format.duration(route.lifetime),

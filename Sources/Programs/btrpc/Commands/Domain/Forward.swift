@@ -87,7 +87,7 @@ struct ForwardCommand: ClientCommand {
       // Print a single line, so that a reader knows when the output is complete.
       try CommandOutput.write(try JSONOutput.text(report, pretty: false) + "\n")
     } else {
-      try CommandOutput.printLine("process   \(port.process)")
+      try CommandOutput.printLine("node      \(port.process)")
       try CommandOutput.printLine("address   \(port.address)")
       try CommandOutput.printLine("tls-name  \(port.tlsName)")
     }

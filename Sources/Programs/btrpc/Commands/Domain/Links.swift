@@ -71,7 +71,7 @@ struct ConnectionsCommand: ClientCommand {
     for line in Format.table([header] + rows, right: [4, 5, 6, 7]) { try CommandOutput.printLine(line) }
     if list.relayedByteCount > 0 || !list.tunnels.isEmpty {
       try CommandOutput.printLine("")
-      try CommandOutput.printLine("relayed for other processes: \(Format.exactSize(list.relayedByteCount))")
+      try CommandOutput.printLine("relayed for other nodes and programs: \(Format.exactSize(list.relayedByteCount))")
       for tunnel in list.tunnels {
         let text =
           "  \(tunnel.caller) to \(tunnel.target), \(Format.size(tunnel.byteCount)) in \(Format.duration(tunnel.age))"

@@ -43,7 +43,7 @@ struct ServicesReport: Encodable {
     rows += self.hosts.filter { $0.kind != grpc }.map { [$0.service, $0.kind, $0.process, $0.actor ?? "-"] }
     guard !rows.isEmpty else { return [] }
     rows.sort { ($0[0], $0[2]) < ($1[0], $1[2]) }
-    let header: [String] = ["Service", "Kind", "Process", "Program"] + (self.servers.isEmpty ? [] : ["Health"])
+    let header: [String] = ["Service", "Kind", "Node", "Program"] + (self.servers.isEmpty ? [] : ["Health"])
     return Format.table([header] + rows.map { $0.map(Terminal.escaped) })
   }
 }

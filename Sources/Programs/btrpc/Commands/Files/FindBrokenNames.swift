@@ -81,7 +81,7 @@ private struct NameFinding: Encodable {
     case .unlinked:
       "\(self.path): the file's link count does not include this name; copy the file, remove the name, "
         + "and put the copy in its place"
-    case .unreachable: "\(self.path): this cannot be checked: \(self.detail ?? "no process answers")"
+    case .unreachable: "\(self.path): this cannot be checked: \(self.detail ?? "no node answers")"
     }
   }
 }

@@ -74,7 +74,7 @@ package struct MountStatusReport {
   private static func lines(_ status: OfflineStatus) -> [String] {
     let connection =
       status.isReachable
-      ? "a process can be reached" : "no process can be reached: the folder shows the kept files, read-only"
+      ? "a node can be reached" : "no node can be reached: the folder shows the kept files, read-only"
     let size = "\(Format.exactSize(status.byteCount)) of at most \(Format.exactSize(status.byteCountMax))"
     var lines = [
       Terminal.escaped("\(connection), since \(status.since)"),

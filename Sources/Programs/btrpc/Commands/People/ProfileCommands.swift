@@ -83,7 +83,7 @@ struct ProfileShow: AsyncParsableCommand {
     ]
     if let person = shown.person { rows.append(["device of:", person]) }
     if let expires { rows.append(["expires:", Format.time(expires)]) }
-    rows.append(["authority:", shown.hasAuthority ? "yes, you can add processes and users" : "no"])
+    rows.append(["authority:", shown.hasAuthority ? "yes, you can add nodes and users" : "no"])
     rows.append(["addresses:", shown.addresses.joined(separator: ", ")])
     if !shown.remembered.isEmpty { rows.append(["remembered:", shown.remembered.joined(separator: ", ")]) }
     if let dns = shown.dns { rows.append(["DNS name:", dns]) }

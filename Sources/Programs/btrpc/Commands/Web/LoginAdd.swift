@@ -150,7 +150,7 @@ struct LoginAdd: AsyncParsableCommand {
   private func print(_ report: LoginReport, _ store: LoginStore) throws {
     if self.options.json { return try JSONOutput.print(report) }
     let rows = report.logins.map { [$0.person, $0.user ?? "", $0.password ?? ""].map { Terminal.escaped($0) } }
-    for line in Format.table([["PERSON", "NAME", "PASSWORD"]] + rows) { try CommandOutput.printLine(line) }
+    for line in Format.table([["USER", "NAME", "PASSWORD"]] + rows) { try CommandOutput.printLine(line) }
     try CommandOutput.printLine("Passwords are shown only now. \(self.nextStep(store))")
     if self.storeOptions.logins == nil, store.lastURL == nil, store.serverURL != nil {
       CommandOutput.printNote("the service btrpc-web has other logins; for it, run this with sudo and --replace")

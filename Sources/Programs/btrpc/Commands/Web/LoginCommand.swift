@@ -64,7 +64,7 @@ struct LoginList: AsyncParsableCommand {
     if self.options.json { return try JSONOutput.print(report) }
     if report.logins.isEmpty { return CommandOutput.printNote("\(store.directory) has no logins") }
     let rows = report.logins.map { [$0.person, $0.device, $0.user ?? "", $0.state ?? ""].map { Terminal.escaped($0) } }
-    for line in Format.table([["PERSON", "DEVICE", "NAME", "STATE"]] + rows) { try CommandOutput.printLine(line) }
+    for line in Format.table([["USER", "DEVICE", "NAME", "STATE"]] + rows) { try CommandOutput.printLine(line) }
   }
 
   private func state(ofProfile directory: String) async -> String {
