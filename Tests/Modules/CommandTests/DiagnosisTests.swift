@@ -261,7 +261,7 @@ struct DiagnosisTests {
     #expect(
       diagnosis.lines == [
         "1. /node3 does not answer: nothing listens at 10.0.0.3:7777; / stops if it loses another node",
-        "   start it on its machine: btnode run --dir DIR", "   see docs/clusters.md#lose-one",
+        "   start it on its machine: btnode run --dir DIR", "   see docs/clusters.md#node-failure",
       ])
     #expect(!diagnosis.isWell && diagnosis.findings.first?.severity == .warning)
     // The other members hear it: it is unreachable only from here.
@@ -280,9 +280,9 @@ struct DiagnosisTests {
       diagnosis.lines == [
         "1. / can be neither read nor changed: 1 of its 3 nodes answer, and it needs 2",
         "   start the others; only if they are lost for good, see which node can continue alone: "
-          + "btrpc --address 10.0.0.2:7777 cluster recover", "   see docs/recovery.md#most-processes-are-lost",
+          + "btrpc --address 10.0.0.2:7777 cluster recover", "   see docs/recovery.md#most-nodes-are-lost",
         "2. /node1 and /node3 do not answer: nothing listens at 10.0.0.1:7777 and 10.0.0.3:7777",
-        "   start each on its machine: btnode run --dir DIR", "   see docs/clusters.md#lose-one",
+        "   start each on its machine: btnode run --dir DIR", "   see docs/clusters.md#node-failure",
       ])
     // All members are running but cannot elect a leader.
     let candidates = Self.members { _, status in (status.role, status.leader) = (.candidate, .init()) }
@@ -728,7 +728,7 @@ struct DiagnosisTests {
     #expect(finding["severity"] as? String == "critical" && finding["about"] as? [String] == ["/node1"])
     #expect(finding["command"] as? String == "btnode run --dir DIR")
     #expect(finding["remedy"] as? String == "start it on its machine")
-    #expect(finding["manual"] as? String == "docs/clusters.md#lose-one")
+    #expect(finding["manual"] as? String == "docs/clusters.md#node-failure")
   }
 
   // MARK: Backups

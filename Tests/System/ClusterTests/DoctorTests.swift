@@ -107,7 +107,7 @@ struct DoctorTests {
       let siteAddress = try cluster.networkAddress(of: site[0])
       await cluster.kill(site[0])
       let start = "start it on its machine: btnode run --dir DIR"
-      let page = "see docs/clusters.md#lose-one"
+      let page = "see docs/clusters.md#node-failure"
       let lost = "\(cluster.path(of: site[0])) does not answer: nothing listens at \(siteAddress)"
       try await Self.eventuallySays(cluster, status: 1, ["1. \(lost)", "   \(start)", "   \(page)"] + unkept)
       let list = try await Program.run(

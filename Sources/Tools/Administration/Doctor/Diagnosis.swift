@@ -69,7 +69,7 @@ package struct Diagnosis: Sendable {
     // Any other problem probably explains the gaps.
     if let gap = facts.gaps.first, findings.allSatisfy({ $0.severity == .info }) {
       var finding: Finding = Finding(.warning, [], "the examination is incomplete: \(gap)", "try again", "btrpc doctor")
-      finding.manual = "docs/operating.md#what-is-wrong"
+      finding.manual = "docs/operating.md#run-the-doctor"
       findings.append(finding)
     }
     // Within a severity, list causes before their consequences.
@@ -92,35 +92,35 @@ package struct Diagnosis: Sendable {
         facts.staleAddresses.map { $0.finding(profileDirectory: facts.profileDirectory) }
       ),
       ("recovery.md#one-node-is-bad", self.formerIncarnations(facts, clusters)),
-      ("recovery.md#a-member-refuses-newer-ones", self.outdatedMemberships(facts, clusters)),
-      ("recovery.md#most-processes-are-lost", self.leaderless(clusters)),
-      ("clusters.md#lose-one", self.unresponsive(facts, clusters)),
+      ("recovery.md#one-node-is-bad", self.outdatedMemberships(facts, clusters)),
+      ("recovery.md#most-nodes-are-lost", self.leaderless(clusters)),
+      ("clusters.md#node-failure", self.unresponsive(facts, clusters)),
       ("recovery.md#restore", self.silentDomain(facts)),
-      ("recovery.md#one-disk-is-lost", self.failedStores(facts)),
+      ("recovery.md#one-node-is-bad", self.failedStores(facts)),
       ("recovery.md#damaged-data", self.storageDamage(facts)),
       ("recovery.md#restore", facts.keylessDirectories.compactMap { $0.finding(facts) }),
       ("backups-reference.md#users-who-were-removed-after-the-backup", MisplacedKeys.strayKeys(in: clusters)),
       ("operating.md#renew-certificates", self.certificates(facts) + EndingCredential.findings(facts)),
-      ("disks.md#too-little-room-to-catch-up", self.membersWithoutRoom(facts, clusters)),
+      ("disks.md#too-little-space-to-catch-up", self.membersWithoutRoom(facts, clusters)),
       ("disks.md#a-full-disk", self.disks(facts)),
       ("disks.md#btrfs", self.unprotectedStores(facts)),
       ("quotas.md#at-the-limit", self.exceededSpaceLimits(facts)),
       ("quotas.md#the-trash-makes-room", self.earlyDeletions(facts)),
-      ("backups.md#when-something-is-wrong", self.backups(facts)),
+      ("backups.md#when-a-backup-fails", self.backups(facts)),
       ("reads.md", self.wrongClocks(facts)),
-      ("clusters.md#see-how-it-is", self.laggingMembers(clusters)),
+      ("clusters.md#cluster-status", self.laggingMembers(clusters)),
       ("clusters.md#a-storage-only-node-leads", self.keylessLeaders(facts, clusters)),
       ("clusters-reference.md#gateways", facts.isolatedKeylessSites.map(self.isolatedKeylessSite)),
       (
         "sites.md#storage-only-nodes-and-gateways",
         facts.storageOnlyNodesBesideServices.map(Finding.init(storageOnlyNodeBesideServices:))
       ),
-      ("clusters.md#the-place-of-the-leader", facts.processes.compactMap(Finding.init(distantLeader:))),
-      ("operating.md#what-is-wrong", self.tasks(facts) + self.failingJobs(facts)),
-      ("operating.md#upgrade-and-go-back", self.releaseMismatches(facts)),
-      ("clusters.md#add-a-process", self.awaitingMembership(facts)),
+      ("clusters.md#the-leader-is-far-away", facts.processes.compactMap(Finding.init(distantLeader:))),
+      ("operating.md#run-the-doctor", self.tasks(facts) + self.failingJobs(facts)),
+      ("operating.md#nodes-run-different-releases", self.releaseMismatches(facts)),
+      ("clusters.md#add-a-node", self.awaitingMembership(facts)),
       ("firewalls.md", self.relayedProcesses(facts)),
-      ("clusters.md#add-a-process", self.smallClusters(facts, clusters)),
+      ("clusters.md#add-a-node", self.smallClusters(facts, clusters)),
       ("security.md#what-to-do", facts.isOpenToAnonymous ? [self.anonymousReaders] : []),
       ("sharing.md#isolate-a-directorys-key", MisplacedKeys.nodeOnlyKeys(in: facts)),
       ("security.md#a-stolen-disk", MisplacedKeys.rootKeys(in: facts)),
