@@ -25,7 +25,7 @@ struct AccessCommandTests {
       run revoke /team /Ann; has 'nothing was revoked, as /Ann does not exist'
       run revoke /team /ann; has '/ann can still read and write /team/file (ownership)'
       run access /team/file; has '/ann read and write ownership'; has '/owner read mode, key of /'
-      lacks 'anonymous|all people of'
+      lacks 'anonymous|all users of'
       btrpc chmod 0664 /team/file
       btrpc ln /team/file /outside
       run access /team/file; has 'anonymous callers read another name'
