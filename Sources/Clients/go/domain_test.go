@@ -83,7 +83,7 @@ func (d *domain) addWithServices(path string, services string) {
 	home := d.home(path)
 	request := d.run("btnode", "request", "--dir", home, "--listen", newAddress())
 	d.write(home+".request", request)
-	answer := d.run("btrpc", "process", "add", path, "--services", services, "--request", home+".request")
+	answer := d.run("btrpc", "node", "add", path, "--services", services, "--request", home+".request")
 	d.write(home+".join", answer)
 	d.run("btnode", "join", "--dir", home, "--credential", home+".join")
 	d.start(path)
@@ -145,7 +145,7 @@ func (d *domain) leader() string {
 	return leader
 }
 
-// client returns a client with the owner's profile, or with that of another person.
+// client returns a client with the owner's profile, or with that of another user.
 func (d *domain) client(profile ...string) *Client {
 	client := &Client{Profile: d.profile()}
 	if len(profile) > 0 {
@@ -155,7 +155,7 @@ func (d *domain) client(profile ...string) *Client {
 	return client
 }
 
-// addUser returns the profile of a new person.
+// addUser returns the profile of a new user.
 func (d *domain) addUser(path string) string {
 	d.test.Helper()
 	profile := filepath.Join(d.folder, "profile"+strings.ReplaceAll(path, "/", "-"))

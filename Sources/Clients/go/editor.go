@@ -29,7 +29,7 @@ func IfUnchanged(info fs.FileInfo) Option {
 	return func(e *Editor) { e.isConditional, e.expected, e.token = true, info, nil }
 }
 
-// IfToken is [IfUnchanged] for a saved [FileInfo.ContentToken]. Processes of earlier releases refuse it.
+// IfToken is [IfUnchanged] for a saved [FileInfo.ContentToken].
 func IfToken(token string) Option {
 	return func(e *Editor) { e.isConditional, e.expected, e.token = true, nil, &token }
 }
@@ -121,7 +121,7 @@ func (e *Editor) Rename(ctx context.Context, from string, to string) error {
 func (e *Editor) expectedFile() (*blocktreev1.FileInfo, error) {
 	if e.token != nil {
 		if *e.token == "" {
-			return nil, newInvalidError("the content token is empty: upgrade the node, or use IfUnchanged")
+			return nil, newInvalidError("the content token is empty: get it from Stat")
 		}
 		return &blocktreev1.FileInfo{ContentToken: *e.token}, nil
 	}

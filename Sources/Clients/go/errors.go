@@ -29,7 +29,7 @@ type Error struct {
 	// Reason says more than the code, and does not change between releases: see blocktreev1.Reason, whose names it has
 	// without "REASON_". It is PROFILE if the client cannot use the profile, and empty if there is no reason.
 	Reason string
-	// Message is for people, and may change.
+	// Message is for users, and may change.
 	Message string
 	// Metadata holds details by name, which depend on the reason.
 	Metadata map[string]string
@@ -200,7 +200,7 @@ func (e *Error) isLasting() bool {
 	return e.Reason == reasonParentUnreachable || e.Reason == reasonCredentialRefused || e.isUnknownCall()
 }
 
-// isUnknownCall reports whether the process does not have the service, or is too old to know the call.
+// isUnknownCall reports whether the node lacks the service: it is a gateway, is storage-only, or has no store yet.
 func (e *Error) isUnknownCall() bool { return e.Code == codes.Unimplemented && e.Reason == "" }
 
 // retryDelay is how long to wait at least before the operation is repeated.

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"example.org/blocktree/blocktreev1"
-	"google.golang.org/protobuf/proto"
 )
 
 // FileInfo describes a file or directory. It is an [fs.FileInfo]; Sys returns the *blocktreev1.FileInfo, which has the
@@ -58,18 +57,8 @@ func (i *FileInfo) IsDir() bool { return i.message.Type == blocktreev1.FileType_
 // Sys returns the *blocktreev1.FileInfo.
 func (i *FileInfo) Sys() interface{} { return i.message }
 
-// ContentToken returns an opaque text that stands for this content of this file forever, also after a restore. It is
-// empty if the process runs an earlier release.
+// ContentToken returns an opaque text that stands for this content of this file forever, also after a restore.
 func (i *FileInfo) ContentToken() string { return i.message.ContentToken }
-
-func (i *FileInfo) hasSameContent(other *FileInfo) bool {
-	a, b := i.message, other.message
-	if a.ContentToken != "" && b.ContentToken != "" {
-		return a.ContentToken == b.ContentToken
-	}
-	// Ids and versions repeat after a restore.
-	return proto.Equal(a.FileId, b.FileId) && a.Version == b.Version && a.ChangedNs == b.ChangedNs
-}
 
 func fileType(kind blocktreev1.FileType) fs.FileMode {
 	switch kind {

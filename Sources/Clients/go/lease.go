@@ -113,14 +113,9 @@ func (l *lockLease) request(ctx context.Context, file *opening, wait time.Durati
 	sent := time.Now()
 	answer, err := file.files(class).LockFile(ctx, &blocktreev1.LockFileRequest{
 		OpenFile: file.OpenFile, Kind: l.kind, WaitMs: uint32(wait.Milliseconds()), FormerHolder: formerHolder,
-		OutlivesProcess: true,
 	})
 	if err != nil {
 		return newError(err)
-	}
-	if formerHolder != nil && len(answer.Holder) == 0 {
-		// An earlier release has ignored the former holder, and granted a new lock.
-		return newFencedError()
 	}
 	file.Holder, l.token = answer.Holder, answer.Token
 	l.extend(sent, answer.LeaseMs)
@@ -141,9 +136,6 @@ func (l *lockLease) takeOver(ctx context.Context, file *opening) *Error {
 	l.openings = append(l.openings, file)
 	// Oldest first, because a delayed request can only move the lock to a newer opening.
 	for _, former := range formers {
-		if len(former.Holder) == 0 {
-			continue
-		}
 		err := l.request(ctx, file, 0, former.Holder)
 		if err == nil {
 			l.keepOnly(file)

@@ -22,8 +22,6 @@ const (
 // A mailbox holds the messages without an answer that a service has confirmed. One goroutine adds to it.
 type mailbox struct {
 	messages chan *blocktreev1.Message
-	// Whether the process understands refusals. Earlier releases do not.
-	canRefuse bool
 	// Whether the last message was refused. Further ones then do not wait, so that calls behind them get through.
 	isStalled bool
 	// Ends the service, and waits until all messages are handled.
@@ -70,7 +68,7 @@ func (c detachedContext) Value(key any) any { return c.values.Value(key) }
 // add takes a message or refuses it, and returns the confirmation for the process.
 func (m *mailbox) add(message *blocktreev1.Message) *blocktreev1.Replies {
 	var timeout <-chan time.Time
-	if m.canRefuse && len(m.messages) == cap(m.messages) {
+	if len(m.messages) == cap(m.messages) {
 		if m.isStalled {
 			return &blocktreev1.Replies{Refused: 1}
 		}

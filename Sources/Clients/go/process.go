@@ -39,12 +39,8 @@ type process struct {
 	dialled sync.Map
 	// Whether the caller has chosen the addresses.
 	isFixed bool
-	// Whether the process has refused Upload as unknown since the last dial.
-	cannotResume atomic.Bool
 	// Whether Find has last reported it as a node without keys.
 	isStorageOnly atomic.Bool
-	// Whether it has performed an operation.
-	hasServed atomic.Bool
 
 	mutex     sync.Mutex
 	addresses []string
@@ -135,7 +131,6 @@ func (p *process) dial(ctx context.Context, _ string) (net.Conn, error) {
 		return nil, result.err
 	}
 	p.failed("")
-	p.cannotResume.Store(false)
 	if !isRelayed {
 		p.prefer(result.address)
 		p.memory.noteReached(endpoint{p.path, result.address})
@@ -169,7 +164,7 @@ func (p *process) dialAddress(ctx context.Context, address string) dialResult {
 			return result
 		}
 	} else if len(p.relays(p)) == 0 {
-		result.err = fmt.Errorf("%v; start it, or run 'btrpc forward %s' if it is behind a router", result.err, p.path)
+		result.err = fmt.Errorf("%v; start it, or run 'btrpc forward %s' if it is behind NAT", result.err, p.path)
 	}
 	if errors.As(result.err, &x509.HostnameError{}) {
 		result.err = errors.New(

@@ -87,7 +87,7 @@ func (f *File) begin(first *blocktreev1.ReadResponse) error {
 	if err != nil {
 		return err
 	}
-	if f.info != nil && !info.hasSameContent(f.info) {
+	if f.info != nil && info.ContentToken() != f.info.ContentToken() {
 		return &Error{
 			Code: codes.Aborted, Reason: reasonConflict, Message: "the file changed while it was being read: read it again",
 			Metadata: map[string]string{"path": f.path},

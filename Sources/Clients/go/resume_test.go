@@ -34,8 +34,6 @@ func (p *resumingProcess) Upload(stream blocktreev1.FilesystemService_UploadServ
 	}
 	start, _ := strconv.Atoi(string(message.GetResumeToken()))
 	switch step {
-	case "old":
-		return &Error{Code: codes.Unimplemented}
 	case "gone":
 		return &Error{Code: codes.FailedPrecondition, Reason: reasonUploadGone}
 	case "done":
@@ -68,16 +66,6 @@ func (p *resumingProcess) Upload(stream blocktreev1.FilesystemService_UploadServ
 	return err
 }
 
-func (p *resumingProcess) Write(stream blocktreev1.FilesystemService_WriteServer) error {
-	p.mutex.Lock()
-	defer p.mutex.Unlock()
-	p.calls, p.content = append(p.calls, "write"), nil
-	for message, err := stream.Recv(); err == nil; message, err = stream.Recv() {
-		p.content = append(p.content, message.Data...)
-	}
-	return stream.SendAndClose(&blocktreev1.WriteResponse{Info: &blocktreev1.FileInfo{Size: uint64(len(p.content))}})
-}
-
 func (p *resumingProcess) CancelUpload(
 	context.Context, *blocktreev1.CancelUploadRequest,
 ) (*blocktreev1.CancelUploadResponse, error) {
@@ -105,7 +93,6 @@ func TestResumedUploads(t *testing.T) {
 		{"change break", len(content), true, "free"},
 		{"lose", 2 << 20, true, "from 0 from 300000"},
 		{"lose done", 2 << 20, false, "from 0"},
-		{"old", len(content), false, "write"},
 	} {
 		original := content[:expected.size]
 		process := &resumingProcess{script: strings.Fields(expected.script), source: append([]byte(nil), original...)}

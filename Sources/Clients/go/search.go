@@ -101,8 +101,6 @@ type search struct {
 	lacksServer bool
 	// Whether a foreign call has had a round without such an answer.
 	awaitsProcess bool
-	// Whether a process that has performed other operations does not know this one.
-	isTooNew bool
 	// When an operation without a deadline fails; zero while all is well.
 	end  time.Time
 	last *Error
@@ -149,7 +147,6 @@ func (s *search) run(ctx context.Context, try func(*attempt) error) error {
 			err = try(attempt)
 		}
 		if err == nil {
-			process.hasServed.Store(true)
 			s.cluster.prefer(process)
 			s.client.learnMembers(ctx, s.cluster, process.connection(shortCall))
 			return nil
@@ -196,14 +193,12 @@ func (s *search) cancel(ctx context.Context, refusal *Error) error {
 	err := cancellation.run(ctx, func(a *attempt) (err error) {
 		files := blocktreev1.NewFilesystemServiceClient(a.ClientConn)
 		answer, err = files.CancelOperation(ctx, &blocktreev1.CancelOperationRequest{Cancelled: s.id})
-		// Do not wait for a process of a later release.
-		a.isFinal = err != nil && newError(err).isUnknownCall()
 		return err
 	})
 	if err != nil {
-		// Earlier releases cannot cancel. Neither can a caller that has lost its session or its credential.
+		// A caller that has lost its session or its credential cannot cancel.
 		failure := newError(err)
-		if !failure.isUnknownCall() && !failure.isRefusal() && failure.Reason != reasonCredentialRefused {
+		if !failure.isRefusal() && failure.Reason != reasonCredentialRefused {
 			return failure
 		}
 	}
@@ -372,7 +367,7 @@ func (s *search) failed(ctx context.Context, process *process, attempt *attempt,
 			err.Reason, err.Message = reasonPeerUnreachable, process.unreachable(err.Message)
 		}
 	}
-	s.note(process, err)
+	s.note(err)
 	s.lacksServer = s.lacksServer || err.Reason == reasonNotExposed || err.Reason == reasonLimitReached
 	switch {
 	case err.Reason == reasonRedirected && s.only == nil:
@@ -403,10 +398,9 @@ func (s *search) failed(ctx context.Context, process *process, attempt *attempt,
 
 // note keeps the error that decides whether another round follows. A storage-only node knows no filesystem call, so
 // it must not end the wait for nodes that are restarting or electing a leader.
-func (s *search) note(process *process, err *Error) {
+func (s *search) note(err *Error) {
 	isOutage := len(s.asked) > 0 && s.last != nil && s.last.Code == codes.Unavailable && s.last.Metadata["leader"] == ""
-	s.isTooNew = s.isTooNew || err.isUnknownCall() && process.hasServed.Load()
-	if !err.isUnknownCall() || !isOutage || s.isTooNew {
+	if !err.isUnknownCall() || !isOutage {
 		s.last = err
 	}
 }

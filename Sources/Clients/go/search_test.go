@@ -95,7 +95,7 @@ func TestRefusedRetries(t *testing.T) {
 	lost := &Error{Code: codes.Unavailable, Reason: "SHUTTING_DOWN"}
 	exists := &Error{Code: codes.AlreadyExists, Reason: reasonAlreadyExists}
 	forgotten := &Error{Code: codes.FailedPrecondition, Reason: reasonSessionUnknown}
-	unknown, late := &Error{Code: codes.Unimplemented}, &Error{Code: codes.DeadlineExceeded}
+	late := &Error{Code: codes.DeadlineExceeded}
 	for _, expected := range []struct {
 		answers    []error
 		wasApplied bool
@@ -110,7 +110,6 @@ func TestRefusedRetries(t *testing.T) {
 		{[]error{lost, exists, lost, nil}, false, "make make cancel cancel", exists.Code, false},
 		{[]error{lost, exists, nil, nil}, true, "make make cancel make", codes.OK, false},
 		{[]error{lost, exists, nil, exists}, true, "make make cancel make", exists.Code, true},
-		{[]error{lost, exists, unknown}, false, "make make cancel", exists.Code, true},
 		{[]error{lost, exists, forgotten}, false, "make make cancel", exists.Code, true},
 		{[]error{lost, exists, late}, false, "make make cancel", late.Code, true},
 	} {
@@ -153,19 +152,16 @@ func TestWaitsBesideAStorageOnlyNode(t *testing.T) {
 	stopping, unknown := &Error{Code: codes.Unavailable, Reason: "SHUTTING_DOWN"}, &Error{Code: codes.Unimplemented}
 	follower := &Error{Code: codes.Unavailable, Reason: reasonNotLeader, Metadata: map[string]string{"leader": "?"}}
 	for name, expected := range map[string]struct {
-		hasServed bool
-		answers   []error
-		code      codes.Code
+		answers []error
+		code    codes.Code
 	}{
-		"a restart":             {false, []error{stopping, unknown, nil}, codes.OK},
-		"no node has the call":  {false, []error{unknown, unknown}, codes.Unimplemented},
-		"the leader is too old": {false, []error{follower, unknown}, codes.Unimplemented},
-		"a full node is old":    {true, []error{stopping, unknown}, codes.Unimplemented},
+		"a restart":            {[]error{stopping, unknown, nil}, codes.OK},
+		"no node has the call": {[]error{unknown, unknown}, codes.Unimplemented},
+		"the leader lacks it":  {[]error{follower, unknown}, codes.Unimplemented},
 	} {
 		server := grpc.NewServer()
 		t.Cleanup(server.Stop)
 		client, count := newPlainClient(t, server.Serve, server.Serve), 0
-		client.clusters["/"].processes[1].hasServed.Store(expected.hasServed)
 		err := client.perform(limited(t), operation{path: "/", isRepeatable: true}, func(*attempt) error {
 			if count++; count > len(expected.answers) {
 				return nil

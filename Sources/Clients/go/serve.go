@@ -124,11 +124,9 @@ func serveAt(
 	hosting := &hosting{handle: handle, stream: stream}
 	registration := &blocktreev1.Registration{Services: []string{service}, Concurrency: concurrency, Confirms: true}
 	hosting.send(&blocktreev1.AttachRequest{Request: &blocktreev1.AttachRequest_Registration{Registration: registration}})
-	first, err := stream.Recv()
-	if err != nil {
+	if _, err := stream.Recv(); err != nil {
 		return false, err
 	}
-	mailbox.canRefuse = first.GetRegistered().GetTakesConfirmations()
 	for {
 		answer, err := stream.Recv()
 		if err == io.EOF {

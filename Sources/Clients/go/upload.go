@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"example.org/blocktree/blocktreev1"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -18,8 +17,6 @@ const (
 	smallByteCount = 1 << 20
 	// restartCountMax is how often an upload begins again because its pieces are gone.
 	restartCountMax = 3
-	// skipCountMax is how often an upload skips a process that cannot resume, before it begins again there.
-	skipCountMax = 16
 	// freeWaitMax is how long an upload waits for the deletion of its pieces, which then continues in the background.
 	// On a thin link, the request waits behind the data that is still in transit.
 	freeWaitMax = 10 * time.Second
@@ -47,9 +44,9 @@ type upload struct {
 	// The attempt that has received the token.
 	holder *attempt
 	// The id with which the end of the file was sent.
-	sent                    *blocktreev1.OperationId
-	restartCount, skipCount int
-	info                    *blocktreev1.FileInfo
+	sent         *blocktreev1.OperationId
+	restartCount int
+	info         *blocktreev1.FileInfo
 }
 
 func (c *Client) upload(ctx context.Context, header *blocktreev1.WriteHeader, source io.Reader) (*FileInfo, error) {
@@ -78,33 +75,24 @@ func (c *Client) upload(ctx context.Context, header *blocktreev1.WriteHeader, so
 	return newFileInfo(header.Path, upload.info)
 }
 
-// attempt sends the rest of the file to one process, or the whole file if the process cannot resume.
+// attempt sends the rest of the file to one process, or all of a small file.
 func (u *upload) attempt(ctx context.Context, a *attempt) error {
-	source := u.window.source
-	for (source.byteCount == nil || *source.byteCount > smallByteCount) && !a.process.cannotResume.Load() {
-		switch err := u.call(ctx, a, true); {
-		case err == nil || a.isFinal:
-			return err
-		case newError(err).isUnknownCall():
-			a.process.cannotResume.Store(true)
-		case newError(err).Reason == reasonUploadGone && u.restartCount < restartCountMax:
-			u.restartCount++
-			u.free(freeWaitMax)
-		default:
+	if byteCount := u.window.source.byteCount; byteCount != nil && *byteCount <= smallByteCount {
+		return u.call(ctx, a, false)
+	}
+	for {
+		err := u.call(ctx, a, true)
+		if err == nil || a.isFinal || newError(err).Reason != reasonUploadGone || u.restartCount == restartCountMax {
 			return err
 		}
+		u.restartCount++
+		u.free(freeWaitMax)
 		a.isSent = false
 	}
-	if u.progress.stored > 0 && (u.skipCount < skipCountMax || source.seeker == nil) {
-		u.skipCount++
-		return &Error{Code: codes.Unavailable, Reason: reasonBusy, Message: "the node cannot resume uploads: upgrade it"}
-	}
-	u.free(outageFreeWaitMax)
-	return u.call(ctx, a, false)
 }
 
 func (u *upload) call(ctx context.Context, a *attempt, canResume bool) error {
-	// An incomplete stream must be cancelled. Earlier releases would store the file if the stream was closed.
+	// Only a complete file may close the stream. An incomplete one cancels it.
 	streaming, cancel := context.WithCancel(ctx)
 	defer cancel()
 	call, err := beginUploadCall(streaming, a.ClientConn, canResume, u.progress)

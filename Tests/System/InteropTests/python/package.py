@@ -279,7 +279,6 @@ def cancels_an_operation_whose_retry_was_refused(_):
         ([lost, exists, lost, cancelled], "make make cancel cancel", ("ALREADY_EXISTS", False)),
         ([lost, exists, applied, fs.MakeDirectoryResponse()], "make make cancel make", None),
         ([lost, exists, applied, forgotten], "make make cancel make", ("SESSION_UNKNOWN", True)),
-        ([lost, exists, (codes.UNIMPLEMENTED, "")], "make make cancel", ("ALREADY_EXISTS", True)),
         ([lost, exists, forgotten], "make make cancel", ("ALREADY_EXISTS", True)),
         ([lost, exists, late], "make make cancel", ("", True)),
     ]:

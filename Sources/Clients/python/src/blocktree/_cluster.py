@@ -250,7 +250,7 @@ class Cluster:
                     raise self._outcome(error, may_be_done)
                 time.sleep(delay)
             elif error.code is grpc.StatusCode.UNIMPLEMENTED and not error.reason:
-                # Another process may host the service, or be of a later release.
+                # Gateways, storage-only nodes and nodes without a store lack some services. Try another node.
                 if outage and not self._has_served:
                     error = outage  # The profile may name a storage-only node, which cannot speak for the others.
                 elif all(process in asked for process in self._processes):
@@ -389,13 +389,8 @@ class Cluster:
         """Returns None if the operation cannot be cancelled. Raises Error if no process answers."""
         request = fs.CancelOperationRequest(cancelled=operation)
 
-        def send(connection: Connection, left: float) -> fs.CancelOperationResponse | None:
-            try:
-                return connection.call(CANCEL_OPERATION)(request, timeout=left)
-            except grpc.RpcError as error:
-                if error.code() is grpc.StatusCode.UNIMPLEMENTED:
-                    return None  # An earlier release. Do not wait for a process of a later one.
-                raise
+        def send(connection: Connection, left: float) -> fs.CancelOperationResponse:
+            return connection.call(CANCEL_OPERATION)(request, timeout=left)
 
         try:
             return self.call(send, Patience(patience.left), is_repeatable=True)

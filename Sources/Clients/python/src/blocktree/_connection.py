@@ -47,8 +47,6 @@ class Connection:
     """A channel that counts its running calls."""
 
     def __init__(self, channel: grpc.Channel) -> None:
-        #: False after the process has refused Upload as unknown.
-        self.can_resume: bool = True
         #: Whether a stream has ended because the answer to a ping was late.
         self.has_late_ping: bool = False
         #: Whether `abandon` has ended the calls.
@@ -81,11 +79,6 @@ class Connection:
     def is_ready(self) -> bool:
         with GUARD.lock:
             return not (self._is_closed or self.is_abandoned) and self._state() is grpc.ChannelConnectivity.READY
-
-    @property
-    def has_failed_dial(self) -> bool:
-        with GUARD.lock:
-            return not self._is_closed and self._state() is grpc.ChannelConnectivity.TRANSIENT_FAILURE
 
     @property
     def dial_seconds(self) -> float:

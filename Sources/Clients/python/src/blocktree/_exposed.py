@@ -18,7 +18,7 @@ Metadata = Sequence[tuple[str, str | bytes]]
 
 SCOPE_FIELD: str = "blocktree-scope"
 SERVICE_FIELD: str = "blocktree-service"
-# A process adds this field to the first metadata of each answer, unless it is of an earlier release.
+# A node adds this field to the first metadata of each answer.
 MARK_FIELD: str = "blocktree-proxy"
 CHECK: Method = Method(
     "unary_unary", "/blocktree.v1.ExposureService/CheckExposed", CheckExposedRequest.SerializeToString, bytes
@@ -60,7 +60,7 @@ def is_marked(metadata: Metadata | None) -> bool:
     return any(key == MARK_FIELD for key, _ in metadata or ())
 
 
-def has_not_begun(call: Any, trusts_text: bool = False) -> bool:
+def has_not_begun(call: Any) -> bool:
     """Whether the end of a call proves that no server has got it.
 
     A server can send any code and text, but none of our reasons. So a text counts only if it cannot be an answer.
@@ -69,4 +69,4 @@ def has_not_begun(call: Any, trusts_text: bool = False) -> bool:
         return False
     if info := error_info(call):
         return info.reason in ("LIMIT_REACHED", "NOT_EXPOSED", "REDIRECTED")
-    return trusts_text and not call.trailing_metadata() and (call.details() or "").startswith(NOT_CONNECTED)
+    return not call.trailing_metadata() and (call.details() or "").startswith(NOT_CONNECTED)

@@ -40,17 +40,6 @@ STEP = 1 << 20
 RATE_MIN: int = 8 << 10
 
 
-def version_key(info: fs.FileInfo) -> str:
-    """Replaces the content token, which earlier releases do not send. Ids and versions alone repeat after a restore."""
-    return f"{info.file_id.generation}-{info.file_id.inode}-{info.version}-{info.changed_ns}"
-
-
-def has_same_content(first: fs.FileInfo, second: fs.FileInfo) -> bool:
-    if first.content_token and second.content_token:
-        return first.content_token == second.content_token
-    return version_key(first) == version_key(second)
-
-
 def append(
     router: Router,
     timeout: float,
@@ -146,7 +135,7 @@ class Download(io.RawIOBase):
         call, first = self._begin(min(self._position, FILE_SIZE_MAX) if length else FILE_SIZE_MAX, length)
         if not self.info.HasField("file_id"):
             self.info = first.info
-        elif not has_same_content(first.info, self.info):
+        elif first.info.content_token != self.info.content_token:
             # A reader may have computed a range from the size, so only a read of everything accepts another file.
             accepts: bool = self._is_same_file(first.info) or (self._position, length) == (0, FILE_SIZE_MAX)
             if not (accepts and self._seen and not self._seen.end):

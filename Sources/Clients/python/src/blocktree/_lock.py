@@ -141,7 +141,6 @@ class LockLease:
             kind="LOCK_KIND_SHARED" if self._shared else "LOCK_KIND_EXCLUSIVE",
             wait_ms=math.ceil(wait * 1000),
             former_holder=former_holder,
-            outlives_process=True,
         )
         response: fs.LockFileResponse = ask(opening.connection, "LockFile", request, wait + timeout, self._cancellation)
         opening.holder = response.holder
@@ -156,7 +155,7 @@ class LockLease:
         return self._move_to(self._open(request, timeout, avoided=former.connection), timeout)
 
     def _move_to(self, opening: Opening, timeout: float) -> bool:
-        holders = [former.holder for former in reversed(self._openings) if former.holder]
+        holders = [former.holder for former in reversed(self._openings)]
         # Never close an opening here: it may have the lock.
         self._openings.append(opening)
         del self._openings[1 : 1 - OPENING_COUNT_MAX]
@@ -171,8 +170,7 @@ class LockLease:
             if error.reason in ("FENCED", "INVALID_REQUEST", "LOCKED"):
                 return False
             raise
-        # An earlier release names no holder. It has ignored the former one, and granted a new lock.
-        return bool(self._openings[-1].holder)
+        return True
 
     def _open_by_path(self, timeout: float, avoided: Connection | None = None) -> Opening:
         if self._shared:

@@ -87,10 +87,10 @@ class Mailbox:
         end: float = time.monotonic() + time_left
         self._calls.add(lambda: None if self._is_closed or time.monotonic() >= end else handle())
 
-    def add_message(self, handle: Callable[[], None], can_refuse: bool) -> bool:
-        """Returns whether there was room. Waits without a limit if the process cannot pass a refusal on."""
+    def add_message(self, handle: Callable[[], None]) -> bool:
+        """Returns whether there was room."""
         timeout = 0 if self._is_refusing else ROOM_TIMEOUT
-        self._is_refusing = not self._messages.add(handle, timeout if can_refuse else None)
+        self._is_refusing = not self._messages.add(handle, timeout)
         return not self._is_refusing
 
     def drain(self) -> None:

@@ -290,12 +290,11 @@ class Services:
         connection = process.connection
         stream = Stream(connection, ATTACH, iter(requests.get, None))
         self._streams.add(stream)
-        was_taken = can_refuse = False
+        was_taken = False
         try:
             for response in iter(stream.next, None):
                 if response.HasField("registered"):
                     was_taken = True
-                    can_refuse = response.registered.takes_confirmations
                     if is_hosted:
                         is_hosted(response.registered.actor)
                     continue
@@ -303,7 +302,7 @@ class Services:
                 handle = functools.partial(self._handle, message, services, requests)
                 if message.call:
                     mailbox.add_call(handle, message.time_left_ms / 1000 or math.inf)
-                elif mailbox.add_message(handle, can_refuse):
+                elif mailbox.add_message(handle):
                     # The sender waits for this confirmation.
                     requests.put(messages.AttachRequest(replies=messages.Replies(received=1)))
                 else:

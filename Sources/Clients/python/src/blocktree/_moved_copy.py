@@ -87,12 +87,7 @@ class MovedCopy:
         return original.HasField("share_permission") and not self._is_in_share
 
     def _copy_extended_attributes(self, source: str, path: str) -> None:
-        try:
-            listed: Any = self._files.ReadExtendedAttributes(fs.ReadExtendedAttributesRequest(path=source))
-        except Error as error:
-            if error.code is grpc.StatusCode.UNIMPLEMENTED:
-                return  # An earlier release stores none.
-            raise
+        listed: Any = self._files.ReadExtendedAttributes(fs.ReadExtendedAttributesRequest(path=source))
         for attribute in listed.attributes:
             self._files.ChangeExtendedAttribute(
                 fs.ChangeExtendedAttributeRequest(

@@ -125,7 +125,7 @@ def unanswered(directory: str, processes: Sequence[Process], error: Error) -> Er
     if "CERTIFICATE_VERIFY_FAILED" in error.args[0]:
         advice = "; check the address, which another node has, and that the profile is of the same domain"
     elif was_not_sent(error) and all(process.address != RELAYED for process in processes):
-        advice = "; start one, or use 'btrpc forward' if it is behind a router"
+        advice = "; start one, or use 'btrpc forward' if it is behind NAT"
     named = make_error(f"no node of {directory} answers ({places}){advice}: {error.args[0]}", error.code)
     named.may_be_done, named._is_unreachable = error.may_be_done, not error.may_be_done
     return named

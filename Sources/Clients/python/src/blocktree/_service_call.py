@@ -59,7 +59,6 @@ class ServiceCall(grpc.RpcError, grpc.Call, grpc.Future):  # type: ignore[type-a
         self._changed: threading.Condition = threading.Condition()
         #: The call of gRPC. None while this one waits for a route.
         self._attempt: Any = None
-        self._route: Route | None = None
         self._has_answer: bool = False
         self._outcome: Outcome | None = None
         self._callbacks: list[Callable[[], object]] = []
@@ -78,7 +77,7 @@ class ServiceCall(grpc.RpcError, grpc.Call, grpc.Future):  # type: ignore[type-a
             if self._outcome:
                 attempt.cancel()
                 return
-            self._attempt, self._route = attempt, route
+            self._attempt = attempt
             self._changed.notify_all()
         notify: Callable[[], None] = functools.partial(self._attempt_ended, weakref.ref(self), route, self._callbacks)
         if not attempt.add_callback(notify):
@@ -94,21 +93,16 @@ class ServiceCall(grpc.RpcError, grpc.Call, grpc.Future):  # type: ignore[type-a
         """Runs in the thread of the connection, which must not wait. `_callbacks` keep an awaited future alive."""
         if (call := reference()) is None or call.done():
             return
-        if call._attempt.code() is grpc.StatusCode.OK and route.marks_answers is not None:
+        if call._attempt.code() is grpc.StatusCode.OK:
             call._finish_as(call._attempt)
         else:
             threading.Thread(target=call._repeat_or_finish, args=[call._attempt, route], daemon=True).start()
 
     def _repeat_or_finish(self, attempt: Any, route: Route) -> None:
-        if is_marked(attempt.initial_metadata()) or is_marked(attempt.trailing_metadata()):
-            route.marks_answers = True
-        elif attempt.code() is grpc.StatusCode.OK:
-            route.marks_answers = False
-        elif attempt.code() in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED):
+        is_answer: bool = is_marked(attempt.initial_metadata()) or is_marked(attempt.trailing_metadata())
+        if not is_answer and attempt.code() in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED):
             route.is_suspect = True
-        # gRPC reconnects unnoticed, perhaps to an earlier release. So a missing mark alone proves nothing.
-        trusts_text: bool = bool(route.marks_answers) and route.connection.has_failed_dial
-        if self._has_answer or not has_not_begun(attempt, trusts_text):
+        if self._has_answer or not has_not_begun(attempt):
             return self._finish_as(attempt)
         route.is_suspect = True
         if time.monotonic() >= self.wait_end or (isinstance(self._request, Replay) and not self._request.rewind()):
@@ -119,10 +113,9 @@ class ServiceCall(grpc.RpcError, grpc.Call, grpc.Future):  # type: ignore[type-a
             self._attempt = None
         self._queue.submit(self)
 
-    def _note_answer(self, attempt: Any) -> None:
-        if not self._has_answer and self._route:
+    def _note_answer(self) -> None:
+        if not self._has_answer:
             self._has_answer = True
-            self._route.marks_answers = self._route.marks_answers or is_marked(attempt.initial_metadata())
             self._release_request()
 
     def _release_request(self) -> None:
@@ -186,7 +179,7 @@ class ServiceCall(grpc.RpcError, grpc.Call, grpc.Future):  # type: ignore[type-a
                 if error.code() is grpc.StatusCode.INTERNAL:
                     self._finish_as(attempt)  # After a malformed answer, gRPC runs no callback.
             else:
-                self._note_answer(attempt)
+                self._note_answer()
                 return answer
         raise StopIteration if self.code() is grpc.StatusCode.OK else self
 
@@ -196,7 +189,7 @@ class ServiceCall(grpc.RpcError, grpc.Call, grpc.Future):  # type: ignore[type-a
         attempt: Any = None
         while attempt := self._attempt_after(attempt):
             if metadata := attempt.initial_metadata():
-                self._note_answer(attempt)
+                self._note_answer()
                 return metadata
             if self._wait(attempt.done, STATUS_DELAY) is attempt and not attempt.done():
                 break

@@ -43,8 +43,6 @@ class Route:
     """A connection to a process that has confirmed the service."""
 
     connection: Connection
-    #: Whether the process marks its answers. None before the first answer.
-    marks_answers: bool | None = None
     #: Whether a call or a check has failed in a way that the process may have caused.
     is_suspect: bool = False
 

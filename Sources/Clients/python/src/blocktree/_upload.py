@@ -35,8 +35,6 @@ CANCEL_UPLOAD: Method = Method(
 SMALL: int = 1 << 20
 # How often an upload begins again because its pieces are gone.
 RESTART_COUNT_MAX: int = 3
-# How often an upload skips a process that cannot resume, before it begins again there.
-SKIP_COUNT_MAX: int = 16
 # Seconds for freeing the pieces: behind the data that is still in transit, and after no process has answered.
 CANCEL_TIMEOUT: float = 10.0
 OUTAGE_CANCEL_TIMEOUT: float = 1.0
@@ -92,7 +90,6 @@ class Upload:
         # The id with which the end of the file was sent.
         self._sent: OperationId | None = None
         self._restart_count: int = 0
-        self._skip_count: int = 0
 
     def run(self, path: str) -> fs.FileInfo:
         try:
@@ -116,22 +113,16 @@ class Upload:
             raise
 
     def _send(self, connection: Connection, operation: OperationId | None) -> fs.FileInfo:
-        while operation is not None and not self._is_small and connection.can_resume:
+        if operation is None or self._is_small:
+            return self._call(connection, WRITE, operation)
+        while True:
             try:
                 return self._call(connection, UPLOAD, operation)
             except Error as error:
-                if error.code is grpc.StatusCode.UNIMPLEMENTED and not error.reason:
-                    connection.can_resume = False
-                elif error.reason == "UPLOAD_GONE" and self._restart_count < RESTART_COUNT_MAX:
-                    self._restart_count += 1
-                    self._free(CANCEL_TIMEOUT)
-                else:
+                if error.reason != "UPLOAD_GONE" or self._restart_count == RESTART_COUNT_MAX:
                     raise
-        if self._stored and (self._skip_count < SKIP_COUNT_MAX or not self._reader.is_repeatable):
-            self._skip_count += 1
-            raise make_error("the node cannot resume uploads; upgrade it", grpc.StatusCode.UNAVAILABLE, "BUSY")
-        self._free(OUTAGE_CANCEL_TIMEOUT)
-        return self._call(connection, WRITE, operation)
+                self._restart_count += 1
+                self._free(CANCEL_TIMEOUT)
 
     def _call(self, connection: Connection, method: Method, operation: OperationId | None) -> fs.FileInfo:
         parts = self._window.begin(self._stored, is_confirmed=method is UPLOAD)
@@ -155,7 +146,7 @@ class Upload:
                     return
                 yield message
                 message = type(message)()
-            # An earlier release would store an incomplete file if the stream ended normally.
+            # The source has failed, or the attempt has ended. Only a complete file may end the stream normally.
             begun.get().cancel()
 
         stream = Stream(connection, method, requests(first))

@@ -26,7 +26,7 @@ from fsspec.utils import isfilelike, stringify_path
 from ._compressed import adapt_codecs
 from ._copied_access import copy_mode, require_no_more_members, unshared_mode, upload_mode
 from ._domain import Domain, connect, warn_stale
-from ._files import FILE_SIZE_MAX, PIECE, OpenedFile, version_key
+from ._files import FILE_SIZE_MAX, PIECE, OpenedFile
 from ._fsspec_files import BlocktreeFile as BlocktreeFile
 from ._fsspec_files import BlocktreeTransaction
 from ._listing import Listing
@@ -155,7 +155,7 @@ class BlocktreeFileSystem(AbstractFileSystem):
     def ukey(self, path: str) -> str:
         """Stands for one content of a file, even after a restore."""
         info: fs.FileInfo = self.domain.stat(self._path(path))
-        return hashlib.sha256((info.content_token or version_key(info)).encode()).hexdigest()
+        return hashlib.sha256(info.content_token.encode()).hexdigest()
 
     def checksum(self, path: str) -> int:
         return int(self.ukey(path)[:32], 16)

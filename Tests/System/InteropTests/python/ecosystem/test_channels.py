@@ -147,9 +147,7 @@ def test_a_stream_beyond_the_buffer_is_not_repeated(channel, process):
     assert (blocktree.error_info(call).reason, len(process.calls)) == ("NOT_EXPOSED", 1)
 
 
-@pytest.mark.parametrize("is_marking", [True, False])
-def test_a_failed_dial_is_a_proof_only_if_answers_are_marked(channel, process, spare, monkeypatch, is_marking):
-    process.mark = process.mark if is_marking else ()
+def test_only_a_local_failure_to_connect_is_a_proof(channel, process, spare, monkeypatch):
     echo = channel.unary_unary("/t/Echo")
     echo(b"")
     process.fail_after(1, "")
@@ -158,14 +156,7 @@ def test_a_failed_dial_is_a_proof_only_if_answers_are_marked(channel, process, s
     # The process stops between the channel's check of the connection and the call.
     process.server.stop(HANG).wait()
     monkeypatch.setattr(Connection, "is_ready", True)
-    assert (echo.future(b"").code(), len(spare.calls)) == ((CODES.OK, 1) if is_marking else (CODES.UNAVAILABLE, 0))
-
-
-def test_an_answer_is_no_proof_after_a_process_has_stopped_marking(channel, process, spare):
-    echo = channel.unary_unary("/t/Echo")
-    echo(b"")
-    process.script.append(lambda _, context: context.abort(CODES.UNAVAILABLE, NOT_CONNECTED))
-    assert (echo.future(b"").details(), len(process.calls + spare.calls)) == (NOT_CONNECTED, 2)
+    assert (echo.future(b"").code(), len(spare.calls)) == (CODES.OK, 1)
 
 
 def test_only_new_calls_leave_a_late_process(scripted, channel, process, spare, monkeypatch):

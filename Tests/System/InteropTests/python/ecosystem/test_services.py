@@ -14,7 +14,7 @@ import threading
 from blocktree._mailbox import Mailbox
 def run(mailbox):
     threading.main_thread().join()
-    mailbox.add_message(lambda: print("handled"), True)
+    mailbox.add_message(lambda: print("handled"))
 threading.Thread(target=run, args=[Mailbox()]).start()
 """
 

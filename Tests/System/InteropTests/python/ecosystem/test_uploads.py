@@ -34,8 +34,6 @@ class ResumingProcess(stubs.FilesystemServiceServicer):
     def Upload(self, requests, context):
         message, step = next(requests), next(self.script, "finish")
         start = int(message.resume_token or 0)
-        if step == "old":
-            context.abort(grpc.StatusCode.UNIMPLEMENTED, "")
         if step == "gone":
             status = status_pb2.Status(code=grpc.StatusCode.FAILED_PRECONDITION.value[0])
             status.details.add().Pack(error_details_pb2.ErrorInfo(domain="blocktree", reason="UPLOAD_GONE"))
@@ -93,12 +91,9 @@ class ResumingProcess(stubs.FilesystemServiceServicer):
         ("lose", SHORT, True, "from 0 from 300000"),
         ("lose done", SHORT, False, "from 0"),
         ("lose", STEP, True, "write write"),
-        ("old", LONG, False, "write"),
-        ("break old", SHORT, True, "free write"),
     ],
 )
-def test_scripted_upload(request, monkeypatch, script, size, can_seek, calls):
-    monkeypatch.setattr("blocktree._upload.SKIP_COUNT_MAX", 2)
+def test_scripted_upload(request, script, size, can_seek, calls):
     file = io.BytesIO(CONTENT[:size])
     process, server = ResumingProcess(script, file), grpc.server(ThreadPoolExecutor(4))
     stubs.add_FilesystemServiceServicer_to_server(process, server)
