@@ -26,6 +26,7 @@ from blocktree.v1.filesystem_pb2_grpc import (
     FilesystemServiceStub,
     add_FilesystemServiceServicer_to_server,
 )
+from ecosystem.mock_nodes import Announcer
 from google.rpc import error_details_pb2, status_pb2
 
 from checks import check, main, same
@@ -198,7 +199,7 @@ class BusyProcess(FilesystemServiceServicer):
 @check
 def continues_a_watch_that_a_busy_process_has_ended(_):
     process = BusyProcess()
-    server = grpc.server(concurrent.futures.ThreadPoolExecutor(4))
+    server = grpc.server(concurrent.futures.ThreadPoolExecutor(4), interceptors=[Announcer()])
     add_FilesystemServiceServicer_to_server(process, server)
     port = server.add_insecure_port("127.0.0.1:0")
     server.start()
@@ -208,7 +209,7 @@ def continues_a_watch_that_a_busy_process_has_ended(_):
             """Knows only this process, to which a symbolic link leads."""
 
             def call(self, path, send, patience):
-                return send(Connection(channel), "/target", None, patience.left)
+                return send(Connection(channel, "/process"), "/target", None, patience.left)
 
         reports = watch(LinkRouter(), 30, "/link", recursive=False, position=b"")
         found = [next(reports) for _ in range(3)]
@@ -241,7 +242,7 @@ class ScriptedProcess(FilesystemServiceServicer):
 
     def make_directory(self, operation):
         """Calls this process through the package. Returns the error's reason and `may_be_done`, or None."""
-        server = grpc.server(concurrent.futures.ThreadPoolExecutor(4))
+        server = grpc.server(concurrent.futures.ThreadPoolExecutor(4), interceptors=[Announcer()])
         add_FilesystemServiceServicer_to_server(self, server)
         port = server.add_insecure_port("127.0.0.1:0")
         server.start()
@@ -299,7 +300,7 @@ def waits_for_a_process_beside_a_storage_only_one(_):
         def channel(self, path, address, options):
             return grpc.insecure_channel(address)
 
-    server = grpc.server(concurrent.futures.ThreadPoolExecutor(1))
+    server = grpc.server(concurrent.futures.ThreadPoolExecutor(1), interceptors=[Announcer()])
     port = server.add_insecure_port("127.0.0.1:0")
     server.start()
     stopping = make_error("stopping", grpc.StatusCode.UNAVAILABLE, "NOT_SERVING")

@@ -15,6 +15,7 @@ from ._connection import Method
 from ._errors import Error, from_call, make_error, was_not_sent
 from ._messages import MARGIN, RELAY, failed_delivery, no_such_service
 from ._process import LONG_HEAD_START, Process, in_dial_order
+from ._protocol import OutdatedNodes
 from .v1 import message_pb2 as messages
 
 LIST_HOSTS: Method = Method(
@@ -72,16 +73,18 @@ class Broadcast:
     def _list(self) -> tuple[Process, messages.ListHostsResponse]:
         request = messages.ListHostsRequest(scope=self.request.scope, service=self.request.service)
         error = no_such_service(request.service, request.scope)
+        outdated = OutdatedNodes()
         for process in in_dial_order(self.processes, LIST_TIMEOUT):
             try:
                 return process, process.connection.call(LIST_HOSTS)(request, timeout=LIST_TIMEOUT)
             except grpc.RpcError as cause:
                 error = from_call(cause)
             if error.code in (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.INVALID_ARGUMENT):
-                break
+                raise error
+            outdated.note(error)
             if was_not_sent(error):
                 process.drop(process.connection)
-        raise error
+        raise outdated.error or error
 
     def _deliver(self, host: messages.ServiceHost, lister: Process) -> HostResult:
         request = copy.copy(self.request)

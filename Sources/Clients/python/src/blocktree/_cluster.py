@@ -20,6 +20,7 @@ from ._memory import Member, Memory
 from ._paths import parent
 from ._process import HEAD_START, RELAYED, Dialer, Process, first_dialled, unanswered
 from ._profile import Profile
+from ._protocol import OutdatedNodes
 from .v1 import discovery_pb2 as discovery
 from .v1 import filesystem_pb2 as fs
 from .v1.types_pb2 import OperationId
@@ -43,6 +44,8 @@ LOOKUP_INTERVAL = 2.0
 CANCEL_TIMEOUT: float = 2.0
 # How long all nodes must decline a call before each route check.
 ROUTE_CHECK_INTERVAL: float = 1.0
+# How long an outdated node may take to name the other members.
+OUTDATED_FIND_TIMEOUT: float = 2.0
 # The answers of the nodes of a removed site.
 DECLINED: set[str] = {"NOT_LEADER", "NOT_SERVING", "PEER_UNREACHABLE"}
 
@@ -175,9 +178,20 @@ class Cluster:
         error: Error | None = None
         # The last error of a process that may serve the call later.
         outage: Error | None = None
+        outdated = OutdatedNodes()
+        has_searched = False
         while True:
             waiting = [process for process in self._processes if process not in asked]
             if not waiting:
+                error = outdated.error or error
+                if outdated.are_all:
+                    if not has_searched:
+                        has_searched = True
+                        self._find_others(patience.left)
+                        continue
+                    # The nodes of a removed site are never upgraded.
+                    error._is_unreachable = bool(patience.route_check and patience.route_check(patience.left / 2))
+                    raise self._outcome(error, may_be_done)
                 if error is None or (error.code is grpc.StatusCode.UNAVAILABLE and not error.reason):
                     self._look_up(patience.left)
                     if not asked.issuperset(self._processes):
@@ -199,11 +213,11 @@ class Cluster:
                 pause = min(pause * 2, ELECTION_PAUSE_MAX if error.reason == "NOT_LEADER" else PAUSE_MAX)
                 asked.clear()
                 refusing.clear()
-                outage = None
+                outage, outdated = None, OutdatedNodes()
                 continue
             candidates = [process for process in waiting if process.path == first] or waiting
             # A process that was asked may recover, so a silent one must not delay the next round.
-            wait = self.head_start * (len(candidates) - 1) + (HEAD_START if asked else DIAL_WAIT)
+            wait = self.head_start * (len(candidates) - 1) + (HEAD_START if asked and not outdated.are_all else DIAL_WAIT)
             try:
                 process = first_dialled(candidates, min(wait, patience.left), self.head_start)
                 if patience.cancellation:
@@ -221,15 +235,18 @@ class Cluster:
                 answer = send(connection, patience.end - begin)
             except (grpc.RpcError, Error) as failure:
                 if patience.has_progressed:
-                    asked, pause, refusing = set(), PAUSE_MIN, set()
+                    asked, pause, refusing, outdated = set(), PAUSE_MIN, set(), OutdatedNodes()
                 patience.failed(begin)
                 error = failure if isinstance(failure, Error) else from_call(failure)
             else:
                 if not self._has_served or error or process is not candidates[0]:
                     self._served(process)
-                del error, outage  # Their tracebacks would keep the variables of all calling functions alive.
+                del error, outage, outdated  # Their tracebacks would keep the variables of all calling functions alive.
                 return answer
             asked.add(process)
+            outdated.note(error)
+            if error._is_outdated:
+                continue
             if error.code is grpc.StatusCode.UNAVAILABLE and "leader" not in error.metadata:
                 outage = error
             if self._memory and was_not_sent(error) and process.address != RELAYED:
@@ -253,7 +270,7 @@ class Cluster:
                 # Gateways, storage-only nodes and nodes without a store lack some services. Try another node.
                 if outage and not self._has_served:
                     error = outage  # The profile may name a storage-only node, which cannot speak for the others.
-                elif all(process in asked for process in self._processes):
+                elif asked.issuperset(self._processes) and not outdated.are_all:
                     raise self._outcome(error, may_be_done)
             elif error.code is grpc.StatusCode.UNAVAILABLE and error.reason != "PARENT_UNREACHABLE":
                 if not error.reason:
@@ -277,6 +294,20 @@ class Cluster:
                     if self._memory.is_check_due(self.directory):
                         self._learn_members(process)
                 raise self._outcome(error, may_be_done or not error.reason)
+
+    def _find_others(self, timeout: float) -> None:
+        """Looks for further members when all known ones are outdated. The profile may name only one."""
+        self._look_up(timeout)
+        process = next((each for each in self._processes if each.is_connected), None)
+        with suppress(grpc.RpcError, Error):
+            if process:
+                answer = process.connection.ask_unchecked(FIND, self._member_query, min(timeout, OUTDATED_FIND_TIMEOUT))
+                for member in answer.found.processes:
+                    self.learn(member.path, member.addresses)
+
+    @property
+    def _member_query(self) -> discovery.FindRequest:
+        return discovery.FindRequest(scope=self.directory, service="filesystem", kind=discovery.FIND_KIND_CONTAINED)
 
     def _look_up(self, timeout: float) -> None:
         """Learns a process of the root directory from DNS."""
@@ -318,9 +349,8 @@ class Cluster:
 
     def _learn_members(self, process: Process) -> None:
         """Finds the other processes of the directory, for when this one fails."""
-        request = discovery.FindRequest(scope=self.directory, service="filesystem", kind=discovery.FIND_KIND_CONTAINED)
         try:
-            found = process.connection.call(FIND)(request, timeout=5).found
+            found = process.connection.call(FIND)(self._member_query, timeout=5).found
         except (grpc.RpcError, Error):
             found = discovery.FoundProcesses()  # The result is needed only after a failure.
         if self._memory:

@@ -14,8 +14,9 @@ from typing import Any, NamedTuple
 import grpc
 
 from ._cancellation import Cancellation
-from ._errors import Error, cancelled, from_call, make_error
+from ._errors import Error, UncheckedCall, cancelled, from_call, make_error, not_connected
 from ._fork import GUARD
+from ._protocol import is_current, is_harmless, outdated
 
 
 class Method(NamedTuple):
@@ -44,14 +45,17 @@ def closed() -> Error:
 
 
 class Connection:
-    """A channel that counts its running calls."""
+    """A channel to a node. It counts its running calls, and refuses the node if that is outdated."""
 
-    def __init__(self, channel: grpc.Channel) -> None:
+    def __init__(self, channel: grpc.Channel, node: str) -> None:
         #: Whether a stream has ended because the answer to a ping was late.
         self.has_late_ping: bool = False
         #: Whether `abandon` has ended the calls.
         self.is_abandoned: bool = False
         self._channel: grpc.Channel = channel
+        self._node: str = node
+        # A refusal is not cached, so the node serves as soon as it is upgraded.
+        self._is_checked: bool = False
         self._methods: dict[Method, Any] = {}
         self._running: dict[object, weakref.ref[Any]] = {}
         self._pid: int = os.getpid()
@@ -79,6 +83,11 @@ class Connection:
     def is_ready(self) -> bool:
         with GUARD.lock:
             return not (self._is_closed or self.is_abandoned) and self._state() is grpc.ChannelConnectivity.READY
+
+    @property
+    def is_checked(self) -> bool:
+        """Whether the node has shown a sufficient protocol number since gRPC last connected."""
+        return self._is_checked and self.is_ready
 
     @property
     def dial_seconds(self) -> float:
@@ -109,7 +118,10 @@ class Connection:
         with GUARD.lock:
             if self._is_closed:
                 raise closed()
-            return STATES[channel._channel.check_connectivity_state(False)]
+            state: grpc.ChannelConnectivity = STATES[channel._channel.check_connectivity_state(False)]
+            if state is not grpc.ChannelConnectivity.READY:
+                self._is_checked = False  # gRPC reconnects by itself, and another program may answer then.
+            return state
 
     def close(self) -> None:
         if not self.is_inherited:
@@ -128,10 +140,38 @@ class Connection:
 
     def call(self, method: Method) -> Callable[..., Any]:
         """The function that a generated stub would have."""
-        return functools.partial(self._answer if method.kind.endswith("unary") else self.begin, method)
+        return functools.partial(self._answer if method.kind.endswith("unary") else self._answers, method)
+
+    def check(self, timeout: float | None = None, cancellation: Cancellation | None = None, **options: Any) -> None:
+        """Raises UncheckedCall unless the node is current. Makes a health check if no answer has shown that yet."""
+        if self.is_checked:
+            return
+        try:
+            self._checked_answer(PROBE, b"", timeout=timeout, cancellation=cancellation, **options)
+        except UncheckedCall:
+            raise
+        except grpc.RpcError as cause:
+            # Any answer with the number will do, even an error.
+            if not is_current(cause, has_failed=True):
+                error: Error = from_call(cause)
+                is_closed: bool = error.code is grpc.StatusCode.CANCELLED
+                raise UncheckedCall(error if is_closed else not_connected(error.args[0])) from None
+
+    def check_answer(self, call: Any, has_failed: bool) -> None:
+        """Raises UncheckedCall if an outdated node has answered a call."""
+        verdict: bool | None = is_current(call, has_failed)
+        if verdict is False:
+            call.cancel()
+            raise UncheckedCall(outdated(self._node)) from None
+        if verdict:
+            self._is_checked = True
+
+    def ask_unchecked(self, method: Method, request: object, timeout: float) -> Any:
+        """Accepts the answer of an outdated node, too. The answer must not reach the program."""
+        return self._result(self.begin(method, request, timeout=timeout))
 
     def begin(self, method: Method, *arguments: Any, **options: Any) -> Any:
-        """Begins a call, and returns its future or its stream of answers."""
+        """Begins a call, and returns its future or its stream of answers. Does not check the node."""
         token = object()
 
         def end() -> None:
@@ -148,11 +188,50 @@ class Connection:
                 end()
         return call
 
-    def _answer(self, method: Method, *arguments: Any, cancellation: Cancellation | None = None, **options: Any) -> Any:
+    def _answers(self, method: Method, request: Any, timeout: float | None = None, *rest: Any, **options: Any) -> Any:
+        timeout = self._check_within(timeout, None, options.get("wait_for_ready"))
+        return self.begin(method, request, timeout, *rest, **options)
+
+    def _answer(
+        self,
+        method: Method,
+        request: Any,
+        timeout: float | None = None,
+        *rest: Any,
+        cancellation: Cancellation | None = None,
+        **options: Any,
+    ) -> Any:
+        if not self.is_checked:
+            if is_harmless(method.name, request):
+                return self._checked_answer(method, request, timeout, *rest, cancellation=cancellation, **options)
+            timeout = self._check_within(timeout, cancellation, options.get("wait_for_ready"))
         if method.kind == "unary_unary" and threading.active_count() == 1:
             # A blocking call is faster. A fork could not pause it, but no other thread exists that could fork.
-            return self._function(method)(*arguments, **options)
-        call = self.begin(method, *arguments, **options)
+            return self._function(method)(request, timeout, *rest, **options)
+        return self._result(self.begin(method, request, timeout, *rest, **options), cancellation)
+
+    def _check_within(
+        self, timeout: float | None, cancellation: Cancellation | None, wait_for_ready: bool | None
+    ) -> float | None:
+        """Checks the node, and returns the rest of the timeout."""
+        begin: float = time.monotonic()
+        self.check(timeout, cancellation, wait_for_ready=wait_for_ready)
+        return None if timeout is None else timeout - (time.monotonic() - begin)
+
+    def _checked_answer(
+        self, method: Method, *arguments: Any, cancellation: Cancellation | None, **options: Any
+    ) -> Any:
+        call: Any = self.begin(method, *arguments, **options)
+        try:
+            answer: Any = self._result(call, cancellation)
+        except grpc.RpcError:
+            self.check_answer(call, has_failed=True)
+            raise
+        self.check_answer(call, has_failed=False)
+        return answer
+
+    @staticmethod
+    def _result(call: Any, cancellation: Cancellation | None = None) -> Any:
         try:
             if cancellation:
                 cancellation.on_cancel(call.cancel)
@@ -187,6 +266,12 @@ class Stream:
 
     def __init__(self, connection: Connection, method: Method, request: object) -> None:
         self._connection: Connection = connection
+        self._must_check: bool = is_harmless(method.name, request) and not connection.is_checked
+        if not self._must_check:
+            try:
+                connection.check()
+            except UncheckedCall as cause:
+                raise from_call(cause) from None
         self._call: Any = connection.begin(method, request)
 
     def next(self) -> Any:
@@ -194,10 +279,20 @@ class Stream:
         if self._connection.is_inherited:
             raise make_error("the stream belongs to the parent process", grpc.StatusCode.UNAVAILABLE)
         try:
-            return next(self._call, None)
+            return self._checked_first() if self._must_check else next(self._call, None)
         except grpc.RpcError as cause:
             self._connection.has_late_ping |= "ping timeout" in str(cause)
             raise from_call(cause) from None
+
+    def _checked_first(self) -> Any:
+        self._must_check = False
+        try:
+            answer: Any = next(self._call, None)
+        except grpc.RpcError:
+            self._connection.check_answer(self._call, has_failed=True)
+            raise
+        self._connection.check_answer(self._call, has_failed=False)
+        return answer
 
     def first(self, timeout: float) -> Any:
         """Waits for the first answer for a limited time. A timeout of gRPC would limit the whole stream."""

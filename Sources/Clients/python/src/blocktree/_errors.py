@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import errno
 import os
 from typing import Any
@@ -57,6 +58,8 @@ class Error(Exception):
     _is_unreachable: bool = False
     # Whether the attempt has ended before its request was complete, so that no process can apply it.
     _is_undone: bool = False
+    # Whether this client has refused the node for its protocol number. The node has changed nothing.
+    _is_outdated: bool = False
     # For the subclasses that are an OSError, too.
     _errno: int = 0
     _path: str = ""
@@ -129,6 +132,26 @@ class Unavailable(Error):
     """No process has answered in time. A change may have been applied if its answer was lost."""
 
 
+class UncheckedCall(grpc.RpcError):
+    """A call that has changed nothing, because its node is outdated or has not answered the check for that."""
+
+    def __init__(self, error: Error) -> None:
+        super().__init__(str(error))
+        self.error: Error = error
+
+    def code(self) -> grpc.StatusCode:
+        return self.error.code
+
+    def details(self) -> str:
+        return self.error.args[0]
+
+    def initial_metadata(self) -> tuple[()]:
+        return ()
+
+    def trailing_metadata(self) -> Any:
+        return to_trailers(self.error, self.error.code)
+
+
 KINDS = {
     grpc.StatusCode.NOT_FOUND: NotFound,
     grpc.StatusCode.ALREADY_EXISTS: AlreadyExists,
@@ -180,6 +203,8 @@ def from_call(error: grpc.RpcError) -> Error:
     """Converts an error of gRPC to an error of this package."""
     # A call raises itself. That cycle would keep the variables of all calling functions alive.
     error.__traceback__ = None
+    if isinstance(error, UncheckedCall):
+        return copy.copy(error.error)
     info = error_info(error)
     message = error.details() or error.code().name
     if info is None:
@@ -198,9 +223,9 @@ def from_message(failure: Failure) -> Error:
     return make_error(failure.message, code, failure.reason, dict(failure.metadata))
 
 
-def not_connected() -> Error:
-    """The error for dials that have not ended in time."""
-    return make_error(f"{NOT_CONNECTED}: timed out", grpc.StatusCode.UNAVAILABLE)
+def not_connected(cause: str = "timed out") -> Error:
+    """The error for a call that was not sent, by default because the dials have not ended in time."""
+    return make_error(cause if cause.startswith(NOT_CONNECTED) else f"{NOT_CONNECTED}: {cause}", grpc.StatusCode.UNAVAILABLE)
 
 
 def cancelled() -> Error:

@@ -11,7 +11,7 @@ from urllib.parse import quote, unquote
 import grpc
 
 from ._connection import Connection, Method
-from ._errors import NOT_CONNECTED, error_info
+from ._errors import NOT_CONNECTED, UncheckedCall, error_info
 from .v1.exposure_pb2 import CheckExposedRequest
 
 Metadata = Sequence[tuple[str, str | bytes]]
@@ -65,6 +65,8 @@ def has_not_begun(call: Any) -> bool:
 
     A server can send any code and text, but none of our reasons. So a text counts only if it cannot be an answer.
     """
+    if isinstance(call, UncheckedCall):
+        return True
     if call.code() is grpc.StatusCode.OK or call.initial_metadata():
         return False
     if info := error_info(call):

@@ -43,7 +43,7 @@ class Handles:
             try:
                 response: fs.OpenFileResponse = ask(connection, "OpenFile", fs.OpenFileRequest(path=path), left)
             except Error as error:
-                if error.reason in ("", "NOT_FOUND", "REDIRECTED"):
+                if error._is_outdated or error.reason in ("", "NOT_FOUND", "REDIRECTED"):
                     raise
                 return None
             return Opening(connection, response), response.info

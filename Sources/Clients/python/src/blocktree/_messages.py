@@ -27,6 +27,7 @@ from ._errors import UNDONE, Error, from_call, is_transient, make_error, was_not
 from ._mailbox import CONCURRENCY, Mailbox
 from ._paths import depth, is_within, parent
 from ._process import Process, in_dial_order, unanswered
+from ._protocol import OutdatedNodes
 from ._router import Redirect, Redirected, Router
 from .v1 import discovery_pb2 as discovery
 from .v1 import message_pb2 as messages
@@ -81,7 +82,7 @@ def failed_delivery(cause: grpc.RpcError) -> Error:
     """The error of a message, which tells whether a program may have received the message."""
     error = from_call(cause)
     is_unanswered = is_transient(error) or error.reason in ("", "ACTOR_STOPPED", "INTERNAL")
-    error.may_be_done = is_unanswered and error.reason not in UNDONE and not was_not_sent(error)
+    error.may_be_done = is_unanswered and not (error.reason in UNDONE or was_not_sent(error) or error._is_outdated)
     return error
 
 
@@ -185,6 +186,7 @@ class Services:
                 if not self._is_elsewhere(former, from_call(cause)):
                     raise failed_delivery(cause) from None
         missed: Error | None = None
+        refusal: Error | None = None
         processes = self.find(directory)
         for process in in_dial_order(processes, timeout + MARGIN):
             try:
@@ -195,9 +197,13 @@ class Services:
                     raise error from None
                 if was_not_sent(error):
                     missed = error
+                elif error._is_outdated:
+                    refusal = error
             else:
                 self._hosts[key] = (process, time.monotonic() + HOST_LIFETIME)
                 return answer
+        if refusal:
+            raise refusal  # That node may host the service.
         if missed:
             raise unanswered(directory, processes, missed)
         raise no_such_service(request.service, directory)
@@ -244,7 +250,7 @@ class Services:
         if was_not_sent(error):
             process.drop(process.connection)
             return True
-        return error.reason == "NO_SUCH_SERVICE" or error.code is grpc.StatusCode.UNIMPLEMENTED
+        return error._is_outdated or error.reason == "NO_SUCH_SERVICE" or error.code is grpc.StatusCode.UNIMPLEMENTED
 
     def host(
         self, directory: str, services: dict[str, Handler], is_hosted: Callable[[str], None] | None = None
@@ -262,15 +268,19 @@ class Services:
                     if not processes and not was_hosted:
                         message = f"{directory} has no node; host the service in a directory that has one"
                         raise make_error(message, grpc.StatusCode.NOT_FOUND, "PEER_UNREACHABLE")
+                    outdated = OutdatedNodes()
                     for process in in_dial_order(processes, self._timeout):
-                        if self._attach(process, services, mailbox, is_hosted):
+                        if self._attach(process, services, mailbox, is_hosted, outdated):
                             pause = PAUSE_MIN
                             was_hosted = True
                             break
+                    if outdated.are_all:
+                        raise outdated.error
                 except Error as error:
                     if self.is_closed:
                         return
-                    if not is_transient(error):
+                    # A running service outlasts the upgrade of its nodes.
+                    if not is_transient(error) or (error._is_outdated and not was_hosted):
                         raise
                 if not self.is_closed:
                     time.sleep(pause)
@@ -282,12 +292,19 @@ class Services:
         services: dict[str, Handler],
         mailbox: Mailbox,
         is_hosted: Callable[[str], None] | None,
+        outdated: OutdatedNodes,
     ) -> bool:
         """Hosts services until the connection to the process ends. Returns whether the process has accepted them."""
         requests: queue.SimpleQueue[messages.AttachRequest | None] = queue.SimpleQueue()
         registration = messages.Registration(services=filter(None, services), concurrency=CONCURRENCY, confirms=True)
         requests.put(messages.AttachRequest(registration=registration))
         connection = process.connection
+        try:
+            connection.check(self._timeout)
+        except grpc.RpcError as cause:
+            outdated.note(from_call(cause))
+            process.drop(connection)
+            return False
         stream = Stream(connection, ATTACH, iter(requests.get, None))
         self._streams.add(stream)
         was_taken = False
@@ -312,6 +329,7 @@ class Services:
                 return was_taken
             if error.code is not grpc.StatusCode.UNAVAILABLE and error.reason != "ACTOR_STOPPED":
                 raise error from None
+            outdated.note(error)
             process.drop(connection)
         finally:
             stream.cancel()

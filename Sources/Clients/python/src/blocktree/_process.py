@@ -45,7 +45,7 @@ class Dialer:
         return self._open(path, address, options, lambda: is_frozen_at(address))
 
     def _open(self, path: str, address: str, options: Options, is_frozen: Callable[[], bool]) -> Connection:
-        connection: Connection = Connection(self._profile.channel(path, address, options=options))
+        connection: Connection = Connection(self._profile.channel(path, address, options=options), path)
         if dict(options).get(PING_TIMEOUT_OPTION, PING_TIMEOUT_MS) != PING_TIMEOUT_MS:
             watch(connection, is_frozen)
         return connection

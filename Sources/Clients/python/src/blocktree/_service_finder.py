@@ -48,7 +48,7 @@ class Route:
 
     @property
     def takes_calls(self) -> bool:
-        return not self.is_suspect and self.connection.call_count < CALL_COUNT_MAX and self.connection.is_ready
+        return not self.is_suspect and self.connection.call_count < CALL_COUNT_MAX and self.connection.is_checked
 
 
 class RelayingDialer(Dialer):
@@ -123,7 +123,7 @@ class ServiceFinder:
         try:
             return self._router.call(self.name.scope, lambda connection, *_: self._ask(connection), SEARCH_TIMEOUT)
         except Error as error:
-            if not is_transient(error):
+            if error._is_outdated or not is_transient(error):
                 raise
             if not self._has_answer:
                 self.obstacle = error

@@ -104,7 +104,7 @@ class FollowingCall:
         """Calls an exposed server. The router sees only the errors of attempts that no server has begun."""
 
         def send(connection: Connection, path: str, operation: OperationId | None, left: float) -> Any:
-            if not connection.is_ready:
+            if not connection.is_checked:
                 name.check(connection, left)
             try:
                 return connection.call(self._method)(request, timeout=left, **options)

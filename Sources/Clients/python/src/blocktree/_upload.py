@@ -103,7 +103,9 @@ class Upload:
             self._free(OUTAGE_CANCEL_TIMEOUT if isinstance(error, Unavailable) else CANCEL_TIMEOUT)
             raise
 
-    def _attempt(self, connection: Connection, path: str, operation: OperationId | None, _: float) -> fs.FileInfo:
+    def _attempt(self, connection: Connection, path: str, operation: OperationId | None, left: float) -> fs.FileInfo:
+        # Before the source is read: a stream cannot be read again for the next node.
+        connection.check(left, self._patience.cancellation)
         self._header.path = path
         try:
             return self._send(connection, operation)

@@ -16,6 +16,7 @@ from blocktree._process import PING_TIMEOUT_MS_MAX
 from blocktree._profile import PING_TIMEOUT_OPTION
 from blocktree._replay import BYTE_COUNT_MAX
 from blocktree.v1.discovery_pb2 import FindResponse
+from mock_nodes import Announcer
 from test_forks import in_child
 
 HANG = 300
@@ -28,7 +29,7 @@ class Process(grpc.GenericRpcHandler):
     def __init__(self):
         self.script, self.calls, self.is_exposed, self.mark = [], [], True, ((MARK_FIELD, "1"),)
         self.found, self.listed = {}, threading.Semaphore(0)
-        self.server = grpc.server(ThreadPoolExecutor(8), [self])
+        self.server = grpc.server(ThreadPoolExecutor(8), [self], [Announcer()])
         self.address = f"127.0.0.1:{self.server.add_insecure_port('127.0.0.1:0')}"
         self.server.start()
 
@@ -134,7 +135,7 @@ def test_a_request_that_a_refused_attempt_waits_for_goes_to_the_next(channel, pr
     process.fail_after(1)
     requests.put(b"a")
     chat = channel.stream_stream("/t/Echo")(iter(requests.get, None), HANG)
-    assert tuple(chat.initial_metadata()) == process.mark
+    assert process.mark[0] in chat.initial_metadata()
     assert next(chat) == b"a"
     requests.put(b"b")
     requests.put(None)

@@ -5,7 +5,7 @@ import blocktree
 import grpc
 import pytest
 from blocktree._cluster import Cluster, Patience
-from blocktree._connection import Stream
+from blocktree._connection import PROBE, Stream
 from blocktree._errors import NOT_CONNECTED
 from blocktree._process import Process
 from blocktree._profile import PING_TIMEOUT_OPTION
@@ -42,9 +42,9 @@ def test_only_a_late_ping_raises_the_ping_timeout(profile):
     for text in ["Socket closed"] + ["ping timeout"] * 4:
         connection = process.connection
         timeouts += [value for name, value in connection._channel.options if name == PING_TIMEOUT_OPTION]
-        connection.begin = lambda _, request: request
+        connection.begin, connection.check = lambda _, request: request, lambda: None
         with pytest.raises(blocktree.Unavailable):
-            Stream(connection, None, BrokenCall(text)).next()
+            Stream(connection, PROBE, BrokenCall(text)).next()
         if text == "Socket closed":
             process.drop(connection)
     assert timeouts == [15_000, 15_000, 60_000, 240_000, 240_000]

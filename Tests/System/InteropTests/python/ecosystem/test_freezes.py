@@ -32,7 +32,7 @@ def test_late_answers_end_calls_only_after_two_failed_trials_in_a_row(monkeypatc
     server = grpc.server(
         ThreadPoolExecutor(4), [grpc.method_handlers_generic_handler("grpc.health.v1.Health", methods)]
     )
-    connection = Connection(grpc.insecure_channel(f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"))
+    connection = Connection(grpc.insecure_channel(f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"), "/node")
     server.start()
     try:
         trials: list[bool] = [False, True, False, True, True]

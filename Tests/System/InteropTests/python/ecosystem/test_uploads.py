@@ -15,6 +15,7 @@ from blocktree.v1 import filesystem_pb2 as fs
 from blocktree.v1 import filesystem_pb2_grpc as stubs
 from google.rpc import error_details_pb2, status_pb2
 from grpc_status import rpc_status
+from mock_nodes import Announcer
 
 STEP = 300_000
 SHORT, LONG = 2 << 20, WINDOW + 500_000
@@ -95,7 +96,7 @@ class ResumingProcess(stubs.FilesystemServiceServicer):
 )
 def test_scripted_upload(request, script, size, can_seek, calls):
     file = io.BytesIO(CONTENT[:size])
-    process, server = ResumingProcess(script, file), grpc.server(ThreadPoolExecutor(4))
+    process, server = ResumingProcess(script, file), grpc.server(ThreadPoolExecutor(4), interceptors=[Announcer()])
     stubs.add_FilesystemServiceServicer_to_server(process, server)
     address = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
     server.start()
