@@ -3,6 +3,7 @@
 package blocktree
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"net"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
 	"google.golang.org/genproto/googleapis/rpc/context/attribute_context"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -31,9 +33,7 @@ type joiner struct {
 }
 
 func (j *joiner) server(t *testing.T) func(net.Listener) error {
-	server := grpc.NewServer(grpc.MaxRecvMsgSize(receiveByteCountMax), grpc.UnknownServiceHandler(j.handle))
-	t.Cleanup(server.Stop)
-	return server.Serve
+	return newMockNode(t, j.handle).Serve
 }
 
 func (j *joiner) handle(_ any, stream grpc.ServerStream) error {
@@ -51,7 +51,7 @@ func (j *joiner) handle(_ any, stream grpc.ServerStream) error {
 	return stream.SendMsg(wrapperspb.String(joined.String()))
 }
 
-// frameServer accepts one connection, and closes it if answer fails for a request.
+// frameServer accepts one connection, passes its health check, and closes it if answer fails for the next call.
 func frameServer(answer func(*http2.Framer) error) func(net.Listener) error {
 	return func(listener net.Listener) error {
 		connection, err := listener.Accept()
@@ -63,12 +63,28 @@ func frameServer(answer func(*http2.Framer) error) func(net.Listener) error {
 		framer := http2.NewFramer(connection, connection)
 		for err = framer.WriteSettings(); err == nil; {
 			var frame http2.Frame
-			if frame, err = framer.ReadFrame(); err == nil && frame.Header().Type == http2.FrameData {
+			if frame, err = framer.ReadFrame(); err != nil || frame.Header().Type != http2.FrameData {
+				continue
+			} else if frame.Header().StreamID == 1 {
+				err = answerHealthCheck(framer)
+			} else {
 				err = answer(framer)
 			}
 		}
 		return err
 	}
+}
+
+func answerHealthCheck(framer *http2.Framer) error {
+	var block bytes.Buffer
+	encoder := hpack.NewEncoder(&block)
+	for _, field := range [][2]string{
+		{":status", "200"}, {"content-type", "application/grpc"}, {protocolKey, currentNumber}, {"grpc-status", "12"},
+	} {
+		_ = encoder.WriteField(hpack.HeaderField{Name: field[0], Value: field[1]})
+	}
+	return framer.WriteHeaders(
+		http2.HeadersFrameParam{StreamID: 1, BlockFragment: block.Bytes(), EndStream: true, EndHeaders: true})
 }
 
 func TestForeignCallsAreRepeatedOnlyWithProof(t *testing.T) {
@@ -82,9 +98,9 @@ func TestForeignCallsAreRepeatedOnlyWithProof(t *testing.T) {
 		"not exposed": {failing(notExposed), codes.OK},
 		"full":        {failing(&Error{Code: codes.ResourceExhausted, Reason: reasonLimitReached}), codes.OK},
 		"refused": {
-			frameServer(func(f *http2.Framer) error { return f.WriteRSTStream(1, http2.ErrCodeRefusedStream) }), codes.OK,
+			frameServer(func(f *http2.Framer) error { return f.WriteRSTStream(3, http2.ErrCodeRefusedStream) }), codes.OK,
 		},
-		"going away":     {frameServer(func(f *http2.Framer) error { return f.WriteGoAway(0, 0, nil) }), codes.OK},
+		"going away":     {frameServer(func(f *http2.Framer) error { return f.WriteGoAway(1, 0, nil) }), codes.OK},
 		"lost":           {frameServer(func(*http2.Framer) error { return io.EOF }), codes.Unavailable},
 		"passed on":      {failing(status.Error(codes.Unavailable, refused)), codes.Unavailable},
 		"after a header": {(&joiner{err: notExposed, sendsHeader: true}).server(t), codes.Unavailable},
@@ -114,7 +130,11 @@ func TestForeignCallsAreRepeatedOnlyWithProof(t *testing.T) {
 func TestNewCallsLeaveASilentProcess(t *testing.T) {
 	second := &joiner{}
 	silent := frameServer(func(*http2.Framer) error { return nil })
-	channel := newPlainClient(t, silent, second.server(t)).Channel("/", "stock")
+	client := newPlainClient(t, silent, second.server(t))
+	channel := client.Channel("/", "stock")
+	connection, err := client.clusters["/"].processes[0].pool.connection(0)
+	must(t, err)
+	must(t, connection.check(limited(t)))
 	// On a busy machine, the deadline can pass before the call has a stream.
 	var stream grpc.ClientStream
 	for timeout := 50 * time.Millisecond; stream == nil && timeout < time.Minute; timeout *= 2 {

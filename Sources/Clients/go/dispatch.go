@@ -124,6 +124,7 @@ func (m outgoing) listHosts(
 	ctx context.Context, processes []*process,
 ) (*process, *blocktreev1.ListHostsResponse, error) {
 	request, failure := &blocktreev1.ListHostsRequest{Scope: m.scope, Service: m.service}, m.noSuchService()
+	var outdated outdatedNodes
 	for i := range processes {
 		process := bringForward(ctx, processes[i:])
 		limited, cancel := context.WithTimeout(ctx, listTimeout)
@@ -133,10 +134,11 @@ func (m outgoing) listHosts(
 			return process, listed, nil
 		}
 		if failure = newError(err); failure.Code == codes.PermissionDenied || failure.Code == codes.InvalidArgument {
-			break
+			return nil, nil, failure
 		}
+		outdated.note(process, failure)
 	}
-	return nil, nil, failure
+	return nil, nil, outdated.explain(failure)
 }
 
 // toHost delivers the message to one program. If its process cannot be dialled, lister forwards the message.
@@ -154,7 +156,7 @@ func (m outgoing) toHost(ctx context.Context, host *HostResult, processes []*pro
 			return answer, nil
 		}
 		isNotForwarded := process.path != host.Process && failure.Reason == reasonNoSuchActor
-		if (isSent || !failure.isTransient()) && !isNotForwarded {
+		if (isSent || failure.isOutdated || !failure.isTransient()) && !isNotForwarded {
 			return nil, failure
 		}
 	}

@@ -40,6 +40,8 @@ type Error struct {
 	subject string
 	// Where a redirect leads that did not come as metadata.
 	redirect *redirect
+	// Whether this client has refused the node for its protocol number. The node has changed nothing.
+	isOutdated bool
 	// The underlying error, if it is not from a process.
 	cause error
 }
@@ -179,7 +181,7 @@ func (e *Error) isUndone() bool {
 		reasonGenerationFrozen, reasonCredentialRefused:
 		return true
 	case reasonNotServing:
-		return e.Metadata["cause"] == "REMOVED"
+		return e.isOutdated || e.Metadata["cause"] == "REMOVED"
 	}
 	return e.isUnknownCall()
 }

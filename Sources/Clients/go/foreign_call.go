@@ -68,6 +68,10 @@ func (c *foreignCall) begin(ctx context.Context, operation operation) error {
 func (c *foreignCall) try(a *attempt) error {
 	stream, err := a.ClientConn.NewStream(c.ctx, c.description, c.method, c.options...)
 	if err != nil {
+		if newError(err).Code == codes.DeadlineExceeded {
+			// The node may be frozen, and has not answered the health check.
+			a.cluster.postpone(a.process)
+		}
 		return err
 	}
 	c.last = stream

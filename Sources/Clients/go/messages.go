@@ -101,7 +101,7 @@ func (m outgoing) toDirectory(ctx context.Context, c *Client) ([]byte, error) {
 	return answer, nil
 }
 
-// toFirst tries each process, until one hosts the service. If isUndelivered, no process has taken the message.
+// toFirst tries each process, until one hosts the service. If isUndelivered, another directory may get the message.
 func (m outgoing) toFirst(ctx context.Context, processes []*process) (data []byte, failure *Error, isUndelivered bool) {
 	missing := m.noSuchService()
 	for i := range processes {
@@ -111,12 +111,15 @@ func (m outgoing) toFirst(ctx context.Context, processes []*process) (data []byt
 		case failure.Reason == reasonNoSuchService, failure.isUnknownCall():
 		case failure.isTransient() && !isSent:
 			// The service may be there.
-			missing = failure
+			if !missing.isOutdated {
+				missing = failure
+			}
 		default:
 			return nil, failure, false
 		}
 	}
-	return nil, missing, true
+	// An outdated node may host the service, so a directory further up must not get the message.
+	return nil, missing, !missing.isOutdated
 }
 
 // members finds the processes in a directory.

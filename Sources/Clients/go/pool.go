@@ -36,18 +36,18 @@ const (
 // A connectionPool has the connections to one process, and opens each at its first use. Long calls take at most half of
 // the first connection, and then overflow to further ones. The last connection is for leases.
 type connectionPool struct {
-	connect func() (*grpc.ClientConn, error)
+	connect func() (*nodeConnection, error)
 	// Holds a value for each long call.
 	longCalls chan struct{}
 
 	mutex       sync.Mutex
-	connections [1 + overflowCountMax + 1]*grpc.ClientConn
+	connections [1 + overflowCountMax + 1]*nodeConnection
 	// How many more long calls each connection takes.
 	freeCounts [1 + overflowCountMax]int
 	isClosed   bool
 }
 
-func newConnectionPool(connect func() (*grpc.ClientConn, error), isAnonymous bool) *connectionPool {
+func newConnectionPool(connect func() (*nodeConnection, error), isAnonymous bool) *connectionPool {
 	limit := callCountMax
 	if isAnonymous {
 		limit = anonymousCallCountMax
@@ -61,7 +61,7 @@ func newConnectionPool(connect func() (*grpc.ClientConn, error), isAnonymous boo
 }
 
 // acquire returns a connection for one call, and a function to run when the call has ended.
-func (p *connectionPool) acquire(ctx context.Context, class callClass) (*grpc.ClientConn, func(), error) {
+func (p *connectionPool) acquire(ctx context.Context, class callClass) (*nodeConnection, func(), error) {
 	index, release := 0, func() {}
 	switch class {
 	case leaseCall:
@@ -116,7 +116,7 @@ func (p *connectionPool) release(index int) {
 	<-p.longCalls
 }
 
-func (p *connectionPool) connection(index int) (*grpc.ClientConn, error) {
+func (p *connectionPool) connection(index int) (*nodeConnection, error) {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
 	if p.isClosed {
@@ -142,7 +142,7 @@ func (p *connectionPool) awaitDial(ctx context.Context) bool {
 		return true
 	}
 	// Releases of grpc-go without this method reconnect by themselves.
-	if idle, ok := any(connection).(interface{ Connect() }); ok {
+	if idle, ok := any(connection.ClientConn).(interface{ Connect() }); ok {
 		idle.Connect()
 	}
 	for _, state := range []connectivity.State{connectivity.Idle, connectivity.Connecting} {

@@ -5,14 +5,12 @@ package blocktree
 import (
 	"context"
 	"testing"
-
-	"google.golang.org/grpc"
 )
 
 func TestLongCallsOverflow(t *testing.T) {
-	pool := newConnectionPool(func() (*grpc.ClientConn, error) { return &grpc.ClientConn{}, nil }, true)
+	pool := newConnectionPool(func() (*nodeConnection, error) { return &nodeConnection{}, nil }, true)
 	ctx, cancel := context.WithCancel(limited(t))
-	counts := map[*grpc.ClientConn]int{}
+	counts := map[*nodeConnection]int{}
 	for i := 0; i < cap(pool.longCalls); i++ {
 		_, release, err := pool.acquire(ctx, longCall)
 		must(t, err)

@@ -83,14 +83,12 @@ func (p *process) connection(class callClass) grpc.ClientConnInterface {
 	return pooledConnection{p.pool, class}
 }
 
-// connect returns a new connection, which grpc-go makes and renews by itself.
-func (p *process) connect() (*grpc.ClientConn, error) {
+// connect returns a new connection.
+func (p *process) connect() (*nodeConnection, error) {
 	retries := backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second}
-	return grpc.Dial(
-		// Any name will do, as the dialer knows the addresses.
-		"passthrough:///process",
+	return newNodeConnection(
+		p.path, p.dial,
 		grpc.WithTransportCredentials(&refusalCredentials{p.profile.transportCredentials(p.path), p}),
-		grpc.WithContextDialer(p.dial),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: retries, MinConnectTimeout: 4 * dialTimeout}),
 		// Notices a machine that is gone, and a process that hangs.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 10 * time.Second}),

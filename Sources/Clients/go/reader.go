@@ -59,7 +59,7 @@ func (f *File) request() error {
 		if f.end > f.position {
 			request.Length = f.end - f.position
 		}
-		stream, err := blocktreev1.NewFilesystemServiceClient(a.ClientConn).Read(ctx, request)
+		stream, err := blocktreev1.NewFilesystemServiceClient(a.ClientConn).Read(ctx, request, checkedByAnswer{})
 		if err != nil {
 			return err
 		}

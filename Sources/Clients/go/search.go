@@ -27,6 +27,8 @@ const (
 	redirectCountMax = 64
 	// memberWaitMax is how long learning the members for the profile may delay an operation.
 	memberWaitMax = time.Second
+	// outdatedMemberWaitMax is how long an outdated node may take to name the other members.
+	outdatedMemberWaitMax = 2 * time.Second
 )
 
 // An operation is what a search needs to know of a call.
@@ -87,6 +89,7 @@ type search struct {
 	cluster *cluster
 	// The processes that were asked in this round.
 	asked         map[*process]bool
+	outdated      outdatedNodes
 	roundCount    int
 	redirectCount int
 	id            *blocktreev1.OperationId
@@ -101,6 +104,8 @@ type search struct {
 	lacksServer bool
 	// Whether a foreign call has had a round without such an answer.
 	awaitsProcess bool
+	// Whether findOthers has run.
+	hasSoughtOthers bool
 	// When an operation without a deadline fails; zero while all is well.
 	end  time.Time
 	last *Error
@@ -175,9 +180,12 @@ func (s *search) run(ctx context.Context, try func(*attempt) error) error {
 	}
 }
 
+func (s *search) beginRound() { s.asked, s.outdated = map[*process]bool{}, outdatedNodes{} }
+
 // renew forgets the failures of earlier outages.
 func (s *search) renew() {
-	s.end, s.asked, s.roundCount = time.Now().Add(s.timeout()), map[*process]bool{}, 0
+	s.beginRound()
+	s.end, s.roundCount = time.Now().Add(s.timeout()), 0
 	s.hasRenewed, s.hasFoundByDNS = false, false
 }
 
@@ -220,6 +228,12 @@ func (s *search) next(ctx context.Context) (*process, error) {
 			return process, nil
 		}
 	}
+	if s.last = s.outdated.explain(s.last); s.outdated.areAll() {
+		if s.findOthers(ctx) {
+			return s.next(ctx)
+		}
+		return nil, s.last
+	}
 	if s.last == nil {
 		s.last = &Error{
 			Code: codes.Unavailable, Reason: reasonPeerUnreachable, Message: "no node of " + s.cluster.directory + " is known",
@@ -255,7 +269,7 @@ func (s *search) next(ctx context.Context) (*process, error) {
 	}
 	s.roundCount++
 	s.redirectCount = 0
-	s.asked = map[*process]bool{}
+	s.beginRound()
 	wasAtScope := s.cluster.isScope
 	isWithdrawn := s.roundCount%roundsPerRouteCheck == 0 && s.checkRoute(ctx)
 	if !s.isUncertain && (!s.cluster.isHome || isWithdrawn) && s.only == nil {
@@ -268,6 +282,31 @@ func (s *search) next(ctx context.Context) (*process, error) {
 		s.turnToScope()
 	}
 	return s.next(ctx)
+}
+
+// findOthers looks for further nodes when all known ones are outdated, and reports whether it has found any.
+func (s *search) findOthers(ctx context.Context) bool {
+	if s.hasSoughtOthers || s.only != nil {
+		return false
+	}
+	s.hasSoughtOthers = true
+	count := len(s.cluster.all())
+	// The profile may name only one member.
+	if len(s.client.Processes) == 0 && !s.cluster.isScope {
+		limited, cancel := context.WithTimeout(ctx, outdatedMemberWaitMax)
+		defer cancel()
+		s.client.askForMembers(limited, s.cluster, s.outdated.node.connection(shortCall), unchecked{})
+	}
+	if len(s.cluster.all()) > count || s.cluster.directory == "/" && s.findByDNS(ctx) {
+		return true
+	}
+	// The nodes of a removed site are never upgraded.
+	if s.isUncertain || !s.checkRoute(ctx) {
+		return false
+	}
+	s.cluster.remember(0)
+	s.turn(s.client.route(s.path))
+	return true
 }
 
 // turnToScope leads a foreign call to the processes of its scope, if a redirect has named them.
@@ -283,9 +322,9 @@ func (s *search) turnToScope() {
 // dial returns the process whose dial ends first; nil if the round must end without the waiting processes.
 func (s *search) dial(ctx context.Context, waiting []*process) *process {
 	wait, hasAsked := dialTimeout, len(s.asked) > 0 && s.last != nil
-	if hasAsked && s.last.isLasting() {
+	if hasAsked && s.last.isLasting() && !s.outdated.areAll() {
 		wait = patience
-	} else if hasAsked {
+	} else if hasAsked && !s.outdated.areAll() {
 		// A process that was asked may recover, so a silent one must not delay the next round.
 		wait = headStart
 	}
@@ -320,8 +359,8 @@ func (s *search) findByDNS(ctx context.Context) bool {
 // ended says why an operation was not performed in time.
 func (s *search) ended(ctx context.Context) *Error {
 	err := newError(ctx.Err())
-	if s.last != nil {
-		err.Message += ": " + s.last.Message
+	if last := s.outdated.explain(s.last); last != nil {
+		err.Message += ": " + last.Message
 	}
 	return err
 }
@@ -329,7 +368,8 @@ func (s *search) ended(ctx context.Context) *Error {
 func (s *search) turn(cluster *cluster) {
 	if cluster != s.cluster {
 		s.releaseID()
-		s.cluster, s.asked = cluster, map[*process]bool{}
+		s.cluster = cluster
+		s.beginRound()
 	}
 }
 
@@ -356,6 +396,7 @@ func (s *search) failed(ctx context.Context, process *process, attempt *attempt,
 	if ctx.Err() != nil {
 		return s.ended(ctx)
 	}
+	s.outdated.note(process, err)
 	if !attempt.isSent && err.Code == codes.Unavailable && err.Reason == "" {
 		// gRPC only says that there is no connection.
 		if _, expired := process.profile.credential(); expired != nil {
@@ -471,21 +512,9 @@ func (c *Client) learnMembers(ctx context.Context, cluster *cluster, connection 
 		defer close(done)
 		ctx, cancel := context.WithTimeout(background, dialTimeout)
 		defer cancel()
-		request := &blocktreev1.ClusterServiceGetStatusRequest{}
-		// Ignore errors: an operation that needs another process will say what is wrong.
-		answer, _ := blocktreev1.NewClusterServiceClient(connection).GetStatus(ctx, request)
-		if errors.Is(ctx.Err(), context.Canceled) {
-			return
+		if members := c.askForMembers(ctx, cluster, connection); !errors.Is(ctx.Err(), context.Canceled) {
+			memory.noteMembers(cluster.directory, members)
 		}
-		var members []Process
-		for _, member := range answer.GetMembers() {
-			if isClean(member.Process) {
-				described := Process{Path: member.Process, Addresses: member.Addresses}
-				members = append(members, described)
-				c.member(cluster, described)
-			}
-		}
-		memory.noteMembers(cluster.directory, members)
 	}()
 	// The program may end right after its operation.
 	if mustWait {
@@ -495,4 +524,21 @@ func (c *Client) learnMembers(ctx context.Context, cluster *cluster, connection 
 		case <-time.After(memberWaitMax):
 		}
 	}
+}
+
+// askForMembers adds the members that a node names to its cluster, and returns them.
+func (c *Client) askForMembers(
+	ctx context.Context, cluster *cluster, connection grpc.ClientConnInterface, options ...grpc.CallOption,
+) (members []Process) {
+	request := &blocktreev1.ClusterServiceGetStatusRequest{}
+	// Ignore errors: an operation that needs another process will say what is wrong.
+	answer, _ := blocktreev1.NewClusterServiceClient(connection).GetStatus(ctx, request, options...)
+	for _, member := range answer.GetMembers() {
+		if isClean(member.Process) {
+			described := Process{Path: member.Process, Addresses: member.Addresses}
+			members = append(members, described)
+			c.member(cluster, described)
+		}
+	}
+	return members
 }

@@ -63,9 +63,8 @@ func (p *scriptedProcess) CancelOperation(
 
 // newScriptedClient starts a process on loopback without TLS, and returns a client that knows only this process.
 func newScriptedClient(t *testing.T, p blocktreev1.FilesystemServiceServer) *Client {
-	server := grpc.NewServer()
+	server := newMockNode(t, nil)
 	blocktreev1.RegisterFilesystemServiceServer(server, p)
-	t.Cleanup(server.Stop)
 	return newPlainClient(t, server.Serve)
 }
 
@@ -78,8 +77,11 @@ func newPlainClient(t *testing.T, servers ...func(net.Listener) error) *Client {
 		listener, err := net.Listen("tcp", "127.0.0.1:0")
 		must(t, err)
 		go serve(listener)
-		pool := newConnectionPool(func() (*grpc.ClientConn, error) {
-			return grpc.Dial(listener.Addr().String(), grpc.WithInsecure(), grpc.WithStatsHandler(requestCounter{}))
+		pool := newConnectionPool(func() (*nodeConnection, error) {
+			dial := func(ctx context.Context, _ string) (net.Conn, error) {
+				return (&net.Dialer{}).DialContext(ctx, "tcp", listener.Addr().String())
+			}
+			return newNodeConnection("/process", dial, grpc.WithInsecure(), grpc.WithStatsHandler(requestCounter{}))
 		}, false)
 		t.Cleanup(pool.close)
 		pool.awaitDial(limited(t))
@@ -159,8 +161,7 @@ func TestWaitsBesideAStorageOnlyNode(t *testing.T) {
 		"no node has the call": {[]error{unknown, unknown}, codes.Unimplemented},
 		"the leader lacks it":  {[]error{follower, unknown}, codes.Unimplemented},
 	} {
-		server := grpc.NewServer()
-		t.Cleanup(server.Stop)
+		server := newMockNode(t, nil)
 		client, count := newPlainClient(t, server.Serve, server.Serve), 0
 		err := client.perform(limited(t), operation{path: "/", isRepeatable: true}, func(*attempt) error {
 			if count++; count > len(expected.answers) {

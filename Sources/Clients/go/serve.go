@@ -65,7 +65,7 @@ func (c *Client) Serve(ctx context.Context, directory string, service string, ha
 	// A handler that ignores its context must not delay the next connection.
 	var handlers sync.WaitGroup
 	defer handlers.Wait()
-	pause := attachPauseMin
+	pause, hasHosted := attachPauseMin, false
 	for {
 		processes, err := c.members(ctx, directory)
 		if err == nil && len(processes) == 0 {
@@ -73,16 +73,24 @@ func (c *Client) Serve(ctx context.Context, directory string, service string, ha
 		}
 		rand.Shuffle(len(processes), func(i, j int) { processes[i], processes[j] = processes[j], processes[i] })
 		putStorageOnlyLast(processes)
+		var outdated outdatedNodes
 		for i := range processes {
 			var wasHosted bool
 			wasHosted, err = serveAt(ctx, bringForward(ctx, processes[i:]), service, handle, mailbox, &handlers)
 			if wasHosted {
-				pause = attachPauseMin
+				pause, hasHosted = attachPauseMin, true
 				break
 			}
+			outdated.note(processes[i], newError(err))
 		}
 		if ctx.Err() != nil {
 			return ctx.Err()
+		}
+		// A running service outlasts the upgrade of its nodes.
+		if !hasHosted && outdated.areAll() {
+			return outdated.refusal
+		} else if !hasHosted && len(processes) == 0 && newError(err).isOutdated {
+			return err
 		}
 		if err != nil {
 			switch failure := newError(err); failure.Code {

@@ -172,7 +172,7 @@ func (w *Watch) connect() (*blocktreev1.WatchResponse, error) {
 	operation := operation{path: w.path, subject: w.path, isRepeatable: true, class: longCall}
 	err := w.client.perform(ctx, operation, func(a *attempt) error {
 		request := &blocktreev1.WatchRequest{Path: a.path, Recursive: w.options.Recursive, Position: w.position}
-		stream, err := blocktreev1.NewFilesystemServiceClient(a.ClientConn).Watch(ctx, request)
+		stream, err := blocktreev1.NewFilesystemServiceClient(a.ClientConn).Watch(ctx, request, checkedByAnswer{})
 		if err != nil {
 			return err
 		}
