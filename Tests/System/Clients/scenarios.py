@@ -93,7 +93,6 @@ def redirects_are_followed(scene: Scene, client: Driver) -> None:
     unlock(lock(client, f"{site}/b"))
     scene.host(client, "/site")
     expect_equal(client.do("call", "/site", service=scene.service, text="hello"), "hello")
-    # The site has no trash.
     client.do("remove", f"{site}/b")
     expect_equal(scene.names(site), [])
 
