@@ -98,6 +98,17 @@ func (*explicitProcess) Write(stream blocktreev1.FilesystemService_WriteServer) 
 	return stream.SendAndClose(&blocktreev1.WriteResponse{Info: &blocktreev1.FileInfo{Size: *message.TotalByteCount}})
 }
 
+// Upload serves the sources of unknown length, which all fail.
+func (*explicitProcess) Upload(stream blocktreev1.FilesystemService_UploadServer) error {
+	for {
+		if message, err := stream.Recv(); err != nil {
+			return err
+		} else if message.TotalByteCount != nil {
+			return stream.Send(&blocktreev1.UploadResponse{Info: &blocktreev1.FileInfo{Size: *message.TotalByteCount}})
+		}
+	}
+}
+
 func TestUploadEnds(t *testing.T) {
 	client, ctx := newScriptedClient(t, &explicitProcess{}), limited(t)
 	for _, size := range []int64{0, pieceByteCount, pieceByteCount + 1} {
