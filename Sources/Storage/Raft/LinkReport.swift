@@ -2,7 +2,7 @@
 
 /// The measurements that a message carries beside its body. All values are nanoseconds.
 ///
-/// A *probe* is a message that carries nothing else: a term notice for term zero, which earlier releases ignore.
+/// A *probe* is a message that carries nothing else: a term notice for term zero.
 package struct LinkReport: Hashable, Sendable {
   /// In a heartbeat or a probe: the sender's clock, which the reply must return. Zero for none.
   package var sentAt: UInt64 = 0

@@ -10,7 +10,7 @@ public struct Message: Hashable, Sendable {
   public var term: Term
   public var body: Body
   /// In a heartbeat: how many nanoseconds later than usual the next one comes. In its reply: how much longer the sender
-  /// can wait. Zero in all other messages, and from members of earlier releases.
+  /// can wait. Zero in all other messages.
   public var pause: UInt64
   package var report: LinkReport = LinkReport()
 
@@ -34,7 +34,7 @@ public struct Message: Hashable, Sendable {
     /// ``isUrgent``.
     ///
     /// `isLeased` means that the leader may answer reads alone, because its followers promise to elect no other leader
-    /// for a while. A message from an earlier release lacks this field, and is decoded as true.
+    /// for a while.
     case heartbeat(round: HeartbeatRound, commit: LogIndex, isLeased: Bool = false)
     case heartbeatReply(round: HeartbeatRound, isWritable: Bool)
 

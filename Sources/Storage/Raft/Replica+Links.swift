@@ -89,7 +89,7 @@ extension Replica {
     }
     let present: [ReplicationProgress] = self.peers.filter(self.wasHeardRecently)
     let voters: [ReplicationProgress] = present.filter { self.membership.voters.contains($0.member) }
-    // A member of an earlier release returns no measurements, and may be near.
+    // A member without measurements may be near.
     let isKnown: Bool = voters.allSatisfy { self.links[$0.member].roundTrips.least(at: self.now.nanoseconds) != nil }
     let successor: MemberID? = self.placement.review(
       roundTrip: isKnown ? self.roundTripsToMajority.least(at: self.now.nanoseconds) : nil,

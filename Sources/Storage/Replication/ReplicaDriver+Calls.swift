@@ -21,6 +21,12 @@ extension ReplicaDriver {
   ///   applied.
   package func propose(_ change: Change, term: UInt64? = nil) throws(StoreError) -> PendingChange {
     try change.check(self.store.configuration)
+    let termWithVersion: UInt64? = try self.proposeStoreVersionIfBehind()
+    return try self.append(change, term: term ?? termWithVersion)
+  }
+
+  /// Proposes a valid change, whatever version the store has.
+  func append(_ change: Change, term: UInt64?) throws(StoreError) -> PendingChange {
     let pending = PendingChange()
     let byteCount = change.byteCount
     // Check this without the lock, because it may need a system call.

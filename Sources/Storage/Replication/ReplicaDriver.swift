@@ -23,6 +23,8 @@ package final class ReplicaDriver: Sendable {
   let state: Mutex<State>
   let leadership: PublishedLeadership = PublishedLeadership()
   let lastReadID = Atomic<UInt64>(0)
+  /// The last term in which this member has proposed the `StoreVersion`; the largest number once the store has it.
+  let termOfVersionEntry: Atomic<UInt64> = Atomic(0)
   private let timer = ConditionLock(Timer())
   private let payloadFetchTask = Mutex<Task<Void, Never>?>(nil)
   private let observer = Mutex(Observer())
@@ -172,7 +174,7 @@ package final class ReplicaDriver: Sendable {
     }
     // No leader can have this term, because it comes before the first election.
     var change = Change(term: 1)
-    change.facts = [SectorStore.membershipFact(membership.bytes)] + facts
+    change.facts = [SectorStore.membershipFact(membership.bytes), StoreVersion.fact] + facts
     let index = try await store.commit(change)
     // Write the change to the index before the log gets other entries. If it were only in the log, it would need
     // another commit after a restart, and until then the store would look like that of a new cluster.
@@ -685,6 +687,8 @@ extension ReplicaDriver: LogOwner {
       return deferredWork
     }
     self.runDeferredWork(deferredWork)
+    // If this fails, the next proposal tries again.
+    if self.readyLeadingTerm != nil { _ = try? self.proposeStoreVersionIfBehind() }
   }
 
   package func compacted(through index: StoreLogIndex) {

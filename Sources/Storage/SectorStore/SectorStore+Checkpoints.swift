@@ -116,7 +116,6 @@ extension SectorStore {
         } catch {
           throw .failed("\(error)")
         }
-        try self.updateHeaderFormat()
         try self.reserve.retryReleasingParts { () throws(StoreError) in try self.live.index.write(layer) }
         self.marks.noteCheckpoint(layer.lastIndex, term: layer.lastTerm)
       } catch {
@@ -136,29 +135,6 @@ extension SectorStore {
       }
       self.queue.wakeAll()
     }
-    do throws(StoreError) { try self.updateHeaderFormat() } catch {
-      // If the disk is full, the next checkpoint tries again.
-      guard error == .noSpace else {
-        self.fail(error)
-        return error
-      }
-    }
     return nil
-  }
-
-  /// Writes the present format into the header. Earlier releases then refuse the store while the index may have a
-  /// ``BlockTruncation``, or if they do not know the cluster's format level.
-  private func updateHeaderFormat() throws(StoreError) {
-    let (level, hasTruncations) = self.live.state.withLock { ($0.facts[FormatLevel.factKey], $0.hasTruncations) }
-    let format = StoreHeader.Format(level: try FormatLevel(factValue: level), hasTruncations: hasTruncations)
-    try self.headerFormat.withLock { current throws(StoreError) in
-      if current == format { return }
-      do throws(FileError) {
-        try self.header(format).write(to: self.directory, files: self.files)
-      } catch {
-        throw StoreError(error)
-      }
-      current = format
-    }
   }
 }

@@ -37,8 +37,7 @@ package final class SectorStore: Sendable {
   let hasRefusedForSpace = Atomic(false)
   /// Number of changes that were refused since the start because the disk had no space for them.
   let spaceRefusals = Atomic(0)
-  /// The format in the header file. The lock is held while the file is replaced.
-  let headerFormat = Mutex(StoreHeader.Format.plain)
+  let headerFile: StoreHeaderFile
   /// Whether free slots had as much disk space to release as was requested last.
   let hasReleasableSlotSpace = Atomic(true)
   /// Scrubs and repairs, of which one runs at a time.
@@ -122,9 +121,8 @@ package final class SectorStore: Sendable {
       let index: any StoreIndex =
         if let index { index } else { try Self.openIndex(in: directory, reserve, marks, files: files) }
       let store = try SectorStore(
-        directory: directory, configuration: configuration, created: header.created, reserve: reserve, marks: marks,
+        directory: directory, configuration: configuration, header: header, reserve: reserve, marks: marks,
         files: ReserveReleasingFiles(files: files, reserve: reserve), appliesLog: appliesLog, index: index, lock: lock)
-      store.headerFormat.withLock { $0 = header.format }
       // Refill the reserve before the first write, which could otherwise be refused.
       reserve.refill(leaving: 1 << 20)
       if !reserve.isFull { store.reusableIndexBytes.store(index.trimFilesReturningReusableBytes(), ordering: .relaxed) }
@@ -155,7 +153,7 @@ package final class SectorStore: Sendable {
           try SQLiteIndex(path: directory + "/index.sqlite")
         }
       } catch {
-        // A store of an earlier release has no reserve. Free the space of an unused log segment instead.
+        // The store may have no reserve yet. Free the space of an unused log segment instead.
         let names = (try? files.list(directory + "/log")) ?? []
         guard error == .noSpace, let spare = names.last(where: SegmentedLog.isSpare),
           (try? files.remove(directory + "/log/" + spare)) != nil
@@ -186,11 +184,12 @@ package final class SectorStore: Sendable {
   }
 
   private init(
-    directory: String, configuration: StoreConfiguration, created: Int64, reserve: DiskReserve, marks: DurabilityMarks,
-    files: any FileLayer, appliesLog: Bool, index: any StoreIndex, lock: any FileLock
+    directory: String, configuration: StoreConfiguration, header: StoreHeader, reserve: DiskReserve,
+    marks: DurabilityMarks, files: any FileLayer, appliesLog: Bool, index: any StoreIndex, lock: any FileLock
   ) throws(StoreError) {
     self.configuration = configuration
-    self.created = created
+    self.created = header.created
+    self.headerFile = StoreHeaderFile(header, in: directory, files: files)
     self.directory = directory
     self.files = files
     self.reserve = reserve
@@ -228,7 +227,7 @@ package final class SectorStore: Sendable {
     let (live, checkpoints) = (self.live, self.checkpoints)
     var writer = Writer(
       live: live, applying: self.applier, log: log, sectors: self.sectors, nodes: self.nodes,
-      configuration: configuration, reserve: reserve,
+      headerFile: self.headerFile, configuration: configuration, reserve: reserve,
       makeRoom: { isLastResort in
         // A checkpoint frees the slots of superseded blocks.
         let (frees, isRemoving) = live.state.withLock { ($0.checkpointWouldFreeSlots, $0.isRemovingTruncatedGroups) }
@@ -348,8 +347,8 @@ package final class SectorStore: Sendable {
       repeat {
         Self.requestCheckpoint(self.checkpoints, waits: true)
         if let error = self.checkpoints.withLock({ $0.lastError }) { result = .failure(error) }
-        // Finish the removal of very large files, so that earlier releases can open the store. While another checkpoint
-        // is being written, it is unknown whether something is left.
+        // Finish the removal of very large files, which a `ClosingState` needs. While another checkpoint is being
+        // written, it is unknown whether something is left.
       } while (try? result.get()) != nil
         && self.live.state.withLock({ $0.canRemoveTruncatedGroups || $0.frozen != nil })
       self.live.state.withLock { $0.failure = .closed }

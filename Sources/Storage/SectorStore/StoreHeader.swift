@@ -2,42 +2,13 @@
 
 internal import Glibc
 
-/// The file `store` in a store's directory: lines of text with the settings that never change.
+/// The file `store` in a store's directory: lines of text with its format, and the settings that never change.
 struct StoreHeader: Equatable {
-  /// The format version of the directory.
-  enum Format: UInt32, CaseIterable {
-    case plain = 1
-    /// The index may have a ``BlockTruncation``. Earlier releases do not know it, so they must not open the store.
-    case withTruncations = 2
-    /// The cluster has ``FormatLevel/largeDirectories``. The index may also have a ``BlockTruncation``.
-    case largeDirectories = 3
-    /// The cluster has ``FormatLevel/requestDigests``.
-    case requestDigests = 4
-    /// The cluster has ``FormatLevel/frozenItems``.
-    case frozenItems = 5
+  /// One more than the ``StoreVersion``, because stores of version 1 have format 1 or 2.
+  static let currentFormat: UInt32 = StoreVersion.current + 1
 
-    static let newest = Format.frozenItems
-
-    /// The format of a store. Releases that do not know the format refuse the store.
-    init(level: FormatLevel, hasTruncations: Bool) {
-      self =
-        switch level {
-        case .first: hasTruncations ? .withTruncations : .plain
-        case .largeDirectories: .largeDirectories
-        case .requestDigests: .requestDigests
-        case .frozenItems: .frozenItems
-        }
-    }
-
-    var level: FormatLevel {
-      FormatLevel.allCases.last { Self(level: $0, hasTruncations: false).rawValue <= self.rawValue } ?? .first
-    }
-
-    /// The number of the header's format for a format level. Not valid for the first level.
-    static func number(of level: UInt32) -> UInt32 { level &+ 1 }
-  }
-
-  var format = Format.plain
+  /// No entry in the store needs a later format. All formats up to ``currentFormat`` are read in the same way.
+  var format: UInt32 = Self.currentFormat
   var generation: UInt64
   var sectorSize: Int
   var dataFileBytes: Int
@@ -60,7 +31,7 @@ struct StoreHeader: Equatable {
 
   func encoded() -> [UInt8] {
     let text = """
-      \(Self.title) \(self.format.rawValue)
+      \(Self.title) \(self.format)
       generation \(Int64(bitPattern: self.generation))
       sector-size \(self.sectorSize)
       node-size \(StoreConfiguration.nodeSize)
@@ -79,11 +50,9 @@ struct StoreHeader: Equatable {
       let version = UInt32(first.dropFirst(Self.title.count + 1))
     else { throw .notAStore }
     // Check this before the checksum, which a newer format may compute differently.
-    if version > Format.newest.rawValue {
-      throw .newerFormat(found: version, supported: Format.newest.rawValue)
-    }
-    guard let format = Format(rawValue: version) else { throw .damaged(.header) }
-    self.format = format
+    guard version <= Self.currentFormat else { throw .newerFormat(found: version, supported: Self.currentFormat) }
+    guard version > 0 else { throw .damaged(.header) }
+    self.format = version
     var values: [Substring: Int64] = [:]
     for line in lines.dropFirst().dropLast() {
       let parts = line.split(separator: " ")

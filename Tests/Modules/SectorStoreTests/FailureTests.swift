@@ -240,8 +240,8 @@ struct FailureTests {
     let header = bench.disk.bytes(path)
     bench.disk.flip(path, at: header.count - 3)
     #expect(throws: StoreError.damaged(.header)) { try open() }
-    bench.disk.overwrite(path, at: 0, with: Array("blocktree-store 6".utf8))
-    #expect(throws: StoreError.newerFormat(found: 6, supported: 5)) { try open() }
+    bench.disk.overwrite(path, at: 0, with: Array("blocktree-store 7".utf8))
+    #expect(throws: StoreError.newerFormat(found: 7, supported: 6)) { try open() }
     bench.disk.overwrite(path, at: 0, with: header)
     try open()
   }

@@ -158,25 +158,22 @@ struct LargeRemovalTests {
     #expect(sectors.indexes.filter { sectors[$0] != nil } == [640])
   }
 
-  @Test("Snapshots and scrubs leave out groups that wait for their removal, and only then earlier releases are refused")
+  @Test("Snapshots and scrubs leave out groups that wait for their removal")
   func snapshots() async throws {
     let directory = try Scratch()
     var configuration = PowerLossRun.configuration()
     configuration.logSegmentBytes = 1 << 20
     configuration.removedBlockGroupsPerStepMax = Self.stepMax
     let path = directory.path + "/donor"
-    func header() throws -> String { try String(contentsOfFile: path + "/store", encoding: .utf8) }
     try SectorStore.create(at: path, configuration)
     let donor = try SectorStore.open(at: path, configuration)
     for inode in [1, 2, 3] as [UInt64] { _ = try await donor.commit(Self.largeFile(inode)) }
     try await donor.checkpoint()
-    #expect(try header().hasPrefix("blocktree-store 1\n"))
 
     let pins = try [1, 2].map { try donor.pin($0) }
     _ = try await donor.commit(Self.removal(1))
     _ = try await donor.commit(Self.truncation(2, 2, kept: [65]))
     let snapshot = try await donor.snapshot()
-    #expect(try header().hasPrefix("blocktree-store 2\n"))
     let importing = try StoreFromSnapshotBuilder.beginOrResume(
       at: directory.path + "/copy", configuration, index: snapshot.index, term: snapshot.term)
     var cursor: SnapshotCursor?
@@ -204,7 +201,6 @@ struct LargeRemovalTests {
     // Closing the store finishes the removal.
     for pin in pins { pin.release() }
     try await donor.close()
-    #expect(try header().hasPrefix("blocktree-store 1\n"))
     let index = try SQLiteIndex(path: path + "/index.sqlite")
     defer { index.close() }
     #expect(try index.truncations().isEmpty)

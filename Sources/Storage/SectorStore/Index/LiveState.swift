@@ -204,9 +204,8 @@ extension AppliedState {
     of index: any StoreIndex, facts: [String: [UInt8]], applied: (index: LogIndex, term: UInt64),
     _ configuration: StoreConfiguration
   ) throws(StoreError) {
-    // Refuse a format level that this release does not know. If the store comes from a snapshot, its header does not
-    // contain the level yet.
-    _ = try FormatLevel(factValue: facts[FormatLevel.factKey])
+    // Refuse a version that this release does not know. The header of a restored store does not tell it.
+    _ = try StoreVersion.number(inFact: facts[StoreVersion.factKey])
     self.init(
       appliedIndex: applied.index, appliedTerm: applied.term, inodeMax: try index.inodeMax(),
       sessions: SessionHeaderTable(

@@ -69,7 +69,7 @@ extension SegmentedLog {
   ) throws(StoreError) -> Segment? {
     guard let end = self.marks?.logEnd, end.sequence == last.sequence, end.lastIndex == covered else { return nil }
     do throws(FileError) {
-      // An earlier release may have continued the log without updating the mark.
+      // The mark can be older than the end of the log.
       let bytes: [UInt8] = try last.file.readUpTo(count: last.bytes, at: 0)
       let isContinued: Bool = bytes.withUnsafeBytes { raw in
         stride(from: end.offset, to: raw.count, by: 8).contains {

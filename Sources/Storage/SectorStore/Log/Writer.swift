@@ -11,6 +11,8 @@ struct Writer: Sendable {
   private let live: LiveState
   private let sectors: DataFiles
   private let nodes: DataFiles
+  /// Nil once the header has the present format.
+  private var headerToRaise: StoreHeaderFile?
   private let configuration: StoreConfiguration
   var log: SegmentedLog
   private(set) var sectorPool = SlotPool()
@@ -53,13 +55,15 @@ struct Writer: Sendable {
 
   init(
     live: LiveState, applying: SharedApplier, log: SegmentedLog, sectors: DataFiles, nodes: DataFiles,
-    configuration: StoreConfiguration, reserve: DiskReserve, makeRoom: @escaping @Sendable (Bool) -> Bool
+    headerFile: StoreHeaderFile, configuration: StoreConfiguration, reserve: DiskReserve,
+    makeRoom: @escaping @Sendable (Bool) -> Bool
   ) {
     self.live = live
     self.applier = applying
     self.log = log
     self.sectors = sectors
     self.nodes = nodes
+    self.headerToRaise = headerFile
     self.configuration = configuration
     self.sectorWriter = SlotWriter(files: sectors)
     self.nodeWriter = SlotWriter(files: nodes)
@@ -282,6 +286,12 @@ struct Writer: Sendable {
   private mutating func flushUnlessDiskFull() throws(StoreError) -> Bool {
     guard !self.staged.isEmpty || self.stagedHardState != nil else { return true }
     do throws(FileError) {
+      // Older programs must refuse the store before its log has an entry that they could misread. Until the first
+      // entry, which needs a leader of this release, the node can still go back.
+      if !self.staged.isEmpty {
+        try self.headerToRaise?.raiseFormat()
+        self.headerToRaise = nil
+      }
       try self.sectorWriter.flushAndSync()
       try self.nodeWriter.flushAndSync()
       let bytes = self.staged.reduce(SegmentedLog.hardStateBytes) { $0 + $1.entry.logBytes }

@@ -16,7 +16,7 @@ package enum QuotaScope: Hashable, Sendable {
 ///
 /// Each member of a cluster counts the space in use while it applies entries of the log. An entry that would exceed a
 /// limit has no effect. All members must come to the same result, so the rules for counting are part of the format, and
-/// must not change without a new ``FormatLevel``.
+/// must not change without a new ``StoreVersion``.
 package struct Quota: Hashable, Sendable {
   package let scope: QuotaScope
   /// The path of the directory when the limit was set, or the path of the owner. At most 4,096 bytes.

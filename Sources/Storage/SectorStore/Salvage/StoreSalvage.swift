@@ -22,8 +22,6 @@ package struct StoreSalvage: ~Copyable {
   package private(set) var lastTerm: UInt64 = 0
   /// The highest time of any record.
   package private(set) var lastChangeTime: Int64 = 0
-  /// The level that the store's header states; nil if that is lost.
-  package private(set) var formatLevel: FormatLevel?
   package private(set) var losses: Losses = Losses()
   /// The size of the blocks in the index and the log. Some of them may be superseded.
   package private(set) var blockByteCount: UInt64 = 0
@@ -85,7 +83,7 @@ package struct StoreSalvage: ~Copyable {
     guard let generation = header?.generation ?? log.generation else { throw .damaged(.header) }
     let sectorSize: Int = if let header { header.sectorSize } else { try self.probeSectorSize() }
     self.configuration = StoreConfiguration(generation: generation, sectorSize: sectorSize)
-    if let header { (self.configuration.dataFileBytes, self.formatLevel) = (header.dataFileBytes, header.format.level) }
+    if let header { self.configuration.dataFileBytes = header.dataFileBytes }
     (self.lastIndex, self.lastTerm) = applied
     self.losses.mayLackRecords = remains.mayLackRows(of: .records)
     self.losses.mayLackCertificates = remains.mayLackRows(of: .certificates)

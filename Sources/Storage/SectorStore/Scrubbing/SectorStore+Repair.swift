@@ -72,7 +72,7 @@ extension SectorStore {
     case .block(let inode, let level, let index):
       try self.diagnoseBlock(inode: inode, level: level, index: index) == .unneeded
     case .record, .blockMap, .certificate: try !self.hasDamagedRow(place)
-    case .header: !self.isStoreHeaderDamaged
+    case .header: !self.headerFile.isDamaged
     case .log, .logEntry, .fact, .session, .index: false
     }
   }
@@ -206,16 +206,12 @@ extension SectorStore {
   }
 
   private func rewriteHeader() throws(StoreError) -> RepairOutcome {
-    guard self.isStoreHeaderDamaged else { return .unneeded }
-    do throws(FileError) {
-      try self.headerFormat.withLock { format throws(FileError) in
-        try self.header(format).write(to: self.directory, files: self.files)
-      }
-    } catch {
+    guard self.headerFile.isDamaged else { return .unneeded }
+    do throws(FileError) { try self.headerFile.rewrite() } catch {
       // The header is replaced by a rename, so the existing file is always complete.
       return error == .noSpace ? .waits : .failed
     }
-    return self.isStoreHeaderDamaged ? .failed : .repaired
+    return self.headerFile.isDamaged ? .failed : .repaired
   }
 
   private func repairFactOrSession(

@@ -106,7 +106,7 @@ extension SectorStore {
     // Write a checkpoint, so that this pass also verifies recent changes, as rows. If the disk is full, a later pass
     // does.
     Self.requestCheckpoint(self.checkpoints, waits: true)
-    if self.isStoreHeaderDamaged { scrub.note([.header]) }
+    if self.headerFile.isDamaged { scrub.note([.header]) }
     let check = try self.live.index.checkStructure()
     scrub.byteCount += check.byteCount
     if !check.damaged.isEmpty {
@@ -114,24 +114,6 @@ extension SectorStore {
       scrub.note(check.damaged.filter { again.damaged.contains($0) })
     }
     scrub.next = .log(done: 0, last: nil)
-  }
-
-  var isStoreHeaderDamaged: Bool {
-    guard let file = try? self.files.open(self.directory + "/" + StoreHeader.fileName, create: false) else {
-      return true
-    }
-    file.dropPageCache(byteCount: 0, at: 0)
-    guard let found = try? file.readUpTo(count: 4_096, at: 0) else { return true }
-    // A checkpoint may change the format at any time.
-    return !StoreHeader.Format.allCases.contains { self.header($0).encoded() == found }
-  }
-
-  /// The contents of the header file in this format.
-  func header(_ format: StoreHeader.Format) -> StoreHeader {
-    var header = StoreHeader(self.configuration)
-    header.created = self.created
-    header.format = format
-    return header
   }
 
   private func scrubNextLogSegment(after done: UInt64, last: UInt64?, _ scrub: inout ScrubStepState) throws(StoreError)

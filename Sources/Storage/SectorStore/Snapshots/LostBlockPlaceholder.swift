@@ -5,8 +5,7 @@
 /// It contains the checksum of the lost block. A store that imports it expects that checksum, not the one of the
 /// placeholder. So the block is damaged there, too, and can still be repaired from another copy.
 ///
-/// Earlier releases import a placeholder like any other block. Reads of the file fail there as well, because it does
-/// not match the file's integrity tree. No commit may contain a placeholder, so no other block is taken for one.
+/// No commit may contain a placeholder, so no other block is taken for one.
 package enum LostBlockPlaceholder {
   /// The first bytes. The checksum follows (4 bytes, little-endian), and zeros.
   private static let magicPrefix: [UInt8] = Array("blocktree: this block was lost: ".utf8)

@@ -21,7 +21,7 @@ final class ReplicaGroup: Sendable {
     self.members = members
     let membership = try #require(Membership(voters: members.prefix(count).map(\.id)))
     for member in members {
-      try await member.found(membership)
+      try await member.found(membership, hasStoreVersion: settings.hasStoreVersion)
       try member.start()
     }
     try #require(network.start())

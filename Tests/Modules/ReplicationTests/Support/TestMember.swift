@@ -19,6 +19,8 @@ final class TestMember: Sendable {
   struct Settings: Sendable {
     var store: @Sendable (inout StoreConfiguration) -> Void = { _ in }
     var replica: @Sendable (inout ReplicaConfiguration) -> Void = { _ in }
+    /// Whether the stores of a ``ReplicaGroup`` begin with the present version.
+    var hasStoreVersion = true
     /// Called with the entries that each member applies.
     var applied: @Sendable (MemberID, [AppliedEntry]) -> Void = { _, _ in }
     /// Called when a member notices a broken rule.
@@ -65,10 +67,10 @@ final class TestMember: Sendable {
   }
 
   /// Initializes the store as every first member of a group does.
-  func found(_ membership: Membership) async throws {
+  func found(_ membership: Membership, hasStoreVersion: Bool = true) async throws {
     let store = try self.open()
     var change = Change(term: 1)
-    change.facts = [SectorStore.membershipFact(membership.bytes)]
+    change.facts = [SectorStore.membershipFact(membership.bytes)] + (hasStoreVersion ? [StoreVersion.fact] : [])
     _ = try await store.commit(change)
     try await store.close()
   }
