@@ -230,9 +230,6 @@ package final class LinkBroker: ConnectionBroker {
     var request = ConnectCall(signed).message
     request.needsListener = needsListener
     let response = try await client.connect(request, options: options)
-    guard response.leadsToListener || !needsListener else {
-      throw LinkError.notMade("\(connection.peer.path) runs an earlier release")
-    }
     switch response.way {
     case .reversed: throw TargetDialledBack()
     case .relay(let relay):

@@ -47,7 +47,7 @@ extension LinkError: StatusConvertible {
         ["cause": refusal.rawValue])
     case .notConnected(let process):
       .init(
-        .unavailable, "This node has no connection to the other process.", reason: "PROCESS_NOT_CONNECTED",
+        .unavailable, "This node has no connection to the other node.", reason: "PROCESS_NOT_CONNECTED",
         ["process": process.description])
     case .notMade(let cause):
       .init(.unavailable, "The connection could not be made.", reason: "CONNECTION_NOT_MADE", ["cause": cause])

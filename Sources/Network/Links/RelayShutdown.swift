@@ -38,7 +38,7 @@ package struct RelayShutdown: Sendable {
   private func drainTunnels(to targets: Set<TreePath>, until end: ContinuousClock.Instant) async {
     await withDiscardingTaskGroup { group in
       for target in targets {
-        // If a target cannot be asked, or runs an earlier release, its tunnels break as in a crash.
+        // If a target cannot be asked, its tunnels break as in a crash.
         group.addTask { try? await withTimeout(max(end - .now, .zero)) { try await self.drainTunnels(to: target) } }
       }
     }

@@ -9,7 +9,8 @@ package struct ConnectionIdentity: Sendable {
   package let caller: Caller
   /// For logs, such as `[IPv4]10.0.0.7:51312`. Proves nothing.
   package let remoteAddress: String
-  package let capabilities: CallerCapabilities = CallerCapabilities()
+  /// Whether the client has offered the server's own ``NodeProtocol``. Stock gRPC clients offer none.
+  package var hasCurrentProtocol: Bool = true
 }
 
 /// Transport data that the handler of a call can read.

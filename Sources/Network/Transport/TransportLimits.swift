@@ -39,7 +39,7 @@ package struct TransportLimits: Hashable, Sendable {
   package var clientIdleTimeout: Duration = .seconds(10 * 60)
 
   /// Both of these times for a connection through a relay. It takes up room there, and the relay cannot see that it is
-  /// idle. Clients of earlier releases ask for the members once a minute, so the server's time is shorter than that.
+  /// idle. The server's time is below a minute, so that a client's periodic calls do not keep the room.
   var relayedIdleTimeouts: (client: Duration, server: Duration) {
     (min(self.clientIdleTimeout, .seconds(20)), min(self.serverIdleTimeout, .seconds(45)))
   }

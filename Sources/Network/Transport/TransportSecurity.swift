@@ -35,8 +35,6 @@ package final class TransportSecurity: Sendable {
     var clientConfiguration: TLSConfiguration
   }
 
-  /// The ALPN name of HTTP/2.
-  static let protocolName = "h2"
   /// The ALPN name of HTTP/2 with swapped roles; see ``ExposingConnection``.
   static let reverseProtocolName: String = "blocktree-reverse"
   /// How long the side that serves calls waits for the peer's close notification. Its last answers may be in transit.
@@ -44,6 +42,8 @@ package final class TransportSecurity: Sendable {
 
   /// The present time, for the validity of certificates.
   let now: @Sendable () -> Date
+  /// The number of this side's ``NodeProtocol``.
+  let protocolNumber: Int
   private let verifier: ChainVerifier
   private let admits: Admission
   private let contexts: Mutex<Contexts>
@@ -52,12 +52,13 @@ package final class TransportSecurity: Sendable {
   /// Throws `ConnectionError.unusableIdentity` when TLS cannot use the key or the certificates.
   package init(
     root: RootCertificate, identity: Identity?, admits: @escaping Admission = { _ in true },
-    now: @escaping @Sendable () -> Date = { .now }
+    protocolNumber: Int = NodeProtocol.current, now: @escaping @Sendable () -> Date = { .now }
   ) throws(ConnectionError) {
+    self.protocolNumber = protocolNumber
     self.now = now
     self.verifier = ChainVerifier(root: root)
     self.admits = admits
-    self.contexts = Mutex(try Self.makeContexts(identity))
+    self.contexts = Mutex(try Self.makeContexts(identity, protocolNumber))
     self.resumableChains = Mutex(ResumableChains())
   }
 
@@ -65,7 +66,7 @@ package final class TransportSecurity: Sendable {
   ///
   /// Throws `ConnectionError.unusableIdentity`, and changes nothing then.
   package func replaceIdentity(_ identity: Identity) throws(ConnectionError) {
-    let contexts = try Self.makeContexts(identity)
+    let contexts = try Self.makeContexts(identity, self.protocolNumber)
     self.contexts.withLock { $0 = contexts }
   }
 
@@ -124,7 +125,7 @@ package final class TransportSecurity: Sendable {
 
   // MARK: Contexts
 
-  private static func makeContexts(_ identity: Identity?) throws(ConnectionError) -> Contexts {
+  private static func makeContexts(_ identity: Identity?, _ protocolNumber: Int) throws(ConnectionError) -> Contexts {
     do {
       let chain = try identity?.chain.certificates.map {
         NIOSSLCertificateSource.certificate(try NIOSSLCertificate(bytes: $0, format: .der))
@@ -134,6 +135,7 @@ package final class TransportSecurity: Sendable {
       }
       var client = TLSConfiguration.makeClientConfiguration()
       self.harden(&client)
+      client.applicationProtocols = Set([protocolNumber, NodeProtocol.unannounced]).sorted().map(NodeProtocol.alpnName)
       client.certificateVerification = .noHostnameVerification
       client.certificateChain = chain ?? []
       client.privateKey = key
@@ -146,7 +148,7 @@ package final class TransportSecurity: Sendable {
       var server = TLSConfiguration.makeServerConfiguration(certificateChain: chain, privateKey: key)
       self.harden(&server)
       server.shutdownTimeout = self.servingShutdownTimeout
-      server.applicationProtocols.append(self.reverseProtocolName)
+      server.applicationProtocols = NodeProtocol.alpnNames(upTo: protocolNumber) + [self.reverseProtocolName]
       // A client may be anonymous and show no certificate. If it shows one, the certificate must be valid.
       server.certificateVerification = .optionalVerification
       return Contexts(
@@ -160,7 +162,6 @@ package final class TransportSecurity: Sendable {
   private static func harden(_ configuration: inout TLSConfiguration) {
     configuration.minimumTLSVersion = .tlsv13
     configuration.maximumTLSVersion = .tlsv13
-    configuration.applicationProtocols = [self.protocolName]
     // Our own callback verifies certificates. The empty store makes verification fail if the callback is ever not
     // called.
     configuration.trustRoots = .certificates([])

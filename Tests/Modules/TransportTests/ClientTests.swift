@@ -3,6 +3,7 @@
 import GRPCCore
 import NIOCore
 import NIOPosix
+import Synchronization
 import TestDomains
 import TestSupport
 import Testing
@@ -34,18 +35,52 @@ struct ClientTests {
     }
   }
 
-  @Test("A new connection knows the capabilities of its server", arguments: [0, 1, 0x8000_0003] as [UInt32])
-  func capabilities(bits: UInt32) async throws {
+  @Test("A dialer refuses a server with a lower protocol number, before any call", arguments: 1...3, 2...3)
+  func protocolNumbers(ofServer served: Int, ofDialer dialling: Int) async throws {
+    let (root, node) = (self.domain.root, try TreePath(parsing: "/node1"))
+    let isCurrent = Mutex<[Bool]>([])
     var hooks = ServerCallHooks()
-    hooks.capabilities = Capabilities(rawValue: bits)
-    try await withServer(self.security(self.domain.identity(.process, "/node1")), hooks: hooks) { server in
-      try await dialer(self.security(nil)).withConnection(to: server.address) { connection in
-        expectEqual(await connection.capabilities.rawValue, bits)
+    hooks.admit = { context in isCurrent.withLock { $0.append(context.connection?.hasCurrentProtocol == true) } }
+    let security = try TransportSecurity(
+      root: root, identity: self.domain.identity(.process, "/node1"), protocolNumber: served)
+    try await withServer(security, hooks: hooks) { server in
+      let links = LinkStatusRegistry()
+      let pool = ConnectionPool(
+        Dialer(
+          try TransportSecurity(root: root, identity: nil, protocolNumber: dialling),
+          group: MultiThreadedEventLoopGroup.singleton, links: links))
+      async let _ = pool.run()
+      if served >= dialling {
+        let connection = try await pool.connection(to: server.address, early: true)
         expectEqual(try await connection.text(TestMethod.caller), "anonymous")
-        // The server's acknowledgement of the client's settings changes nothing.
-        expectEqual(await connection.capabilities.rawValue, bits)
+        #expect(isCurrent.withLock { $0 } == [served == dialling] && links.outdatedNodes.paths().isEmpty)
+        return
       }
+      // The pool repeats the error during its pause.
+      for _ in 1...2 {
+        let error = await #expect(throws: ConnectionError.self) {
+          try await pool.connection(to: server.address, early: true)
+        }
+        let details = StatusDetails(describing: try #require(error))
+        #expect(details.code == .unavailable && details.reason == "NOT_SERVING")
+        #expect(details.metadata == ["cause": "RELEASE", "process": "/node1"])
+      }
+      #expect(isCurrent.withLock { $0 }.isEmpty && links.outdatedNodes.paths() == [node])
     }
+  }
+
+  @Test("An outdated node is reported once, and forgotten after its upgrade or a long silence")
+  func outdatedNodes() throws {
+    let nodes = OutdatedNodes()
+    let reports = Mutex<[TreePath]>([])
+    nodes.observe { node in reports.withLock { $0.append(node) } }
+    let (one, two, start) = (try TreePath(parsing: "/one"), try TreePath(parsing: "/two"), ContinuousClock.now)
+    for node in [two, one, two] { nodes.note(node, at: start) }
+    #expect(nodes.paths(at: start) == [one, two] && reports.withLock { $0 } == [two, one])
+    nodes.note(two, at: start + OutdatedNodes.lifetime / 2)
+    #expect(nodes.paths(at: start + OutdatedNodes.lifetime) == [two])
+    nodes.forget(two)
+    #expect(nodes.paths(at: start) == [one])
   }
 
   @Test("A process at another path than expected is refused")

@@ -48,9 +48,6 @@ final class CallDispatcher: Sendable {
     self.proxyAnswerMetadata = metadata
   }
 
-  /// The capabilities that the server announces.
-  var capabilities: Capabilities { self.callHooks.capabilities }
-
   var proxyRouter: (any ProxyRouter)? { self.callHooks.proxyRouter }
 
   /// Sets the methods that the server has.
@@ -84,7 +81,6 @@ final class CallDispatcher: Sendable {
     let executor = EventLoopExecutor(eventLoop)
     let workers: CallWorkers = CallWorkers(executor, self)
     return { stream in
-      connection.identity.capabilities.announced = stream.connection.peerCapabilities
       // Refuse calls on a connection that is about to close: its caller may have been revoked.
       guard !connection.refusesCalls else { return stream.reset(.refusedStream) }
       if let refusal = stream.refusal { return stream.sendStatus(CallStatus(refusal), self.callHooks.answerMetadata) }
@@ -122,7 +118,9 @@ final class CallDispatcher: Sendable {
     _ stream: HTTP2Stream, _ method: SingleRequestMethod, _ identity: ConnectionIdentity, _ workers: CallWorkers
   ) {
     let eventLoop = workers.executor.eventLoop
-    let call = ServedCall(stream, method.descriptor, port: nil, observer: self.callHooks.observer, on: eventLoop)
+    let call = ServedCall(
+      stream, method.descriptor, port: nil, observer: self.callHooks.observer,
+      answerMetadata: self.callHooks.answerMetadata, on: eventLoop)
     stream.owningCall = call
     call.whenRequestComplete {
       let request = stream.popMessage()
@@ -156,7 +154,9 @@ final class CallDispatcher: Sendable {
     }
     if !method.isDirect { stream.allowPause() }
     let port = method.isDirect ? StreamPort(stream, on: eventLoop) : nil
-    let call = ServedCall(stream, method.descriptor, port: port, observer: self.callHooks.observer, on: eventLoop)
+    let call = ServedCall(
+      stream, method.descriptor, port: port, observer: self.callHooks.observer,
+      answerMetadata: self.callHooks.answerMetadata, on: eventLoop)
     call.learnsOfDraining = self.callHooks.announcesDraining
     stream.owningCall = call
     if let streamed = method.streamedRequestMethod { return self.run(call, identity, on: workers, streamed.serve) }

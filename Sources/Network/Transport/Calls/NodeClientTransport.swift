@@ -78,15 +78,6 @@ package final class NodeClientTransport: ClientTransport {
         outbound: Outbound(wrapping: outbound)), self.context(descriptor))
   }
 
-  /// The capabilities that the server has announced.
-  var peerCapabilities: Capabilities {
-    get async {
-      // A connection is reported as open just before its first frame is parsed, in the same turn of the event loop.
-      let connection = self.connection
-      return (try? await self.channel.eventLoop.submit { connection.value.peerCapabilities }.get()) ?? []
-    }
-  }
-
   func context(_ method: MethodDescriptor) -> ClientContext {
     ClientContext(
       descriptor: method, remotePeer: "\(self.channel.remoteAddress, default: "unknown")",

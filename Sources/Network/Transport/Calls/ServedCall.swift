@@ -20,15 +20,18 @@ final class ServedCall: HTTP2Call {
   let abandonment: CallAbandonment = CallAbandonment()
   /// Serves a call that takes one message, once the whole request has arrived.
   private var serveCompleteRequest: (() -> Void)?
+  /// Begins every answer, also a refusal of the request's bytes.
+  private let answerMetadata: Metadata
   let start = ContinuousClock.now
   /// False for a handler that cannot tell a shutdown from its caller's cancellation.
   var learnsOfDraining: Bool = true
 
   init(
     _ stream: HTTP2Stream, _ method: MethodDescriptor, port: StreamPort?, observer: (any CallObserver)?,
-    on eventLoop: any EventLoop
+    answerMetadata: Metadata = [:], on eventLoop: any EventLoop
   ) {
     self.stream = stream
+    self.answerMetadata = answerMetadata
     self.method = method
     self.port = port
     self.observer = observer
@@ -69,7 +72,9 @@ final class ServedCall: HTTP2Call {
   }
 
   func streamChanged() {
-    if let refusal = self.stream.refusal, self.stream.isOpen { self.stream.sendStatus(CallStatus(refusal)) }
+    if let refusal = self.stream.refusal, self.stream.isOpen {
+      self.stream.sendStatus(CallStatus(refusal), self.answerMetadata)
+    }
     if self.stream.refusal != nil || !self.stream.isOpen {
       self.abandon()
       self.port?.closed()

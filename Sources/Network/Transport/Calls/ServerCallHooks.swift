@@ -24,8 +24,6 @@ package struct ServerCallHooks: Sendable {
   /// Methods that take a stream whose valid messages have few fields. They are decoded on the event loop, so a message
   /// with more than ``TransportLimits/maxEventLoopFieldCount`` fields is refused.
   package var methodsWithFewFields: Set<MethodDescriptor> = []
-  /// Announced to each client when it connects.
-  package var capabilities: Capabilities = []
   package var observer: (any CallObserver)?
   /// Routes the calls that are for exposed servers; nil to refuse them.
   package var proxyRouter: (any ProxyRouter)?

@@ -59,8 +59,8 @@ struct DialOrBrokerRace {
     var backoff: Backoff = Self.pauses
     var failures: (dialled: ConnectionError?, brokered: (any Error)?) = (nil, nil)
     var winner: NodeConnection?
-    // The process was reached but has no room for connections, so the broker cannot help.
-    var isFull: Bool { if case .tooManyConnections? = failures.dialled { true } else { false } }
+    // The process was reached, but is full or outdated, so the broker cannot help.
+    var refusal: ConnectionError?
     while let event = await group.next() {
       var pause: Duration = .zero
       switch event {
@@ -68,11 +68,16 @@ struct DialOrBrokerRace {
         winner = self.keepFirst(connection, winner, .dialled)
       case .brokered(.success(let connection)):
         winner = self.keepFirst(connection, winner, .brokered)
-      case .dialled(.failure(let error)): failures.dialled = error
-      case .brokered(.failure(let error)): (failures.brokered, isBrokering, pause) = (error, false, backoff.next())
+      case .dialled(.failure(let error)):
+        failures.dialled = error
+        if case .tooManyConnections = error { refusal = error }
+        if error.outdatedNode != nil { refusal = error }
+      case .brokered(.failure(let error)):
+        (failures.brokered, isBrokering, pause) = (error, false, backoff.next())
+        if (error as? ConnectionError)?.outdatedNode == self.path { refusal = .olderRelease(self.path) }
       case .pauseEnded: break
       }
-      if winner != nil || isFull { group.cancelAll() }
+      if winner != nil || refusal != nil { group.cancelAll() }
       if group.isCancelled || isBrokering { continue }
       pause = max(pause, self.broker.retryDelay(for: self.path))
       if failures.dialled != nil, failures.brokered != nil || pause > .zero {
@@ -88,8 +93,9 @@ struct DialOrBrokerRace {
       }
     }
     if let winner { return .success(winner) }
+    if let refusal { return .failure(refusal) }
     guard let dialled = failures.dialled else { return .failure(.closed) }
-    guard !isFull, !Task.isCancelled, failures.brokered != nil || dialled.dialFailure != nil else {
+    guard !Task.isCancelled, failures.brokered != nil || dialled.dialFailure != nil else {
       return .failure(dialled)
     }
     var failure: DialFailure = DialFailure(dialled)

@@ -9,7 +9,7 @@ package import Trust
 /// Opens connections to other processes.
 ///
 /// It shows the certificate of this process, or is anonymous without one. The other side must be a process of the
-/// domain, and the expected process if that is known.
+/// domain, and the expected process if that is known. Its ``NodeProtocol`` must not be older.
 package struct Dialer: Sendable {
   let security: TransportSecurity
   let group: any EventLoopGroup
@@ -19,8 +19,7 @@ package struct Dialer: Sendable {
   let broker: (any ConnectionBroker)?
   private let links: LinkStatusRegistry?
   private let callsRequireLeader: Bool
-  /// Announced to each server.
-  package var capabilities: Capabilities = .current
+  private var refusesOlderReleases: Bool = true
   /// Gets a dialled connection when the server is verified, one round trip before the server has accepted it.
   var offerEarly: (@Sendable (NodeConnection) -> Void)?
 
@@ -46,6 +45,13 @@ package struct Dialer: Sendable {
     self.callsRequireLeader = followsLeader
     self.interceptors = interceptors
     self.interceptorsForPeer = interceptorsForPeer
+  }
+
+  /// The same dialer, but it also connects to nodes with an older protocol. Only for finding out that a node runs.
+  package var admittingOlderReleases: Dialer {
+    var dialer: Dialer = self
+    dialer.refusesOlderReleases = false
+    return dialer
   }
 
   /// Connects, calls `body`, and closes the connection when that returns.
@@ -171,14 +177,14 @@ package struct Dialer: Sendable {
     }
     let guardian = HandshakeHandler(
       limits: self.limits, verification: verification, awaitsFirstBytes: true, opened: opened
-    ) { credential, _, context in
+    ) { credential, alpnName, context in
       // TLS does not complete without the server's certificate.
       guard let credential else { throw ConnectionError.handshakeFailed("the server showed no certificate") }
+      try self.requireCurrentProtocol(alpnName, of: credential.path)
       let channel = context.channel
       let state = ConnectionState(acceptance: opened.futureResult.map { _ in })
       let handler = try HTTP2Connection(
-        isServer: false, limits: self.limits.adjusted(for: kind), capabilities: self.capabilities,
-        at: channel.eventLoop.now,
+        isServer: false, limits: self.limits.adjusted(for: kind), at: channel.eventLoop.now,
         ending: { state.beginDraining() })
       try channel.pipeline.syncOperations.addHandler(handler)
       self.drainAtCertificateExpiry(channel, at: credential, state: state)
@@ -205,6 +211,16 @@ package struct Dialer: Sendable {
       opened.fail(error)
     }
     return opened.futureResult
+  }
+
+  /// An older server would ignore fields that it does not know, and would not refuse this side itself.
+  private func requireCurrentProtocol(_ alpnName: String, of server: TreePath) throws(ConnectionError) {
+    if alpnName == NodeProtocol.alpnName(self.security.protocolNumber) {
+      self.links?.outdatedNodes.forget(server)
+    } else if self.refusesOlderReleases {
+      self.links?.outdatedNodes.note(server)
+      throw .olderRelease(server)
+    }
   }
 
   /// Ends a connection when its server's certificate expires: it takes no new calls, and closes soon after.

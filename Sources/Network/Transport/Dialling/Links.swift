@@ -50,6 +50,8 @@ package final class LinkStatusRegistry: Sendable {
   }
 
   private let entries = Mutex<[ObjectIdentifier: Entry]>([:])
+  /// The nodes that have no connection here because they need an upgrade.
+  package let outdatedNodes: OutdatedNodes = OutdatedNodes()
 
   package init() {}
 

@@ -67,14 +67,6 @@ package final class NodeConnection: Sendable {
     }
   }
 
-  /// The capabilities that the process announces with its first bytes. Sends nothing.
-  package var capabilities: Capabilities {
-    get async {
-      if !self.isAccepted { try? await self.state.acceptance?.get() }
-      return await self.transport.peerCapabilities
-    }
-  }
-
   /// Runs `body`, and the tasks that it starts, on the connection's event loop. Calls then need no switch between
   /// threads, which makes them several times as fast. `body` must not block.
   package func onEventLoop<Result, Failure: Error>(

@@ -209,10 +209,10 @@ package final class ServedConnections: Sendable {
       let limits = self.limits.adjusted(for: kind).withSilenceTimeout(after: silence)
       let guardian = HandshakeHandler(
         limits: limits, verification: verification, awaitsFirstBytes: false, opened: opened
-      ) { credential, isReverse, context in
+      ) { credential, alpnName, context in
         try self.admitConnection(
           context.channel, credential, credential == nil ? limits.forAnonymous : limits, kind: kind,
-          isReverse: isReverse)
+          alpnName: alpnName)
       }
       try channel.pipeline.syncOperations.addHandlers([handler, guardian])
     } catch {
@@ -305,12 +305,14 @@ package final class ServedConnections: Sendable {
   /// replaces another one.
   private func admitConnection(
     _ channel: any Channel, _ credential: VerifiedCredential?, _ limits: TransportLimits, kind: LinkKind,
-    isReverse: Bool
+    alpnName: String
   ) throws(ConnectionError) -> ServerConnection {
     if let credential, !self.mayConnect(credential) { throw .peerNotAdmitted(credential.path) }
     let identity = ConnectionIdentity(
       caller: credential.map { .credential($0) } ?? .anonymous,
-      remoteAddress: channel.remoteAddress.map { "\($0)" } ?? "unknown")
+      remoteAddress: channel.remoteAddress.map { "\($0)" } ?? "unknown",
+      hasCurrentProtocol: alpnName == NodeProtocol.alpnName(self.security.protocolNumber))
+    if identity.hasCurrentProtocol, let credential { self.links?.outdatedNodes.forget(credential.path) }
     let need = credential.map { self.connectionPriority?($0) ?? .administrative } ?? .ordinary
     let (connection, displaced) = try self.state.withLock { state throws(ConnectionError) in
       guard !state.isClosed else { throw .closed }
@@ -340,7 +342,7 @@ package final class ServedConnections: Sendable {
     }
     channel.closeFuture.whenComplete { _ in self.state.withLock { $0.stopServing(connection) } }
     if let credential { self.scheduleDrainAndClose(channel, at: credential.notAfter) }
-    if isReverse {
+    if alpnName == TransportSecurity.reverseProtocolName {
       guard let credential, let router = self.calls.proxyRouter else { throw .closed }
       let token = LinkToken()
       channel.write(ByteBuffer(bytes: Preamble.reversed(token).bytes), promise: nil)
@@ -355,7 +357,7 @@ package final class ServedConnections: Sendable {
     let handler = try HTTP2Connection(
       isServer: true, limits: limits, budget: connection.budget, countFields: self.countProtobufFields,
       inflateInBackground: { BackgroundDecoding(on: eventLoop, $0, then: $1) },
-      capabilities: self.calls.capabilities, at: eventLoop.now, serve: serve)
+      at: eventLoop.now, serve: serve)
     do { try channel.pipeline.syncOperations.addHandler(handler) } catch { throw .closed }
     self.links?.add(channel, kind, peer: credential?.path, serves: true)
     return connection

@@ -34,7 +34,7 @@ package enum UnverifiedConnection {
     do {
       var configuration = TLSConfiguration.makeClientConfiguration()
       configuration.minimumTLSVersion = .tlsv13
-      configuration.applicationProtocols = [TransportSecurity.protocolName]
+      configuration.applicationProtocols = [NodeProtocol.alpnName(NodeProtocol.unannounced)]
       configuration.certificateVerification = .none
       context = try NIOSSLContext(configuration: configuration)
     } catch {

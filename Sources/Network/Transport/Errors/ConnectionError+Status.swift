@@ -7,7 +7,10 @@ extension ConnectionError: StatusConvertible {
   /// The status for a handler that could not reach another process. Nearly all are UNAVAILABLE, because a retry at
   /// another process, or later, may succeed.
   package var status: GoogleRPCStatus {
-    switch self {
+    // Callers must be able to tell an outdated node from a lost one, also while the pool repeats the error.
+    switch self.outdatedNode == nil ? self : self.directError {
+    case .olderRelease(let node):
+      .init(.unavailable, "\(self.directError)", reason: "NOT_SERVING", ["cause": "RELEASE", "process": "\(node)"])
     case .unreachable(let address, _):
       .init(.unavailable, "\(self)", reason: "PEER_UNREACHABLE", ["address": "\(address)"])
     case .handshakeFailed, .handshakeTimedOut:

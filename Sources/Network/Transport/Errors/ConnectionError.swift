@@ -16,6 +16,8 @@ package enum ConnectionError: Error, Sendable {
   case unexpectedPeer(expected: TreePath?, found: TreePath)
   /// The peer's key has been revoked, or this process does not admit the peer for another reason.
   case peerNotAdmitted(TreePath)
+  /// The node has a lower ``NodeProtocol`` than this side.
+  case olderRelease(TreePath)
   /// A recent attempt to reach the peer failed. Requests for a connection fail at once until this time has passed.
   case backingOff(retryAfter: Duration, any Error)
   /// The pool or the server has reached its limit of connections.
@@ -44,6 +46,9 @@ package enum ConnectionError: Error, Sendable {
     default: self
     }
   }
+
+  /// The node that has answered with an older protocol; nil after any other error.
+  package var outdatedNode: TreePath? { if case .olderRelease(let node) = self.directError { node } else { nil } }
 }
 
 extension ConnectionError: CustomStringConvertible {
@@ -59,10 +64,11 @@ extension ConnectionError: CustomStringConvertible {
     case .unexpectedPeer(let expected, let found):
       "expected \(expected.map { "\($0)" } ?? "a node"), but \(found) answered"
     case .peerNotAdmitted(let path): "\(path) is not admitted"
+    case .olderRelease(let node): "\(node) runs an older release of Blocktree; upgrade it"
     case .backingOff(let delay, let error): "will try again in \(delay): \(ReadableErrorText.of(error))"
     case .tooManyConnections: "too many connections"
     case .closed: "the connection is closed"
-    case .noIdentity: "this process has no certificate"
+    case .noIdentity: "this node has no certificate"
     case .unusableIdentity(let reason): "this side's key or certificate cannot be used: \(reason)"
     }
   }

@@ -89,13 +89,12 @@ final class HTTP2Connection: ChannelInboundHandler {
   private var smallWindowTimer: Scheduled<Void>?
 
   /// - Parameters:
-  ///   - capabilities: announced to the peer.
   ///   - serve: called with each stream of a client; a server needs it.
   ///   - ending: called once, when the connection takes no new calls.
   init(
     isServer: Bool, hop: ProxyHop? = nil, limits: TransportLimits, budget: ReceiveBudget? = nil,
     countFields: FieldCounter? = nil, inflateInBackground: BackgroundInflater? = nil,
-    capabilities: Capabilities = [], at now: NIODeadline,
+    at now: NIODeadline,
     serve: @escaping (HTTP2Stream) -> Void = { _ in }, ending: @escaping () -> Void = {}
   ) throws(ConnectionError) {
     self.isServer = isServer
@@ -113,7 +112,7 @@ final class HTTP2Connection: ChannelInboundHandler {
     self.keepalive = ConnectionKeepalive(limits, isServer: isServer, at: now)
     let record = HTTP2Events(isServer: isServer)
     self.events = record
-    self.session = try HTTP2Session(record, limits, announcing: capabilities)
+    self.session = try HTTP2Session(record, limits)
     record.connection = self
   }
 
@@ -124,9 +123,6 @@ final class HTTP2Connection: ChannelInboundHandler {
 
   /// The number of open streams, including requests that wait for the peer's limit.
   var streamCount: Int { self.events.streams.count }
-
-  /// The capabilities that the peer has announced.
-  var peerCapabilities: Capabilities { self.events.peerCapabilities }
 
   /// The stream whose malformed fields have ended the connection.
   var undecodableStreamID: Int32? { self.events.undecodableStreamID }

@@ -41,8 +41,6 @@ final class HTTP2Events {
   var hasProbeAnswer: Bool = false
   /// The SETTINGS frames that the peer has acknowledged.
   private(set) var settingsAnswerCount: Int = 0
-  /// The capabilities that the peer has announced.
-  private(set) var peerCapabilities: Capabilities = []
   private var lastHeadersStreamID: Int32?
   /// The stream whose fields nghttp2 could not decode, which ends the connection.
   private(set) var undecodableStreamID: Int32?
@@ -161,10 +159,6 @@ final class HTTP2Events {
       // Only the first SETTINGS frame is a probe.
       if self.settingsAnswerCount == 0 { self.hasProbeAnswer = true }
       self.settingsAnswerCount += 1
-    }
-    for entry in UnsafeBufferPointer(start: frame.iv, count: frame.niv)
-    where entry.settings_id == Capabilities.settingID {
-      self.peerCapabilities = Capabilities(rawValue: entry.value)
     }
   }
 

@@ -21,7 +21,7 @@ final class HTTP2Session {
   private var sentSettingsCount: Int = 1
 
   init(
-    _ record: HTTP2Events, _ limits: TransportLimits, announcing capabilities: Capabilities
+    _ record: HTTP2Events, _ limits: TransportLimits
   ) throws(ConnectionError) {
     var option: OpaquePointer?
     nghttp2_option_new(&option)
@@ -53,12 +53,12 @@ final class HTTP2Session {
     self.session = session
     self.streamWindowByteCount = limits.streamWindowByteCount
     self.fieldFilter = limits.skipsLargeAnswerFields && !record.isServer ? LargeFieldFilter() : nil
-    self.sendSettings(limits, capabilities)
+    self.sendSettings(limits)
   }
 
   deinit { nghttp2_session_del(self.session) }
 
-  private func sendSettings(_ limits: TransportLimits, _ capabilities: Capabilities) {
+  private func sendSettings(_ limits: TransportLimits) {
     var settings: [nghttp2_settings_entry] = [
       (NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, limits.streamWindowByteCount),
       (NGHTTP2_SETTINGS_MAX_FRAME_SIZE, TransportLimits.maxFrameByteCount),
@@ -66,9 +66,6 @@ final class HTTP2Session {
       self.events.isServer
         ? (NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, limits.maxConcurrentStreams) : (NGHTTP2_SETTINGS_ENABLE_PUSH, 0),
     ].map { nghttp2_settings_entry(settings_id: Int32($0.0.rawValue), value: UInt32(clamping: $0.1)) }
-    if !capabilities.isEmpty {
-      settings.append(nghttp2_settings_entry(settings_id: Capabilities.settingID, value: capabilities.rawValue))
-    }
     nghttp2_submit_settings(self.session, Self.noFlags, &settings, settings.count)
     // Bytes count against the window of the connection only until this process has received them. The windows of the
     // streams wait for the handlers.

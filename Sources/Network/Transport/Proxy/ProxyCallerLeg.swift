@@ -158,7 +158,7 @@ final class ProxyCallerLeg: ProxyLeg, @unchecked Sendable {
     case .failed(let status): self.fail(self.isLate ? Self.pastDeadline : status)
     case .reset(let status):
       self.finish(status.status.code)
-      self.stream.sendStatus(self.isLate ? Self.pastDeadline : status)
+      self.stream.sendStatus(self.isLate ? Self.pastDeadline : status, self.answerMetadata)
     case .notBegun(let refusal): self.retry(after: refusal)
     case .requestEnded: break
     }

@@ -25,7 +25,7 @@ final class HandshakeHandler<Output: Sendable>: ChannelInboundHandler {
   private let limits: TransportLimits
   private let verification: PeerVerification
   private let awaitsServerBytes: Bool
-  private let makeOutput: (VerifiedCredential?, _ isReverse: Bool, ChannelHandlerContext) throws -> Output
+  private let makeOutput: (VerifiedCredential?, _ alpnName: String, ChannelHandlerContext) throws -> Output
   private let opened: EventLoopPromise<Output>
 
   private var phase = Phase.handshaking
@@ -39,7 +39,7 @@ final class HandshakeHandler<Output: Sendable>: ChannelInboundHandler {
   ///   - build: Called on the event loop when the peer is known, with nil for an anonymous peer.
   init(
     limits: TransportLimits, verification: PeerVerification, awaitsFirstBytes: Bool, opened: EventLoopPromise<Output>,
-    build: @escaping (VerifiedCredential?, _ isReverse: Bool, ChannelHandlerContext) throws -> Output
+    build: @escaping (VerifiedCredential?, _ alpnName: String, ChannelHandlerContext) throws -> Output
   ) {
     self.limits = limits
     self.verification = verification
@@ -102,12 +102,12 @@ final class HandshakeHandler<Output: Sendable>: ChannelInboundHandler {
   private func handshakeCompleted(_ protocolName: String?, _ context: ChannelHandlerContext) {
     guard case .handshaking = self.phase else { return }
     do {
-      let isReverse = protocolName == TransportSecurity.reverseProtocolName
-      guard isReverse || protocolName == TransportSecurity.protocolName else {
+      // TLS negotiates only names that this side has offered, or none.
+      guard let protocolName else {
         throw ConnectionError.handshakeFailed("the peer does not speak HTTP/2")
       }
       let leaf = try context.pipeline.syncOperations.nioSSL_peerCertificate()
-      let output = try self.makeOutput(try self.verification.verifiedPeer(leaf: leaf), isReverse, context)
+      let output = try self.makeOutput(try self.verification.verifiedPeer(leaf: leaf), protocolName, context)
       self.handshakeResult = output
       self.phase = .provisional
       if !self.awaitsServerBytes { self.reportOpen(output) }

@@ -8,13 +8,12 @@ struct CallAdmission: Sendable {
   let remotePrincipals: RemotePrincipalCheck
   /// Nil in a gateway.
   let removal: OwnRemovalState?
-  /// Nil in a gateway.
-  let lockout: EarlierReleaseLockout?
+  let protocolCheck: ProtocolCheck
 
   func admit(_ context: ServerContext) async throws {
     try LoginPolicy.admit(context)
     try self.removal?.admit(context)
     try await self.remotePrincipals.admit(context)
-    try self.lockout?.admit(context)
+    try self.protocolCheck.admit(context)
   }
 }

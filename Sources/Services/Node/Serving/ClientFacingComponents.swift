@@ -53,7 +53,7 @@ extension Node {
     discovery.hostedServices = HostedServiceSearch(discovery.cluster, hosts)
     let admission: CallAdmission = CallAdmission(
       remotePrincipals: RemotePrincipalCheck(principals: discovery.principals, lookup: discovery.lookup),
-      removal: member?.removal, lockout: member?.lockout)
+      removal: member?.removal, protocolCheck: ProtocolCheck(context, servicesOfCaller: marks))
     var tables: [Trust.Service: any CallTable] = [.discovery: discovery.handler]
     tables[.filesystem] = files
     tables[.sector] = member?.sectorHandler

@@ -34,14 +34,6 @@ extension Node {
     // A revoked member may still send messages, but no snapshot that would replace this process's store.
     var snapshots = configuration
     snapshots.admits = { cluster.roles.isMember($0) && !inbox.isRefusedAsLeader(cluster.members.member(at: $0.path)) }
-    // The cluster keeps this closure, which must not keep the cluster.
-    let askFormatLevel: FormatLevels.Query = {
-      [weak cluster, weak connections = parts.connections, run = context.run] path, addresses in
-      guard let cluster, let connections else { throw SectorError.notServing }
-      return try await connections.introduceReturningIdentity(MemberIdentity(of: cluster, run), to: path, at: addresses)
-        .supportedFormatLevel
-    }
-    cluster.leaseStreams.provideFormatLevels(by: askFormatLevel)
     let advertised: [String] = (self.configuration.advertise ?? []).prefix(NetworkAddress.countMax).map { "\($0)" }
     return [
       RepairServiceHandler(cluster),
@@ -51,8 +43,7 @@ extension Node {
           status.hasRootKey_p = OwnerOnlyFiles.exists(rootKey)
           status.strayKeys = await filesystem?.keyHolders.report() ?? []
         },
-        clock: { WallClock.milliseconds() },
-        askFormatLevel: askFormatLevel
+        outdatedNodes: context.network.links.registry.outdatedNodes, clock: { WallClock.milliseconds() }
       ) { warrant in
         try await context.pool.runIfActive { try shutdown.beginRecovery(warrant) { inbox.stopReplica() } }
       },
@@ -84,16 +75,11 @@ extension Node {
     var configuration = SnapshotImporter.Configuration(
       directory: place.incomingStorePath, store: member.store, files: self.files, wants: wants,
       hardState: hardState,
-      installed: { _, isByDifferences in
-        if hasStore {
-          logger.info(
-            "replacing the store with a snapshot, because this member was too far behind",
-            metadata: ["received": isByDifferences ? "differences" : "whole"])
-        }
+      installed: { _ in
+        if hasStore { logger.info("replacing the store with a snapshot, because this member was too far behind") }
         end.request(.newStoreReady)
       })
     configuration.takesAnySectorSize = !hasStore
-    configuration.acceptsDifferences = true
     configuration.presentStore = store
     // The snapshot is incomplete, but the member has stopped already. So restart it with its present store.
     configuration.abandoned = { end.request(.newStoreReady) }

@@ -77,7 +77,6 @@ extension Node {
     let dialer: Dialer
     let inbox: MemberInbox
     let scrub: ScrubKeeper
-    let lockout: EarlierReleaseLockout
     /// The present and former addresses of this process.
     let ownAddresses: @Sendable () -> Set<NetworkAddress>
     let removal = OwnRemovalState()
@@ -120,8 +119,6 @@ extension Node {
         "a credential file is damaged: its owner cannot connect", metadata: ["file": "\(file)"])
     }
     context.network.knownProcesses.credentials = sectors.credentials
-    sectors.sharing.provide(
-      NetworkSharingPeers(network: context.network, dialer: dialer, parent: context.home?.ancestors.last))
     let filesystem = try await self.makeFilesystem(sectors, context)
     let ancestors = await self.ancestorCache(sectors, filesystem, context)
     return MemberComponents(
@@ -132,7 +129,6 @@ extension Node {
       parent: context.parent, ancestors: ancestors, connections: connections, incarnations: incarnations,
       dialer: dialer, inbox: inbox,
       scrub: self.scrubKeeper(sectors, healer, dialer, storage, context.end),
-      lockout: EarlierReleaseLockout(sectors, logger: self.logger),
       ownAddresses: try self.presentAndFormerAddresses(identity, sectors))
   }
 

@@ -102,7 +102,6 @@ extension Node {
   /// Makes the rules for every call.
   private func callPolicy(_ components: ServerComponents, _ context: NodeContext) -> ServerCallHooks {
     var policy = ServerCallHooks()
-    policy.capabilities = .current
     policy.observer = CallMetrics(context.metrics)
     policy.methodsWithFewFields = [
       Blocktree_V1_FilesystemService.Method.Write.descriptor, Blocktree_V1_InvitationService.Method.Invite.descriptor,
@@ -111,11 +110,15 @@ extension Node {
       Grpc_Reflection_V1alpha_ServerReflection.Method.ServerReflectionInfo.descriptor,
     ]
     policy.makeRPCError = { [failures = FailureInterceptor(logger: self.logger)] in failures.report($0, $1) }
-    policy.admit = { try LoginPolicy.admit($0) }
+    policy.admit = { [protocolCheck = ProtocolCheck(context) { _ in nil }] in
+      try LoginPolicy.admit($0)
+      try protocolCheck.admit($0)
+    }
     if let admission = components.clients?.admission { policy.admit = { try await admission.admit($0) } }
     let sectors = components.member?.sectors
     policy.answerMetadata = IncarnationHeader.metadata(
       sectors?.incarnation.warrant, generation: sectors?.generation.rawValue ?? 0)
+    policy.answerMetadata.addString("\(NodeProtocol.current)", forKey: NodeProtocol.headerName)
     return policy
   }
 
