@@ -14,7 +14,7 @@ struct SnapshotRefusalTests {
   func causes() {
     let refusals: [any Error] = [StatusDetails(describing: SnapshotError.noSpace), StoreError.noSpace]
     let others: [any Error] = [
-      StatusDetails(describing: SnapshotError.damagedItem), StatusDetails(code: .unavailable, message: "broken"),
+      StatusDetails(describing: SnapshotError.notNeeded), StatusDetails(code: .unavailable, message: "broken"),
       ConnectionError.closed, StoreError.closed, CancellationError(),
     ]
     for error in refusals { #expect(MembershipKeeper.isCausedByFullDisk(error), "\(error)") }

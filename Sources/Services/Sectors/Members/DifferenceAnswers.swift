@@ -38,7 +38,7 @@ struct DifferenceAnswers: Sendable {
     for await answer in self.answers {
       var requests = SnapshotInstallRequestBuilder([answer])
       while let request = requests.next() {
-        try await self.flow.waitToSend(request.items.count, isLast: false)
+        try await self.flow.waitToSend(request.items.count)
         try await writer.write(request)
       }
     }

@@ -9,7 +9,6 @@ internal import SwiftProtobuf
 /// The receiver's side of a transfer of differences. It imports one answer while the next one arrives.
 struct DifferenceQueries: Sendable {
   let intake: IncomingSnapshot
-  let builder: StoreFromDifferencesBuilder
   let response: RPCWriter<Blocktree_V1_InstallResponse>
   /// Whether the sender is still admitted.
   let isAdmitted: @Sendable () -> Bool
@@ -18,7 +17,8 @@ struct DifferenceQueries: Sendable {
   func run(_ requests: inout RPCAsyncSequence<Blocktree_V1_InstallRequest, any Error>.AsyncIterator) async throws
     -> UInt64
   {
-    try await self.response.write(.with { $0.acceptsDifferences = true })
+    // The first query can take long. This response tells the sender that the stream has begun.
+    try await self.response.write(Blocktree_V1_InstallResponse())
     var isComplete = try await self.advance(with: [], upTo: 0)
     var assembly = SnapshotItemAssembler()
     var byteCount: UInt64 = 0
@@ -43,7 +43,7 @@ struct DifferenceQueries: Sendable {
   private func advance(with answers: [[UInt8]], upTo byteCount: UInt64) async throws -> Bool {
     let step: (queries: [[UInt8]], isComplete: Bool)
     do {
-      step = try await self.intake.perform { [builder] () throws(SnapshotImportError) in
+      step = try await self.intake.perform { [builder = self.intake.builder] () throws(SnapshotImportError) in
         for answer in answers { try builder.add(answer) }
         return (try builder.nextRequests(), builder.isComplete)
       }
@@ -58,7 +58,7 @@ struct DifferenceQueries: Sendable {
   }
 
   private func write(_ query: [UInt8], upTo byteCount: UInt64, isLast: Bool) async throws {
-    let progress = self.builder.progress
+    let progress = self.intake.builder.progress
     try await self.response.write(
       .with {
         $0.query = Data(query)

@@ -7,8 +7,6 @@ internal import Transport
 
 /// Reasons to refuse a snapshot, in addition to ``MemberError``. No new store was created.
 package enum SnapshotError: Error, Hashable, Sendable {
-  /// An item was changed in transit, or has an unknown version.
-  case damagedItem
   /// The items violate a rule of snapshots.
   case fault(SnapshotFault)
   /// The disk is full. Received items are kept, and the sender can continue once space is free.
@@ -20,8 +18,6 @@ package enum SnapshotError: Error, Hashable, Sendable {
 extension SnapshotError: StatusConvertible {
   package var status: GoogleRPCStatus {
     switch self {
-    case .damagedItem:
-      .init(.dataLoss, "An item of the snapshot is damaged.", reason: "DATA_LOSS", ["part": "snapshot"])
     case .fault(let fault):
       .init(
         .dataLoss, "The received data is not a snapshot.", reason: "DATA_LOSS",

@@ -1,15 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeSchema
-package import SectorStore
+internal import SectorStore
 private import Support
 
 /// The sender's view of its stream: bytes sent, and the receiver's answers.
 final class SnapshotFlowControl: Sendable {
   private struct State {
-    var isStarted = false
     var progress = SnapshotProgress()
-    /// Whether the last request was written, or is about to be.
+    /// Whether the last request was written.
     var hasSentLastRequest = false
     /// The error that prevented reading the sender's store.
     var failure: StoreError?
@@ -26,21 +25,11 @@ final class SnapshotFlowControl: Sendable {
 
   /// Processes a response. Throws if no correct receiver would send it.
   func receive(_ response: Blocktree_V1_InstallResponse) throws(MemberError) -> SnapshotProgress {
-    var cursor: SnapshotCursor?
-    if !response.durableCursor.isEmpty {
-      cursor = SnapshotCursor(encoded: [UInt8](response.durableCursor))
-      guard cursor != nil else { throw .invalid(field: "durable_cursor") }
-    }
     let (progress, waiter) = try self.state.withLock { state throws(MemberError) in
       let received = response.receivedByteCount
       guard !state.progress.isInstalled else { throw .invalid(field: "installed") }
       guard received >= state.progress.receivedByteCount, received <= state.progress.sentByteCount else {
         throw .invalid(field: "received_byte_count")
-      }
-      if !state.isStarted {
-        state.isStarted = true
-        state.progress.start = cursor
-        state.progress.isByDifferences = response.acceptsDifferences
       }
       if response.installed {
         guard state.hasSentLastRequest, received == state.progress.sentByteCount else {
@@ -49,7 +38,6 @@ final class SnapshotFlowControl: Sendable {
         state.progress.isInstalled = true
       }
       state.progress.receivedByteCount = received
-      state.progress.durableCursor = cursor
       state.progress.queryByteCount += UInt64(response.query.count)
       state.progress.presentByteCount = max(state.progress.presentByteCount, response.presentByteCount)
       state.progress.missingByteCount = response.missingByteCount
@@ -59,24 +47,13 @@ final class SnapshotFlowControl: Sendable {
     return progress
   }
 
-  /// Waits for the receiver to say where the transfer must begin.
-  ///
-  /// - Returns: the end of the data that the receiver has from an earlier transfer; nil to begin at the start.
-  func waitForResumePosition() async throws(CancellationError) -> SnapshotCursor? {
-    try await self.wait { $0.isStarted }
-    return self.state.withLock { $0.progress.start }
-  }
-
   /// Waits until the next request may be sent, and counts its bytes as sent. A single request may have any size.
-  func waitToSend(_ byteCount: Int, isLast: Bool) async throws(CancellationError) {
+  func waitToSend(_ byteCount: Int) async throws(CancellationError) {
     try await self.wait {
       // Check this before the request is counted, so that a single request may have any size.
       $0.progress.sentByteCount - $0.progress.receivedByteCount < SnapshotLimits.unacknowledgedByteCountMax
     }
-    self.state.withLock { state in
-      state.progress.sentByteCount += UInt64(byteCount)
-      if isLast { state.hasSentLastRequest = true }
-    }
+    self.state.withLock { $0.progress.sentByteCount += UInt64(byteCount) }
   }
 
   /// Call this when everything was sent.
@@ -84,7 +61,6 @@ final class SnapshotFlowControl: Sendable {
 
   func recordReadFailure(_ error: StoreError) { self.state.withLock { $0.failure = error } }
   var readFailure: StoreError? { self.state.withLock { $0.failure } }
-  var isByDifferences: Bool { self.state.withLock { $0.progress.isByDifferences } }
   var isInstalled: Bool { self.state.withLock { $0.progress.isInstalled } }
 
   private func wait(until condition: @Sendable (State) -> Bool) async throws(CancellationError) {
@@ -109,21 +85,15 @@ final class SnapshotFlowControl: Sendable {
 
 /// The progress of a snapshot transfer.
 package struct SnapshotProgress: Hashable, Sendable {
-  /// The start of this transfer: nil for the beginning, otherwise the end of an interrupted earlier transfer.
-  package var start: SnapshotCursor?
-  /// The position after the last item on the receiver's disk.
-  package var durableCursor: SnapshotCursor?
-  /// Bytes of items sent since `start`.
+  /// Bytes of items sent on this stream.
   package var sentByteCount: UInt64 = 0
-  /// Bytes of items that the receiver has imported since `start`.
+  /// Bytes of items that the receiver has imported from this stream.
   package var receivedByteCount: UInt64 = 0
   /// Whether the receiver has created its new store.
   package var isInstalled = false
-  /// Whether the receiver asks for differences, instead of taking all items.
-  package var isByDifferences: Bool = false
   /// Bytes of the receiver's queries for differences.
   package var queryByteCount: UInt64 = 0
-  /// With differences: bytes of blocks that the receiver has kept or received.
+  /// Bytes of blocks that the receiver has kept or received.
   package var presentByteCount: UInt64 = 0
   /// The receiver lacks at least so much disk space; 0 if unknown.
   package var missingByteCount: UInt64 = 0

@@ -6,12 +6,10 @@ internal import Support
 
 /// Receives snapshots for a member, in one directory and one at a time.
 ///
-/// Imported items stay in the directory after an interruption, even if the process ends. When the same snapshot is sent
-/// again, the import continues there. Once a snapshot is complete, the directory is a store, and no further snapshot is
-/// accepted. The process must then replace the member's own store with it, and create another ``SnapshotImporter``.
-///
-/// If the sender offers differences, the new store shares the blocks of the member's own store, and an interrupted
-/// import continues with any snapshot.
+/// The new store shares the blocks of the member's own store. Imported data stays in the directory after an
+/// interruption, even if the process ends, and the import continues with any snapshot. Once a snapshot is complete, the
+/// directory is a store, and no further snapshot is accepted. The process must then replace the member's own store with
+/// it, and create another ``SnapshotImporter``.
 ///
 /// Imports block, so they run on threads of their own.
 package final class SnapshotImporter: Sendable {
@@ -25,8 +23,6 @@ package final class SnapshotImporter: Sendable {
     package var files: any FileLayer
     /// Whether to accept any sector size, because no store exists yet.
     package var takesAnySectorSize = false
-    /// Whether to accept an offer of differences.
-    package var acceptsDifferences: Bool = false
     /// The member's open store, whose blocks need not be sent. Admitted senders must be of its incarnation.
     package var presentStore: SectorStore?
     /// Whether a snapshot up to this entry and term contains anything that the member lacks. Must be false if the
@@ -40,13 +36,13 @@ package final class SnapshotImporter: Sendable {
     /// Called if the snapshot fails after `hardState`. The member may continue with its present store.
     package var abandoned: @Sendable () -> Void = {}
     /// Called once, when the directory is a complete and durable store and the sender has been told.
-    package var installed: @Sendable (_ index: StoreLogIndex, _ isByDifferences: Bool) -> Void
+    package var installed: @Sendable (_ index: StoreLogIndex) -> Void
 
     package init(
       directory: String, store: StoreConfiguration, files: any FileLayer = HostFiles(),
       wants: @escaping @Sendable (_ index: StoreLogIndex, _ term: UInt64) -> Bool,
       hardState: @escaping @Sendable () async -> LogTermAndVote,
-      installed: @escaping @Sendable (_ index: StoreLogIndex, _ isByDifferences: Bool) -> Void
+      installed: @escaping @Sendable (_ index: StoreLogIndex) -> Void
     ) {
       self.directory = directory
       self.store = store
@@ -98,13 +94,11 @@ package final class SnapshotImporter: Sendable {
   private struct DirectoryState {
     /// The number of the import that owns this state. Only increases.
     var number: UInt64 = 0
-    var importing: StoreFromSnapshotBuilder?
     var differences: StoreFromDifferencesBuilder?
 
     mutating func release() {
-      self.importing?.releaseDirectory()
       self.differences?.releaseDirectory()
-      (self.importing, self.differences) = (nil, nil)
+      self.differences = nil
     }
   }
 
@@ -129,7 +123,7 @@ package final class SnapshotImporter: Sendable {
   ///
   /// - Parameter header: from an admitted sender, and for this member.
   /// - Throws: `MemberError` with `wrongGeneration`, `invalid`, `busy` or `notServing`; `SnapshotError`.
-  func begin(_ header: SnapshotHeader, offersDifferences: Bool) async throws -> IncomingSnapshot {
+  func begin(_ header: SnapshotHeader) async throws -> IncomingSnapshot {
     var store = self.configuration.store
     guard header.generation == store.generation else { throw MemberError.wrongGeneration(store.generation) }
     guard self.configuration.takesAnySectorSize || header.sectorSize == store.sectorSize else {
@@ -146,20 +140,8 @@ package final class SnapshotImporter: Sendable {
     store.presetMemberID = header.receiver.rawValue
     store.sectorSize = header.sectorSize
     do {
-      if offersDifferences, self.configuration.acceptsDifferences {
-        var intake = IncomingSnapshot(self, number: number, header: header, start: nil)
-        intake.differences = try await self.beginDifferences(number, header, store)
-        return intake
-      }
-      let cursor = try await self.withImportDirectory(number) { [store] work throws(SnapshotImportError) in
-        work.release()
-        let importing = try StoreFromSnapshotBuilder.beginOrResume(
-          at: self.configuration.directory, store, index: header.index, term: header.term,
-          files: self.configuration.files)
-        work.importing = importing
-        return importing.cursor
-      }
-      return IncomingSnapshot(self, number: number, header: header, start: cursor)
+      let builder: StoreFromDifferencesBuilder = try await self.beginDifferences(number, header, store)
+      return IncomingSnapshot(self, number: number, header: header, builder: builder)
     } catch {
       await self.end(number)
       throw error
@@ -188,24 +170,6 @@ package final class SnapshotImporter: Sendable {
     }
   }
 
-  /// Imports encoded items in order. Returns the cursor up to which they are durable, and whether the last item has
-  /// arrived. Throws `busy` if the import with this number is no longer the current one.
-  func add(_ items: [[UInt8]], toImport number: UInt64) async throws -> (durable: SnapshotCursor?, isWhole: Bool) {
-    let (durable, isWhole, isRight) = try await self.withImportDirectory(number) { work throws(SnapshotImportError) in
-      guard let importing = work.importing else { throw .store(.closed) }
-      var decoded: [SnapshotItem] = []
-      decoded.reserveCapacity(items.count)
-      for item in items {
-        guard let item = SnapshotItem(encoded: item) else { break }
-        decoded.append(item)
-      }
-      try importing.add(decoded)
-      return (importing.cursor, decoded.last?.cursor == .end, decoded.count == items.count)
-    }
-    guard isRight else { throw SnapshotError.damagedItem }
-    return (durable, isWhole)
-  }
-
   /// Turns the imported items into a store.
   func finish(_ number: UInt64, _ header: SnapshotHeader) async throws {
     try self.importState.withLock { admission throws(MemberError) in
@@ -217,9 +181,8 @@ package final class SnapshotImporter: Sendable {
       // Check again: the member may have received the missing entries before it stopped acknowledging.
       guard self.configuration.wants(header.index, header.term) else { throw SnapshotError.notNeeded }
       try await self.withImportDirectory(number) { work throws(SnapshotImportError) in
-        guard work.importing != nil || work.differences != nil else { throw .store(.closed) }
-        try work.importing?.finish(hardState: hardState)
-        try work.differences?.finish(hardState: hardState)
+        guard let builder = work.differences else { throw .store(.closed) }
+        try builder.finish(hardState: hardState)
         work.release()
         self.importState.withLock { $0.isInstalled = true }
       }
@@ -252,7 +215,7 @@ package final class SnapshotImporter: Sendable {
 
   // MARK: Blocking
 
-  /// Runs a step of an import of differences, if the import may still use the directory.
+  /// Runs a step of an import, if the import may still use the directory.
   fileprivate func perform<Value: Sendable>(
     _ number: UInt64, _ body: @escaping @Sendable () throws(SnapshotImportError) -> Value
   ) async throws -> Value {
@@ -272,7 +235,7 @@ package final class SnapshotImporter: Sendable {
         guard mayWork, number >= work.number else { return .failure(MemberError.busy) }
         work.number = number
         do throws(SnapshotImportError) { return .success(try body(&work)) } catch {
-          self.handleFailure(error, &work)
+          self.importState.withLock { $0.failure = error }
           return .failure(Self.translated(error))
         }
       }
@@ -286,25 +249,6 @@ package final class SnapshotImporter: Sendable {
       admission.current?.isProcessingItems = isProcessingItems
       admission.current?.lastHeard = .now
     }
-  }
-
-  /// Records an error, on the working thread. Removes imported items that may be wrong, because continuing with them
-  /// would fail every time.
-  private func handleFailure(_ error: SnapshotImportError, _ work: inout DirectoryState) {
-    self.importState.withLock { $0.failure = error }
-    // The builder for differences removes wrong data itself.
-    guard work.differences == nil else { return }
-    switch error {
-    // In these cases the item was not imported, so the earlier items can stay.
-    case .invalid(.blockDamaged), .invalid(.itemOutOfRange), .invalid(.blockSizeWrong), .store: return
-    case .invalid: break
-    }
-    work.release()
-    // Clear the directory by starting an import of a different snapshot.
-    let cleared = try? StoreFromSnapshotBuilder.beginOrResume(
-      at: self.configuration.directory, self.configuration.store, index: .zero, term: .max,
-      files: self.configuration.files)
-    cleared?.releaseDirectory()
   }
 
   private static func translated(_ error: SnapshotImportError) -> any Error {
@@ -322,23 +266,19 @@ struct IncomingSnapshot: Sendable {
   private let importer: SnapshotImporter
   private let importNumber: UInt64
   private let header: SnapshotHeader
-  /// The position from which the sender must continue.
-  let start: SnapshotCursor?
-  /// Nil if the sender must send all items. Call its blocking methods in ``perform(_:)``.
-  fileprivate(set) var differences: StoreFromDifferencesBuilder?
+  /// Call its blocking methods in ``perform(_:)``.
+  let builder: StoreFromDifferencesBuilder
 
-  fileprivate init(_ inbox: SnapshotImporter, number: UInt64, header: SnapshotHeader, start: SnapshotCursor?) {
+  fileprivate init(
+    _ inbox: SnapshotImporter, number: UInt64, header: SnapshotHeader, builder: StoreFromDifferencesBuilder
+  ) {
     self.importer = inbox
     self.importNumber = number
     self.header = header
-    self.start = start
+    self.builder = builder
   }
 
   func noteReceived(_ byteCount: Int) { self.importer.noteReceived(byteCount, self.importNumber) }
-
-  func add(_ items: [[UInt8]]) async throws -> (durable: SnapshotCursor?, isWhole: Bool) {
-    try await self.importer.add(items, toImport: self.importNumber)
-  }
 
   func perform<Value: Sendable>(_ body: @escaping @Sendable () throws(SnapshotImportError) -> Value) async throws
     -> Value
@@ -348,7 +288,7 @@ struct IncomingSnapshot: Sendable {
 
   func createStore() async throws { try await self.importer.finish(self.importNumber, self.header) }
 
-  func reportInstalled() { self.importer.configuration.installed(self.header.index, self.differences != nil) }
+  func reportInstalled() { self.importer.configuration.installed(self.header.index) }
 
   func end() async { await self.importer.end(self.importNumber) }
 }

@@ -12,11 +12,9 @@ package enum SnapshotLimits {
   package static let itemsPerRequestMax = 4_096
   /// The maximum size of one item, in bytes.
   package static let itemByteCountMax = SnapshotItem.encodedBytesMax
-  /// The amount that a sender reads at a time, one piece ahead of sending, and that a receiver imports and acknowledges
-  /// at a time, one piece behind receiving. Each of them holds a small multiple of it in memory.
+  /// The amount that a backup reads at a time, one piece ahead of sending.
   package static let diskBatchByteCount = 1 << 20
-  /// The maximum number of bytes that are sent but not imported yet. Far more than a receiver collects before it
-  /// answers.
+  /// The maximum number of bytes that are sent but not imported yet.
   package static let unacknowledgedByteCountMax: UInt64 = 8 << 20
   /// The maximum number of answers to queries for differences that wait to be sent.
   static let unansweredQueriesMax: Int = 16

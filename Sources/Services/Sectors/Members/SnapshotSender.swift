@@ -13,20 +13,11 @@ private import struct Synchronization.Atomic
 
 /// Sends a snapshot to another member.
 package enum SnapshotSender {
-  /// Encoded items of the snapshot, and the position of the next page; nil after the last.
-  private struct Page: Sendable {
-    var items: [[UInt8]]
-    var next: SnapshotCursor?
-  }
-
   /// Sends the snapshot over a new connection. On return, the receiver has a new store with it on disk.
   ///
-  /// A receiver that accepts differences gets only the data that it asks for. Other receivers get all items.
-  ///
-  /// Items that the receiver has from an earlier attempt with the same snapshot (same index and term) are not sent
-  /// again. So retry after a temporary error, and keep the snapshot open meanwhile; this function does not close it.
-  /// The snapshot is read one piece of ``SnapshotLimits/diskBatchByteCount`` ahead, on threads of the store.
-  /// Cancellation closes the connection.
+  /// The receiver gets only the data that it asks for, so data from an earlier attempt is not sent again. Retry after a
+  /// temporary error, and keep the snapshot open meanwhile; this function does not close it. The snapshot is read on
+  /// threads of the store. Cancellation closes the connection.
   ///
   /// An open snapshot keeps the store from reusing disk space. So the transfer fails if the receiver acknowledges
   /// nothing for a while, for example because its disk hangs: it would still answer pings.
@@ -104,14 +95,8 @@ package enum SnapshotSender {
     let client = Blocktree_V1_SnapshotService.Client(wrapping: connection.client)
     do {
       try await client.install { writer in
-        try await writer.write(
-          .with {
-            $0.header = .init(header)
-            $0.header.offersDifferences = true
-          })
-        let start = try await flow.waitForResumePosition()
-        if flow.isByDifferences { return try await differences.write(to: writer) }
-        try await self.write(snapshot, after: start, store, flow, watch, heal, to: writer)
+        try await writer.write(.with { $0.header = .init(header) })
+        try await differences.write(to: writer)
       } onResponse: { response in
         for try await message in response.messages {
           progress(try flow.receive(message))
@@ -128,47 +113,6 @@ package enum SnapshotSender {
     }
     guard flow.isInstalled else {
       throw StatusDetails(code: .unavailable, message: "The member ended the stream.")
-    }
-  }
-
-  private static func write(
-    _ snapshot: StoreSnapshot, after start: SnapshotCursor?, _ store: SectorStore, _ flow: SnapshotFlowControl,
-    _ watch: StalledClientDetector, _ heal: @escaping @Sendable (DamagePlace) async -> Bool,
-    to writer: RPCWriter<Blocktree_V1_InstallRequest>
-  ) async throws {
-    var page = try await self.readPage(snapshot, store, flow, watch, heal, after: start)
-    while true {
-      let next = page.next
-      // Read the next page from disk while this one is sent.
-      async let following = next == nil ? nil : self.readPage(snapshot, store, flow, watch, heal, after: next)
-      var requests = SnapshotInstallRequestBuilder(page.items)
-      while let request = requests.next() {
-        try await flow.waitToSend(request.items.count, isLast: next == nil && requests.isAtEnd)
-        try await writer.write(request)
-      }
-      guard let following = try await following else { break }
-      page = following
-    }
-    flow.end()
-  }
-
-  private static func readPage(
-    _ snapshot: StoreSnapshot, _ store: SectorStore, _ flow: SnapshotFlowControl,
-    _ watch: StalledClientDetector, _ heal: @escaping @Sendable (DamagePlace) async -> Bool,
-    after cursor: SnapshotCursor?
-  ) async throws(StoreError) -> Page {
-    do throws(StoreError) {
-      return try await ReadHealing.readHealing(heal) { (lostGroups) throws(StoreError) in
-        try await store.runOnReaderThread { () throws(StoreError) in
-          let (items, next) = try watch.working { () throws(StoreError) in
-            try snapshot.items(after: cursor, byteCountMax: SnapshotLimits.diskBatchByteCount, lostGroups: lostGroups)
-          }
-          return Page(items: items.map { $0.encoded() }, next: next)
-        }
-      }
-    } catch {
-      flow.recordReadFailure(error)
-      throw error
     }
   }
 }

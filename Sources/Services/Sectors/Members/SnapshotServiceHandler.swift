@@ -70,22 +70,14 @@ package struct SnapshotServiceHandler: Blocktree_V1_SnapshotService.SimpleServic
     else { throw MemberError.invalid(field: "header") }
     let header = try self.verifiedHeader(first, caller)
     guard let inbox = self.dependencies.inbox() else { throw MemberError.notServing }
-    let intake = try await inbox.begin(header, offersDifferences: first.header.offersDifferences)
+    let intake = try await inbox.begin(header)
     do {
-      let byteCount: UInt64
-      if let builder = intake.differences {
-        let queries = DifferenceQueries(
-          intake: intake, builder: builder, response: response, isAdmitted: { self.dependencies.admits(caller) })
-        byteCount = try await queries.run(&requests)
-      } else {
-        try await response.write(.init(durable: intake.start, receivedByteCount: 0))
-        byteCount = try await self.receive(&requests, response, intake, from: caller)
-      }
+      let queries = DifferenceQueries(
+        intake: intake, response: response, isAdmitted: { self.dependencies.admits(caller) })
+      let byteCount: UInt64 = try await queries.run(&requests)
       try await intake.createStore()
       // The store is complete now, even if the sender has disconnected and gets no answer.
-      var last = Blocktree_V1_InstallResponse(durable: .end, receivedByteCount: byteCount)
-      last.installed = true
-      try? await response.write(last)
+      try? await response.write(.with { ($0.receivedByteCount, $0.installed) = (byteCount, true) })
     } catch {
       await intake.end()
       throw error
@@ -93,54 +85,6 @@ package struct SnapshotServiceHandler: Blocktree_V1_SnapshotService.SimpleServic
     await intake.end()
     // Do this last: the process then ends its calls, and this one must be answered first.
     intake.reportInstalled()
-  }
-
-  /// Imports all items up to the last one. Receives one piece while the previous one is being imported. Returns the
-  /// total bytes of all items.
-  private func receive(
-    _ requests: inout Requests.AsyncIterator, _ response: RPCWriter<Blocktree_V1_InstallResponse>,
-    _ intake: IncomingSnapshot, from caller: VerifiedCredential
-  ) async throws -> UInt64 {
-    var assembly = SnapshotItemAssembler()
-    var piece: [[UInt8]] = []
-    var (pieceByteCount, byteCount) = (0, UInt64(0))
-    // If all items arrived in an earlier attempt, the sender has nothing left to send.
-    var isWhole = intake.start == .end
-    return try await withThrowingTaskGroup(of: Bool.self) { imports in
-      while let request = try await requests.next() {
-        guard self.dependencies.admits(caller) else { throw MemberError.permissionDenied }
-        guard !request.hasHeader else { throw MemberError.invalid(field: "header") }
-        intake.noteReceived(request.items.count)
-        for item in try assembly.receive(request) {
-          pieceByteCount += item.count
-          piece.append(item)
-        }
-        guard pieceByteCount >= SnapshotLimits.diskBatchByteCount else { continue }
-        // Wait for the import of the previous piece.
-        if let wasLast = try await imports.next() { isWhole = wasLast }
-        byteCount += UInt64(pieceByteCount)
-        imports.addTask { [piece, byteCount] in try await self.importPiece(piece, upTo: byteCount, response, intake) }
-        piece = []
-        pieceByteCount = 0
-      }
-      if let wasLast = try await imports.next() { isWhole = wasLast }
-      if !piece.isEmpty {
-        byteCount += UInt64(pieceByteCount)
-        isWhole = try await self.importPiece(piece, upTo: byteCount, response, intake)
-      }
-      guard isWhole, assembly.isAtItemBoundary else { throw MemberError.invalid(field: "items") }
-      return byteCount
-    }
-  }
-
-  /// Imports a piece and acknowledges it. Returns whether it was the last one.
-  private func importPiece(
-    _ piece: [[UInt8]], upTo byteCount: UInt64, _ response: RPCWriter<Blocktree_V1_InstallResponse>,
-    _ intake: IncomingSnapshot
-  ) async throws -> Bool {
-    let (durable, isWhole) = try await intake.add(piece)
-    try await response.write(.init(durable: durable, receivedByteCount: byteCount))
-    return isWhole
   }
 
   /// Returns the header after checking its sender and receiver.
@@ -155,13 +99,5 @@ package struct SnapshotServiceHandler: Blocktree_V1_SnapshotService.SimpleServic
     guard header.receiver == own else { throw .wrongMember(.receiver, expected: own) }
     try self.dependencies.knownMembers.check(sender: header.sender, at: caller.path, own: own)
     return header
-  }
-}
-
-extension Blocktree_V1_InstallResponse {
-  fileprivate init(durable: SnapshotCursor?, receivedByteCount: UInt64) {
-    self.init()
-    self.durableCursor = .init(durable?.encoded() ?? [])
-    self.receivedByteCount = receivedByteCount
   }
 }

@@ -9,8 +9,7 @@ package final class SnapshotTransfers: Sendable {
   package struct Totals: Hashable, Sendable {
     /// Bytes of items and queries, including those of failed transfers.
     package var byteCount: UInt64 = 0
-    package var differencesCount: UInt64 = 0
-    package var wholeCount: UInt64 = 0
+    package var installedCount: UInt64 = 0
   }
 
   package enum Outcome: Sendable { case installed, noSpace, failed }
@@ -57,8 +56,8 @@ package final class SnapshotTransfers: Sendable {
       state.totals.byteCount += added
       var report = transfer.report
       report.sentBytes += added
-      report.byDifferences = progress.isByDifferences
-      let present = min(progress.isByDifferences ? progress.presentByteCount : report.sentBytes, report.totalBytes)
+      report.byDifferences = true
+      let present = min(progress.presentByteCount, report.totalBytes)
       if present > report.presentBytes + Self.recoveryByteCount {
         (report.lacksSpace, report.missingBytes) = (false, 0)
       }
@@ -69,19 +68,18 @@ package final class SnapshotTransfers: Sendable {
     }
   }
 
-  /// Ends a transfer, and returns its size and kind.
-  package func end(to member: MemberID, _ outcome: Outcome) -> (byteCount: UInt64, isByDifferences: Bool) {
+  /// Ends a transfer, and returns its size in bytes.
+  package func end(to member: MemberID, _ outcome: Outcome) -> UInt64 {
     self.state.withLock { state in
-      guard var transfer = state.transfers.removeValue(forKey: member) else { return (0, false) }
+      guard var transfer = state.transfers.removeValue(forKey: member) else { return 0 }
       switch outcome {
-      case .installed where transfer.report.byDifferences: state.totals.differencesCount += 1
-      case .installed: state.totals.wholeCount += 1
+      case .installed: state.totals.installedCount += 1
       case .noSpace:
         transfer.report.lacksSpace = true
         state.transfers[member] = transfer
       case .failed: break
       }
-      return (transfer.report.sentBytes, transfer.report.byDifferences)
+      return transfer.report.sentBytes
     }
   }
 

@@ -26,7 +26,7 @@ struct DifferenceTransferTests {
   private static func catchUp(from donor: SnapshotDonor, _ cluster: MemberProcesses, store: SectorStore?) async throws
     -> Int
   {
-    let receiver = SnapshotReceiver(cluster, 2, directory: donor.target, acceptsDifferences: true, store: store)
+    let receiver = SnapshotReceiver(cluster, 2, directory: donor.target, store: store)
     let (snapshot, transfers, member) = (try await donor.store.snapshot(), SnapshotTransfers(), cluster.id(2))
     transfers.begin(to: member, in: Term(3), totalByteCount: 0)
     try await cluster.withSnapshotServer(2, receiver) { address in
@@ -34,7 +34,7 @@ struct DifferenceTransferTests {
     }
     try await store?.close()
     try await donor.expectCopy(of: snapshot, member: member, promised: SnapshotReceiver.promised)
-    #expect(transfers.end(to: member, .installed).isByDifferences)
+    #expect(transfers.end(to: member, .installed) == transfers.totals.byteCount)
     return Int(transfers.totals.byteCount)
   }
 
@@ -52,7 +52,7 @@ struct DifferenceTransferTests {
   func firstCopy() async throws {
     let (donor, cluster) = (try SnapshotDonor(seed: 1), try MemberProcesses(2))
     try await Self.write(1...32, to: donor.store)
-    let first = SnapshotReceiver(cluster, 2, directory: donor.target, acceptsDifferences: true)
+    let first = SnapshotReceiver(cluster, 2, directory: donor.target)
     let snapshot = try await donor.store.snapshot()
     try await cluster.withSnapshotServer(2, first) { address in
       async let sending: Void? = try? cluster.send(snapshot, of: donor.store, to: address) { progress in
@@ -74,7 +74,7 @@ struct DifferenceTransferTests {
       progress.sentByteCount = byteCount
       transfers.note(progress, of: member)
     }
-    #expect(transfers.end(to: member, .installed).byteCount == 35)
-    #expect(transfers.totals.byteCount == 35 && transfers.totals.wholeCount == 1)
+    #expect(transfers.end(to: member, .installed) == 35)
+    #expect(transfers.totals.byteCount == 35 && transfers.totals.installedCount == 1)
   }
 }

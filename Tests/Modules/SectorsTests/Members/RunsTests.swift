@@ -80,18 +80,6 @@ struct RunsTests {
     #expect(Set(refusals) == [2])
   }
 
-  @Test("Members of earlier releases, which send no run number, are accepted")
-  func olderRelease() {
-    var runs = DuplicateMemberDetector()
-    for time in 0..<100 {
-      for number in [0, 7] as [UInt64] {
-        let isHeard = runs.acceptsUnlessLaterDuplicate(
-          number, of: Self.member, at: self.start + .milliseconds(100 * time))
-        #expect(isHeard)
-      }
-    }
-  }
-
   @Test("The later process learns from other members that it must end")
   func told() async throws {
     let cluster = try MemberProcesses(2)

@@ -149,14 +149,14 @@ final class SnapshotReceiver: Sendable {
 
   init(
     _ cluster: MemberProcesses, _ number: Int, directory: String, incarnations: IncarnationGuard? = nil,
-    acceptsDifferences: Bool = false, store: SectorStore? = nil
+    store: SectorStore? = nil
   ) {
     let state = Shared()
     var configuration = SnapshotImporter.Configuration(
       directory: directory, store: SnapshotDonor.configuration,
       wants: { _, _ in state.isWanted.withLock { $0 } }, hardState: { Self.promised },
-      installed: { index, _ in state.installed.withLock { $0.append(index) } })
-    (configuration.acceptsDifferences, configuration.presentStore) = (acceptsDifferences, store)
+      installed: { index in state.installed.withLock { $0.append(index) } })
+    configuration.presentStore = store
     let inbox = SnapshotImporter(configuration)
     let processes = cluster.processes
     self.state = state
