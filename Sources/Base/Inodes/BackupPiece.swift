@@ -6,8 +6,7 @@ package import Trust
 /// Identifies a piece of a backup: consecutive items, each preceded by its length. Backups that share a piece store it
 /// once.
 ///
-/// Servers cut pieces to tell which of them a client lacks. Clients cut them when the server runs an earlier release
-/// that cannot. Both cut at the same positions.
+/// Servers cut pieces to tell which of them a client lacks.
 package struct BackupPiece: Hashable, Sendable {
   /// SHA-256 of the piece: lengths and items.
   package let digest: Digest32
@@ -15,8 +14,6 @@ package struct BackupPiece: Hashable, Sendable {
 
   /// Maximum size of a piece. Larger than any piece that ``BackupCutter`` makes.
   package static let byteCountMax = 4 << 20
-  /// The format level of a cluster from which no release that can restore it needs the digest of whole items.
-  package static let outlineFormatLevel: UInt32 = 3
 
   /// Returns nil if no piece can have this length.
   package init?(digest: Digest32, byteCount: Int) {

@@ -110,7 +110,7 @@ extension InodeRecord {
     return self.links.part.parents.first { $0.generation != self.fileID.generation }
   }
 
-  /// The copy of the entry in ``foreignParent``, unless an earlier release has replaced the key since.
+  /// The copy of the entry in ``foreignParent``, unless the key was replaced without it.
   package var entryCopy: EntryCopy? {
     guard let copy = self.links.part.entryCopy, copy.keyEpoch == self.content.part.keyEpoch, self.foreignParent != nil
     else { return nil }

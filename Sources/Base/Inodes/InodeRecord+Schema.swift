@@ -144,7 +144,7 @@ extension ContentPart: RecordPart {
     self.earlierKeys = message.earlierKeys.map { SealedEpochKey(epoch: $0.epoch, sealedKey: Array($0.sealedKey)) }
     self.directoryFormat = message.directoryFormat
     self.directoryCount = message.hasDirectoryCount ? message.directoryCount : nil
-    // Members of earlier releases accept any number here, so a wrong one must not make the record unreadable.
+    // A stored record can have any number here, so a wrong one must not make the record unreadable.
     self.knownHoleSectorCount = min(message.holeCount, sectorCount)
     if message.plainVersion > 0 { self.plainVersion = min(Version(message.plainVersion), self.version) }
     if self.plainVersion != self.version { self.plainToken = ContentToken(bytes: message.plainToken) }

@@ -33,7 +33,7 @@ package struct IntegrityTree: Sendable {
   package private(set) var recordLeaves: [Leaf]
   /// The number of sectors that are holes, or a lower number. Each change of a leaf knows the previous leaf, so keeping
   /// the count is free, while an exact count would need all nodes. Two events make it too low, so that holes are taken
-  /// for stored sectors: truncation, because the removed leaves are not read; and a change by an earlier release.
+  /// for stored sectors: truncation, because the removed leaves are not read; and a record without a count.
   package private(set) var knownHoleSectorCount: UInt64
   private var nodes: [TreeNodePosition: Node] = [:]
 

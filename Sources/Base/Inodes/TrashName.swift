@@ -30,7 +30,7 @@ package struct TrashName: Hashable, Sendable {
     package var numbers: ClosedRange<UInt32> { self == .version ? 1_000_000...5_499_999 : 5_500_000...9_999_999 }
   }
 
-  /// Nil if an earlier release has stored the item: its number has eight digits.
+  /// Nil if the name does not tell: its number has eight digits.
   package var kind: Kind? { [Kind.version, .removed].first { $0.numbers.contains(self.uniqueNumber) } }
 
   private static let prefix = ".trash-"

@@ -66,7 +66,7 @@ extension FilesystemParts {
   ///   - volumes: gives access to other clusters; nil if the domain has only one.
   ///   - knownByteCountMax: memory for cached inodes, in bytes, estimated.
   ///   - wear: decides when a key has sealed so many sectors that it must be replaced.
-  ///   - format1NameCountMax: larger directories get format 2, if the format level allows it.
+  ///   - format1NameCountMax: larger directories get format 2.
   ///   - now: the present time, nanoseconds since 1970 UTC.
   /// - Throws: `noKey` when the root directory has no readcap for this process.
   package init(

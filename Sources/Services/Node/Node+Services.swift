@@ -130,9 +130,6 @@ extension Node {
       StaleLockCleanup(cluster: cluster, jobs: jobs, logger: self.logger),
       AbandonedUploadCleanup(cluster: cluster, jobs: jobs, logger: self.logger),
       BackgroundJob(name: "QuotaCounting") { await cluster.quotas.runQuotaCounting(jobs) },
-      BackgroundJob(name: "EarlierReleaseLockout") { [connections = server.transport.connections] in
-        await member.lockout.run(connections, parent: member.parent)
-      },
       FormerCredentialKeeper(
         cluster: cluster,
         file: FormerCredentialListFile(

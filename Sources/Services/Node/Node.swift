@@ -125,6 +125,9 @@ package struct Node: Sendable {
       let network = try NodeNetwork(
         identity, knowing: known, group: eventLoops.next(),
         limits: MemberLimits.transport(self.configuration.limits), isTraced: self.traces != nil)
+      network.links.registry.outdatedNodes.observe { [logger = self.logger] node in
+        logger.warning("refusing a node that runs an older release; upgrade it", metadata: ["process": "\(node)"])
+      }
       let context = NodeContext(
         identity: identity, home: home, network: network, listen: listen, pool: pool, eventLoops: eventLoops, end: end,
         run: run, metrics: metrics, start: start, whenReady: whenReady)
@@ -180,8 +183,6 @@ package struct Node: Sendable {
       }
       if end.mustNotReuseContext || Task.isCancelled { break }
     }
-    // The next start may be of an earlier release, which finds no new store inside a mount point.
-    try place.installIncomingStore()
   }
 
   /// Waits until the generation that this process belongs to is known. Returns nil if the node must stop before.

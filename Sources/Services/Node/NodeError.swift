@@ -82,7 +82,7 @@ extension NodeError: CustomStringConvertible {
       "this code was used, withdrawn, or has expired; if it was for \(node.name.path), that node only needs to run: "
         + node.startCommand
     case .inTheWay(let path): "\(path) is not a directory; move it away, or choose another path"
-    case .beingMade(let path): "another process is creating a node at \(path)"
+    case .beingMade(let path): "another program is creating a node at \(path)"
     case .inUse(let path): "\(path) is in use by another running node, or by 'btnode restore'"
     case .notANode(let path): "\(path) is not a node's directory; make one with 'btnode init' or 'btnode request'"
     case .storeNeeded(let why): "the store was kept, because the cluster may need it: \(why); see 'btrpc doctor'"
@@ -101,7 +101,7 @@ extension NodeError: CustomStringConvertible {
     case .keyFile(let path, let error): Self.describe(path, error)
     case .untrusted(let path, .expired):
       "\(path) has expired, by the clock of this machine; if that is right, renew it with an authority's profile or the "
-        + "root principal's key: "
+        + "root key: "
         + "btnode renew --dir \(Self.directory(of: path)) --profile PROFILE (or --root-key FILE)"
     case .untrusted(let path, .notYetValid):
       "\(path) is not valid yet by this machine's clock; check the clock, and try again"

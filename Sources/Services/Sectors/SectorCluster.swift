@@ -73,9 +73,7 @@ package final class SectorCluster: Sendable {
   package let openFiles: OpenFileRegistry
   package let leaseStreams: LeaseStreams
   package let generations: GenerationRegistry
-  package let formatLevels: FormatLevels
   package let quotas: ClusterQuotas
-  package let sharing: SharingGate
   package let tasks: StoredTasks
   package let healing: ReadHealing
   package let storeReleases: DamagedStoreReleases
@@ -165,10 +163,8 @@ package final class SectorCluster: Sendable {
     self.locks = ClusterLocks(log: log, roles: self.roles, state: features.locks, openInodes: features.openInodes)
     self.openFiles = OpenFileRegistry(log: log, state: features.openInodes)
     self.generations = GenerationRegistry(log: log, state: features.generations)
-    self.formatLevels = FormatLevels(log: log)
-    self.leaseStreams = LeaseStreams(log: log, leases: self.leases, formatLevels: self.formatLevels)
-    self.quotas = ClusterQuotas(log: log, roles: self.roles, formatLevels: self.formatLevels)
-    self.sharing = SharingGate(log: log, credentials: self.credentials)
+    self.leaseStreams = LeaseStreams(log: log, leases: self.leases)
+    self.quotas = ClusterQuotas(log: log, roles: self.roles)
     self.tasks = StoredTasks(log: log)
     self.storeReleases = DamagedStoreReleases(log: log)
     self.chains.add(member.credential, chain: member.credential.chain, digest: self.signer)
@@ -185,14 +181,11 @@ package final class SectorCluster: Sendable {
     observer.violated = { violation.yield($0) }
     observer.applied = { [weak self] entries in
       self?.updateCredentialIndex(entries)
-      self?.formatLevels.noteFormatLevel(in: entries)
       // Do this last: watches check the credentials of their callers, which must be current.
       self?.changeFeed.append(entries)
     }
     self.replica.setObserver(observer)
     guard self.replica.startIfThreadAvailable() else { throw .notServing }
-    // The process may have crashed before it has updated the header, or the store comes from a snapshot.
-    if self.formatLevel > .first { store.requestHeaderUpdate() }
     // Load the credentials only now: entries applied after the start update the index themselves.
     try await self.loadCredentials()
     if self.replica.status.membership.voters == [self.replica.member] {
@@ -290,7 +283,6 @@ private struct SectorFeatureState: SectorHooks {
   func validate(_ commit: Commit, in core: SectorCluster) async throws(SectorError) {
     try await core.quotas.checkQuotas(for: commit)
     try await ShareIndex(core).requireRoom(for: commit)
-    try await core.sharing.admit(commit)
   }
 
   func facts(from old: InodeRecord?, to new: InodeRecord?) -> [Change.Fact] {

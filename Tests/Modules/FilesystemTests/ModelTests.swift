@@ -83,7 +83,6 @@ struct ModelTests {
             try await domain.filesystem(group, format1NameCountMax: format1NameCountMax),
             try await domain.filesystem(group, format1NameCountMax: format1NameCountMax),
           ]
-          if format1NameCountMax == 1 { try await group.allowLargeDirectories() }
           for _ in 0..<80 {
             let filesystem = services.randomElement(using: &random) ?? services[0]
             let path = paths.randomElement(using: &random) ?? "/a"

@@ -35,7 +35,6 @@ struct ExposureTests {
         #expect(empty?.message.hasPrefix("this directory has no nodes") == true)
         #expect(await Self.ask(as: ann) == "NOT_EXPOSED")
 
-        _ = try await owner.cluster.raiseFormatLevel()
         let phone = try await cluster.addDevice("phone", of: "/salesman")
         async let _ = first.expose(owner, allowed: ["/sales", "/salesman@phone"])
         try await first.start()

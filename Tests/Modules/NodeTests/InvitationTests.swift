@@ -264,11 +264,11 @@ struct InvitationTests {
     }
   }
 
-  @Test("A process of an earlier release is reported as such")
-  func olderRelease() async throws {
+  @Test("A node without the service is reported as not in a cluster")
+  func withoutService() async throws {
     let ann = self.profile("ann")
     try await self.withServer([]) { address in
-      await #expect(throws: InvitationError.olderRelease(address)) {
+      await #expect(throws: InvitationError.notInCluster(address)) {
         try await Profile.join(with: InvitationTicket(InvitationCode(), at: address), in: ann)
       }
     }

@@ -36,8 +36,6 @@ struct LargeRestoreTests {
     let content = [UInt8](repeating: 5, count: 24 << 20)
     var process = try await node.start()
     try await withClient(node.profile) { client in
-      // Backups have different digests at the two levels.
-      if hasDirectory { _ = try await client.cluster.raiseFormatLevel() }
       _ = try await client.write(content, to: "/file")
       let store = try await BackupStore.openOrCreate(at: LocalBackupLocation(target))
       _ = try await store.withLock { try await store.add(client.cluster) }

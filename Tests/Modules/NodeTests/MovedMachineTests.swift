@@ -23,7 +23,7 @@ struct MovedMachineTests {
         until grep -qs ready $name.out; do kill -0 $!; sleep 0.1; done
       done
       ip -4 address flush dev eth0; ip address add 10.78.0.5/24 dev eth0
-      until btrpc process list | grep 10.78.0.5:7777; do sleep 0.2; done
+      until btrpc node list | grep 10.78.0.5:7777; do sleep 0.2; done
       btrpc doctor
       btrpc --profile chosen/profile doctor | grep 'publishes 10.77.0.2:7778'
       """

@@ -76,7 +76,6 @@ struct ProcessRenewalTests {
     let directory = "\(node.scratch.path)/login"
     try await withClient(node.profile) { client in
       let (devices, request) = (Devices(client), try Profile.credentialRequest(for: PrincipalKeys()))
-      _ = try await client.cluster.raiseFormatLevel(to: 3)
       _ = try await client.issueCredential(.user, at: "/carol", request: request)
       try await devices.addLogin(named: "web", of: "/carol", profileAt: directory)
       _ = try Profile.renew(

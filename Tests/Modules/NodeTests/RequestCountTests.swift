@@ -49,16 +49,4 @@ struct RequestCountTests {
       withExtendedLifetime(scratch) {}
     }
   }
-
-  @Test("A client learns without a trial write that a node supports conditional writes")
-  func conditionalWrite() async throws {
-    try await EmbeddedCluster.with(settings: MetricsTests.Endpoint.settings) { cluster in
-      let endpoint = try await MetricsTests.Endpoint(of: cluster)
-      try await cluster.withClient { client in
-        let file = try await client.write([1], to: "/file")
-        #expect(await client.supportsConditionalWrite(to: "/file", over: file.id))
-      }
-      try await self.expectCalls(["OpenSession": 1, "Write": 1, "StatFilesystem": 1], at: endpoint)
-    }
-  }
 }

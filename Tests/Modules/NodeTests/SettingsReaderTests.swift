@@ -51,7 +51,7 @@ struct SettingsReaderTests {
     }
     #expect(SettingValue.plain(" a b ,,\tc\n").texts == ["a b", "", "c"])
     #expect(SettingValue.plain("").texts == [""])
-    #expect(UnknownSetting.variable("limits.streamsPerConnection") == "BLOCKTREE_LIMITS_STREAMS_PER_CONNECTION")
+    #expect(UnknownSetting.variable("cluster.heartbeatMilliseconds") == "BLOCKTREE_CLUSTER_HEARTBEAT_MILLISECONDS")
   }
 
   @Test("A nested name overrides a dotted one, a repeated name its earlier values, and null is absent")

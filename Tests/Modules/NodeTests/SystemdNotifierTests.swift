@@ -38,7 +38,7 @@ struct SystemdNotifierTests {
     let package = try await Program.succeed(
       "btrpc",
       [
-        "process", "add", "/node2", "--services", "sector,filesystem", "--request", "\(other.scratch.path)/request",
+        "node", "add", "/node2", "--services", "sector,filesystem", "--request", "\(other.scratch.path)/request",
         "--profile", "\(node.directory)/profile",
       ])
     try package.bytes.write(to: .init(filePath: "\(other.scratch.path)/package"))

@@ -15,8 +15,6 @@ final class VolumeFaults: Sendable {
     case refuse(SectorError)
     /// The request is applied, then the closure runs, and the answer is lost.
     case loseAnswer(@Sendable () async throws -> Void)
-    /// The method does not exist, as in an earlier release.
-    case unknown
     /// The call never gets an answer.
     case hang
   }
@@ -48,7 +46,6 @@ final class VolumeFaults: Sendable {
     switch fault {
     case nil: return try await body()
     case .refuse(let error): throw error
-    case .unknown: throw RPCError(code: .unimplemented, message: "")
     case .loseAnswer(let then):
       _ = try await body()
       try await then()

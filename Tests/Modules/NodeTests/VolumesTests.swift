@@ -545,8 +545,6 @@ struct VolumesTests {
           try await volume.setTask(id, [UInt8](repeating: 1, count: byteCount))
         }
       }
-      faults.set(.unknown, for: "SetTask")
-      await #expect(throws: SectorError.notLeader(nil)) { try await volume.setTask("two", [1]) }
       #expect(try cluster.group.tasks.all().isEmpty)
     }
   }

@@ -268,16 +268,15 @@ struct BackupServiceTests {
     }
   }
 
-  @Test("A node omits the digest of all data only on request, and only from format level 3")
+  @Test("A node omits the digest of all data only on request")
   func omittedDigest() async throws {
     try await withService { service in
       func omits(isAsked: Bool) async throws -> Bool {
         try await service.pieces(as: service.test.domain.ann, known: [:], knownRanges: [], acceptsOutline: isAsked)
           .trailer.sha256.isEmpty
       }
-      #expect(try await !omits(isAsked: true))
-      _ = try await service.test.group.formatLevels.raiseFormatLevel(to: .shares) { _, _ in .newest }
-      #expect(try await [omits(isAsked: false), omits(isAsked: true)] == [false, true])
+      let omitted = try await [omits(isAsked: false), omits(isAsked: true)]
+      #expect(omitted == [false, true])
     }
   }
 

@@ -74,7 +74,6 @@ struct ClusterServiceTests {
         #expect(status.isWritable && status.storeFailure.isEmpty && status.transferTarget == 0)
         #expect(!status.membershipIsChanging)
         #expect(status.release == "2.3.4" && status.clockMs == 1_700_000_000_123)
-        #expect(status.formatLevel == 1 && status.supportedFormatLevel == FormatLevel.newest.rawValue)
       }
       try await eventually {
         let status = try await cluster.status(of: leader, as: cluster.domain.bob)
@@ -162,58 +161,6 @@ struct ClusterServiceTests {
 
   // MARK: Format level
 
-  @Test("The owner raises the format level when all members answer, and every member learns it")
-  func raiseFormatLevel() async throws {
-    try await ThreeMembers.with { cluster in
-      let leader = try await cluster.leader()
-      for principal in [cluster.domain.bob, cluster.members[leader].principal] {
-        let refusal = await failure { _ = try await cluster.raiseFormatLevel(at: leader, as: principal) }
-        #expect(refusal.code == .permissionDenied && refusal.reason == "PERMISSION_DENIED")
-      }
-      let follower = await failure {
-        _ = try await cluster.raiseFormatLevel(at: (leader + 1) % 3, as: cluster.domain.ann)
-      }
-      #expect(follower.reason == "NOT_LEADER")
-      // The leader does not know this level.
-      let unknown = await failure {
-        _ = try await cluster.raiseFormatLevel(at: leader, to: 1_000, as: cluster.domain.ann)
-      }
-      #expect(unknown.code == .failedPrecondition && unknown.reason == "FORMAT_LEVEL_REFUSED")
-      #expect(unknown.metadata == ["cause": "TOO_OLD", "processes": "\(cluster.members[leader].path)"])
-      #expect(cluster.members[leader].group.formatLevel == .first)
-
-      let newest = FormatLevel.newest
-      #expect(try await cluster.raiseFormatLevel(at: leader, as: cluster.domain.ann) == newest.rawValue)
-      // Retries succeed, and the level never falls.
-      for level in [newest.rawValue, 1] {
-        #expect(try await cluster.raiseFormatLevel(at: leader, to: level, as: cluster.domain.ann) == newest.rawValue)
-      }
-      for number in 0..<3 {
-        try await cluster.expectApplied(by: number)
-        #expect(try await cluster.status(of: number, as: cluster.domain.bob).formatLevel == newest.rawValue)
-      }
-    }
-  }
-
-  @Test("The format level stays if a member does not support the new one, or does not answer")
-  func refusedFormatLevel() async throws {
-    try await ThreeMembers.with { cluster in
-      let leader = try await cluster.leader()
-      let (group, other) = (cluster.members[leader].group, cluster.members[(leader + 1) % 3].path)
-      await #expect(throws: FormatLevelError.tooOld([other])) {
-        _ = try await group.formatLevels.raiseFormatLevel(to: .newest) { path, _ in path == other ? .first : .newest }
-      }
-      await #expect(throws: FormatLevelError.unreachable([other])) {
-        _ = try await group.formatLevels.raiseFormatLevel(to: .newest) { path, _ in
-          guard path != other else { throw TestFailure() }
-          return .newest
-        }
-      }
-      #expect(group.formatLevel == .first)
-      #expect(try await group.formatLevels.raiseFormatLevel(to: .newest) { _, _ in .newest } == .newest)
-    }
-  }
-
   @Test("A single member has no other member to hand over to")
   func alone() async throws {
     let test = try await InProcessCluster()
@@ -275,14 +222,8 @@ final class ThreeMembers: Sendable {
           root: domain.root, identity: .init(chain: principal.credential.chain, key: principal.key)),
         listeningOn: [ListenAddress(host: "127.0.0.1", port: 0)], group: MultiThreadedEventLoopGroup.singleton,
         directMethods: MemberServiceHandler.directMethods, logger: logger)
-      let run = ProcessRun(startedAt: 1)
       let operating = ClusterServiceHandler(
-        group, jobs: self.jobs, release: "2.3.4", clock: { 1_700_000_000_123 },
-        askFormatLevel: { path, addresses in
-          try await connections.introduceReturningIdentity(
-            MemberIdentity(of: group, run), to: path, at: addresses
-          ).supportedFormatLevel
-        }
+        group, jobs: self.jobs, release: "2.3.4", clock: { 1_700_000_000_123 }
       ) { _ in }
       self.server = GRPCServer(transport: self.transport, services: [handler, operating, RepairServiceHandler(group)])
     }
@@ -462,13 +403,6 @@ final class ThreeMembers: Sendable {
       try await Blocktree_V1_ClusterService.Client(wrapping: connection.client).transferLeadership(
         .with { $0.to = path })
     }
-  }
-
-  func raiseFormatLevel(at number: Int, to level: UInt32 = 0, as principal: TestPrincipal) async throws -> UInt32 {
-    try await self.call(number, as: principal) { connection in
-      try await Blocktree_V1_ClusterService.Client(wrapping: connection.client).raiseFormatLevel(
-        .with { $0.level = level })
-    }.level
   }
 
   func call<Result: Sendable>(

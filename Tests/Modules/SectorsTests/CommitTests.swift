@@ -165,7 +165,6 @@ struct CommitTests {
   func reusedOperation() async throws {
     let test = try await InProcessCluster()
     let (ann, group) = (test.domain.ann, try test.group)
-    _ = try await group.formatLevels.raiseFormatLevel(to: .requestDigests) { _, _ in .newest }
     let id = OperationID(session: try await group.openSession(owner: ann.path), sequence: 1)
     var commits: [Commit] = []
     for number in 0...1 {

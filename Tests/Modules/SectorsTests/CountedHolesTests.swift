@@ -14,7 +14,6 @@ struct CountedHolesTests {
   func storedSectors(inTwoCommits: Bool) async throws {
     let test = try await InProcessCluster()
     let ann = test.domain.ann
-    try await test.group.formatLevels.raiseAsOnlyMember(to: .quotas)
     try await test.group.quotas.setQuota(ofOwner: ann.path, limit: 1 << 20)
     var inode = try await test.makeFile(sectors: [0: sector(1), 1: sector(2), 70: sector(3), 99: sector(4)])
     try inode.resize(to: 0)

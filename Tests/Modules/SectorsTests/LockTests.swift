@@ -240,7 +240,7 @@ struct LockTests {
     // The answer may be lost, so the request is repeated.
     for _ in 0..<2 {
       let answer = try await takeOver(one, by: next, of: self.ann)
-      #expect(answer.tookOver && answer.token > token)
+      #expect(answer.token > token)
     }
     #expect(try await test.group.locks.renewLocksReturningLost(of: [one, next]) == [one])
     try await test.reopen(orderly: false)

@@ -85,10 +85,6 @@ struct PolicyTests {
     item.links.isFrozen = true
     var attempt = item
     let freezing = try item.commit(.links, by: node)
-    await expectRefused(.invalidRecord(item.fileID, .contradiction("frozen"))) {
-      try await test.apply(freezing, by: node)
-    }
-    try await test.group.formatLevels.raiseAsOnlyMember(to: .frozenItems)
     await expectRefused(.permissionDenied) { try await test.apply(attempt.commit(.links, by: ann), by: ann) }
     try await test.apply(freezing, by: node)
     if !isBelow { (inode, other.links.isFrozen) = (item, true) }

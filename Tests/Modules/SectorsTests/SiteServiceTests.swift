@@ -75,7 +75,6 @@ struct SiteServiceTests {
       let office = try await test.makeFile(type: .directory).fileID
       let (inside, outside) = (try await test.add(gateway, to: office).fileID, try await test.makeFile().fileID)
       try await test.add(disk, to: office)
-      try await group.formatLevels.raiseAsOnlyMember(to: .quotas)
       try await group.quotas.setQuota(below: office, path: TreePath(parsing: "/office"), limit: 1 << 20)
       let query = Blocktree_V1_KeepLocksRequest.with { $0.queried = [inside.message, outside.message] }
       try await service.call(as: gateway) { connection in

@@ -96,7 +96,7 @@ package struct SimulatedWorld: Sendable {
     let comparison = StoreComparison(cluster: self.cluster, supervisor: supervisor, transcript: self.transcript)
     let hasEqualStores = self.transcript.violations.isEmpty ? await comparison.run() : false
     var result = WorldResult(seed: seed, self.transcript, duration: WorldTime.now - began, truncation: counts)
-    result.hasLostPowerInCatchUp = supervisor.hasLostPowerInCatchUp && counts.differences > 0
+    result.hasLostPowerInCatchUp = supervisor.hasLostPowerInCatchUp && counts.snapshots > 0
     result.hasEqualStores = hasEqualStores
     return result
   }

@@ -9,8 +9,6 @@ struct TruncationMeter: Sendable {
     var recycledSegments = 0
     /// Snapshots for members that had a store, but were too far behind for the leader's log.
     var snapshots = 0
-    /// Those of the snapshots that were received as differences.
-    var differences: Int = 0
   }
 
   private let oldestSegmentsAtStart = Self.members.map(Self.oldestSegment)
@@ -26,7 +24,6 @@ struct TruncationMeter: Sendable {
         counts.recycledSegments += max(0, last - first)
       }
       counts.snapshots += try Self.count(Self.snapshotMessage, of: member)
-      counts.differences += try Self.count("received=differences", of: member)
     }
     return counts
   }

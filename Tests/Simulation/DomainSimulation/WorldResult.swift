@@ -39,7 +39,7 @@ package struct WorldResult: Sendable {
     self.faultCount = transcript.faultCount
     (self.pollCount, self.cachedPollCount) = transcript.pollCounts
     (self.recycledSegmentCount, self.snapshotCount) = (truncation.recycledSegments, truncation.snapshots)
-    self.hasCaughtUpByDifferences = truncation.differences > 0
+    self.hasCaughtUpByDifferences = truncation.snapshots > 0
     self.longUploadCount = transcript.longUploadCount
     self.duration = duration
     self.hash = simulated_hash()

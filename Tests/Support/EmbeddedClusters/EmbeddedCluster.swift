@@ -207,7 +207,7 @@ package final class EmbeddedCluster: LiveCluster {
     return try await self.admittedProfile(in: directory)
   }
 
-  /// Adds a device or login of a person, and returns its profile. Needs format level 3.
+  /// Adds a device or login of a person, and returns its profile.
   package func addDevice(_ name: String, of person: String, isLogin: Bool = false) async throws -> Profile {
     let directory = "\(self.scratch.path)/profile-\(UUID())"
     let request = try Profile.makeKeysAndRequest(at: directory)

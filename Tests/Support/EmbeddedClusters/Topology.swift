@@ -37,7 +37,6 @@ package enum Topology: CaseIterable, Sendable {
     try await EmbeddedCluster.with(metrics: true) { cluster in
       let (ann, bob) = (try await cluster.addUser("/ann"), try await cluster.addUser("/bob"))
       try await cluster.withClient { owner in
-        _ = try await owner.cluster.raiseFormatLevel()
         try await owner.setAttributes("/", AttributeChanges(trash: .kept(seconds: 86_400)))
         try await owner.makeDirectory("/office")
       }

@@ -50,7 +50,7 @@ package final class Filesystem: Sendable {
   let numbers: InodeNumberAllocator
   let now: @Sendable () -> Int64
   let keyUsageLimit: KeyUsageLimit
-  /// Directories with more names get format 2, if the format level allows it.
+  /// Directories with more names get format 2.
   let format1NameCountMax: Int
   /// Lets one directory at a time be renamed, or get a credential below it, so that these changes seldom conflict.
   let directoryMoveQueue = BatchingQueue<Never, Never>(batchCountMax: 1)

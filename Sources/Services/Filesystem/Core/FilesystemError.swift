@@ -237,7 +237,7 @@ extension FilesystemError: StatusConvertible {
         ["detail": "OLD_SERIAL", "serial": "\(present)"])
     case .formerPrincipal(let removed):
       .init(
-        .failedPrecondition, "This path belonged to a removed user or process.", reason: "FORMER_PRINCIPAL",
+        .failedPrecondition, "This path belonged to a removed user, node or program.", reason: "FORMER_PRINCIPAL",
         ["removed_ns": "\(removed)"])
     case .moreReaders(let readers):
       .init(

@@ -288,9 +288,7 @@ struct DrainPass: Sendable {
         self.isIncomplete = true
         continue
       }
-      if try await KeptMarks.canFreeze(outcome.file, in: self.filesystem) {
-        try await edit.setFrozen(item.record.links.part.isFrozen, of: outcome.file)
-      }
+      try await edit.setFrozen(item.record.links.part.isFrozen, of: outcome.file)
       byteCount += outcome.byteCount
       // With its access list and readcaps, a record can have up to 64 KiB.
       if edit.drafts[outcome.file] != nil { byteCount += (try? item.record.serialized().count) ?? 0 }

@@ -23,18 +23,12 @@ struct DrainedLimits: Sendable {
   ) async throws(FilesystemError) {
     let member: SectorCluster = try await filesystem.requireMember()
     (self.member, self.directory) = (member, directory)
-    let (offered, present): ([QuotaSetting]?, [Quota])
+    let (offered, present): ([QuotaSetting], [Quota])
     do throws(SectorError) {
       offered = try await volume.quotaSettings(for: filesystem.identity)
       present = try await member.quotas.all()
     } catch {
       throw FilesystemError(error, sectorSize: volume.sectorSize)
-    }
-    guard let offered else {
-      self.notes = [
-        "any limits on space in its cluster end, because that cluster runs an earlier release; set them again"
-      ]
-      return
     }
     if offered.isEmpty { return }
     let owners = try await filesystem.knownOwners()
@@ -44,10 +38,6 @@ struct DrainedLimits: Sendable {
 
   private mutating func decide(_ setting: QuotaSetting, _ present: [Quota], mayLimitOwners: Bool) {
     let name: String = Self.name(of: setting)
-    guard self.member.formatLevel >= .quotas else {
-      return self.notes.append(
-        "\(name) ends, because the parent cluster does not have format level \(FormatLevel.quotas.rawValue)")
-    }
     switch setting.scope {
     case .directory: break
     case .store:
@@ -93,7 +83,7 @@ struct DrainedLimits: Sendable {
           else { continue }
           try await self.member.quotas.setQuota(below: copy, path: setting.path, limit: setting.limit)
         }
-      } catch QuotaError.tooMany {
+      } catch SectorError.limitReached {
         let name: String = Self.name(of: setting)
         self.notes.removeAll { $0.hasPrefix("\(name) extends") }
         self.notes.append("\(name) ends, because the parent cluster has \(Quota.countMax) limits already")

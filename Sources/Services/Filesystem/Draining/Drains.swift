@@ -320,7 +320,7 @@ package struct Drains: Sendable {
       // An earlier attempt has retired the cluster.
       progress.set(step: "comparing copies")
       try await self.runPassesUntilClean(&pass, .all)
-      // An earlier release may have retired the cluster without this step.
+      // A stored drain can have a retired cluster, and still lack this step.
       if !pass.owners.isEmpty { try await staging.countAsDrainedDirectory(target) }
       try await self.takeOverLimits(of: volume, after: pass)
     }
@@ -355,8 +355,7 @@ package struct Drains: Sendable {
       throw error
     }
     let target: InodeState = try await staging.findOrMake()
-    // A large directory cannot move into a limit later. Without a limit, wait as long as possible: a leader of an
-    // earlier release cannot remove the staging directory after this step.
+    // A large directory cannot move into a limit later.
     if isLimited { try await staging.countAsDrainedDirectory(target) }
     return target
   }

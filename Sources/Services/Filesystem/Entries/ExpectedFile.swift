@@ -68,9 +68,7 @@ extension Blocktree_V1_WriteHeader {
         guard isCopy, !self.replaced.hasFileID, self.replacedToken.isEmpty else { throw .invalid(field: "replaced") }
         return nil
       }
-      guard self.hasReplaced else { return try ExpectedFile.any.requiring(token: self.replacedToken) }
-      // With a token, `replaced` needs an id. Otherwise an earlier release would accept any file.
-      if !self.replaced.hasFileID, self.replacedToken.isEmpty { return .any }
+      guard self.replaced.hasFileID else { return try ExpectedFile.any.requiring(token: self.replacedToken) }
       guard let file = try? FileID(self.replaced.fileID) else { throw .invalid(field: "replaced") }
       return try ExpectedFile(file, at: Version(self.replaced.version)).requiring(token: self.replacedToken)
     }

@@ -138,7 +138,7 @@ package struct FileReader: Sendable {
   ///
   /// - Parameter offset: below the size.
   mutating func dataOrHoleExtent(at offset: UInt64) async throws(FilesystemError) -> FileContentIO.DataOrHoleExtent {
-    // Skip the search if the file has no holes. Holes that an earlier release did not count are reported as data.
+    // Skip the search if the file has no holes. Holes that the record does not count are reported as data.
     guard self.info.holeBytes > 0 else { return .init(isHole: false, end: self.info.size, mayGoOn: false) }
     return try await self.content.dataOrHoleExtent(
       at: offset, of: self.signed.part, tree: &self.tree, version: self.version)

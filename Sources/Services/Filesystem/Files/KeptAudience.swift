@@ -47,8 +47,7 @@ struct KeptAudience: Sendable {
 
   /// Whether all names of a file in a directory are in the trash, and open only to writers of its other names.
   func hasOnlyKeptNames(_ record: InodeRecord, in directory: FileID) async throws -> Bool {
-    guard try await self.core.sectors.appliedFormatLevel() >= .shares,
-      let path = try await self.core.currentPathBelowHome(of: record.fileID, in: directory),
+    guard let path = try await self.core.currentPathBelowHome(of: record.fileID, in: directory),
       path.components.contains(where: \.isInTrash)
     else { return false }
     let place: ResolvedPath = try await self.core.resolvedPath(

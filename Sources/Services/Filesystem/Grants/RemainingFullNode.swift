@@ -7,7 +7,7 @@ internal import Trust
 /// Keeps a member with keys in the root cluster. Storage-only members alone could neither serve files nor admit another
 /// node. A site needs no such rule, because its parent cluster serves it then.
 ///
-/// The filesystem service checks this, because the leader may be a storage-only node of an earlier release.
+/// The filesystem service checks this, because the leader may be a storage-only node.
 enum RemainingFullNode {
   /// Refuses an edit that removes a credential file, or replaces it by `successor`, if no full node would remain.
   static func require(losing file: FileID, for successor: CredentialFile? = nil, _ edit: inout Edit)

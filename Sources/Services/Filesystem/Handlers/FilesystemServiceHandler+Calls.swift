@@ -8,8 +8,8 @@ internal import Trust
 
 // Any member can perform a unary call. It forwards the commit to the leader, unless the caller prefers to call the
 // leader itself: see `LeaderOnlyHeader`. In a session, only changes to open files are forwarded. Other changes need a
-// session with the leader, because clients of earlier releases find the leader by the refusals of other members. A
-// storage-only leader serves no clients, so its followers forward everything.
+// session with the leader, which clients find by the refusals of other members. A storage-only
+// leader serves no clients, so its followers forward everything.
 extension FilesystemServiceHandler {
   /// Whether the caller must go to the leader for a change. Read this once for each call, because an election can
   /// change it.

@@ -154,7 +154,6 @@ extension FilesystemServiceHandler {
   func rename(
     _ request: Blocktree_V1_RenameRequest, _ caller: CallerIdentity, _ droppable: DroppableChange? = nil
   ) async throws(FilesystemError) -> FileInfo {
-    guard !request.exchange || request.noReplace else { throw .invalid(field: "exchange") }
     guard !request.keepsMode || request.inheritsAccess else { throw .invalid(field: "keeps_mode") }
     guard request.replacedToTrash || !request.replacesContents else { throw .invalid(field: "replaces_contents") }
     var asked = try OperationContext(caller, request, droppable: droppable)
@@ -165,7 +164,8 @@ extension FilesystemServiceHandler {
     if request.hasOrigin { asked.origin = try RequestOrigin(request.origin) }
     return try await self.parts.renames.rename(
       FileReference(request.from, request.hasKnownFrom ? request.knownFrom : nil),
-      to: FileReference(request.to, request.hasKnownTo ? request.knownTo : nil), noReplace: request.noReplace,
+      to: FileReference(request.to, request.hasKnownTo ? request.knownTo : nil),
+      noReplace: request.noReplace || request.exchange,
       exchanges: request.exchange, acceptsReaders: request.acceptsMoreReaders,
       inheriting: request.inheritsAccess ? request.keepsMode ? .groupAndAccessList : .all : nil, asked)
   }

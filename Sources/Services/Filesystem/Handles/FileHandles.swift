@@ -269,7 +269,7 @@ struct FileHandles: Sendable {
       }
       guard request.kind == nil else { throw .sector(.notFound(file)) }
       // Releasing succeeds, as in this process's own cluster. The stored locks end with their lease.
-      return SuccessfulLockChange(token: 0, lease: .zero, tookOver: false)
+      return SuccessfulLockChange(token: 0, lease: .zero)
     }
   }
 

@@ -166,8 +166,6 @@ extension ShareReview {
 
   /// Takes permissions away from open files. A file that cannot be checked now keeps them until the next call.
   static func restrict(_ files: [OpenFile], in core: Filesystem) async {
-    // Shares need this level in the root cluster.
-    if core.home.path.isRoot, let level = try? await core.sectors.appliedFormatLevel(), level < .shares { return }
     let count: Int = max(Self.filesPerReviewMin, files.count / Self.concurrencyMax + 1)
     await withDiscardingTaskGroup { group in
       for start in stride(from: 0, to: files.count, by: count) {

@@ -72,7 +72,6 @@ struct DeviceCredentials: Sendable {
 
   /// Removes the devices of a removed or replaced person, and replaces the keys that they held. Idempotent.
   func removeOrphans(of person: TreePath) async throws(FilesystemError) {
-    if let level = try? await self.core.sectors.appliedFormatLevel(), level < .shares { return }
     var mayHaveMore: Bool = true
     while mayHaveMore {
       // Resolve the path for each device, because a removal can replace the directory's key.

@@ -54,7 +54,8 @@ enum KeyEpochs {
           throw .dataLoss(file, .record)
         }
       }
-      if try await RequestDigests(filesystem: edit.filesystem).keepsEarlierKeys(attributes) {
+      // Retries of earlier requests need the request key of the old one.
+      if attributes.type == .directory, !attributes.readcaps.isEmpty {
         let cipher = SectorCipher(key: next, contentID: content.stableContentID)
         guard var values = try? ExtendedAttributes(opening: attributes.extendedAttributes, with: cipher) else {
           throw .dataLoss(file, .record)

@@ -29,7 +29,7 @@ extension KeyRotation {
       if progress.requestedRunCount == runCount { progress.updateRekeyMemory { $0.result = result } }
       throw reportFailure
     }
-    return [result ?? "", reports.problem(of: progress)].filter { !$0.isEmpty }.joined(separator: "; ")
+    return result ?? ""
   }
 
   /// Whether a principal has a valid credential for the revoked key, or any credential if that key is unknown.

@@ -20,12 +20,12 @@ struct RemovalReports: Sendable {
     let removal: ReportedRemoval = ReportedRemoval(
       principal: holder.principal, keyID: holder.keyID, keysOnly: holder.keysOnly)
     var failure: FilesystemError?
-    for cluster in self.core.home.ancestors where progress.rekeyMemory.reports[cluster.generation] == nil {
+    for cluster in self.core.home.ancestors where !progress.rekeyMemory.reportedTo.contains(cluster.generation) {
       do throws(FilesystemError) {
         let volume: any Volume = try await self.core.volumes.volume(of: cluster.generation)
         do throws(SectorError) {
-          let isUnderstood: Bool = try await volume.report(removal, by: self.core.identity)
-          progress.updateRekeyMemory { $0.reports[cluster.generation] = isUnderstood }
+          try await volume.report(removal, by: self.core.identity)
+          progress.updateRekeyMemory { $0.reportedTo.insert(cluster.generation) }
         } catch {
           throw FilesystemError(error, sectorSize: volume.sectorSize)
         }
@@ -34,15 +34,6 @@ struct RemovalReports: Sendable {
       }
     }
     if let failure { throw failure }
-  }
-
-  /// A message for people if a cluster above could not be told; empty otherwise.
-  func problem(of progress: TaskProgress) -> String {
-    guard let holder = progress.record.revokedPrincipal, !holder.keysOnly,
-      progress.rekeyMemory.reports.values.contains(false)
-    else { return "" }
-    return "a cluster above runs an earlier release, so \(holder.principal) may keep keys at or above "
-      + "\(self.core.home.path); revoke them"
   }
 
   /// Names the key-isolated directories of other clusters in which the removed principal may keep keys. Only their own

@@ -166,11 +166,6 @@ struct OpenFileActor: ActorBehaviour {
       }
       // A shared lock may have replaced an exclusive one.
       if lock.kind != .exclusive { self.lockWaiters.wake(self.file.fileID) }
-      // The leader runs an earlier release that cannot transfer locks. Another client may have had the lock meanwhile.
-      if lock.formerHolder != nil, !answer.tookOver {
-        await self.release(holder)
-        throw .sector(.fenced(current: answer.token))
-      }
       if self.file.endLockChange(lock, .done(answer), by: holder, askedAt: asked) { return wereLost }
     } catch {
       switch error {

@@ -100,7 +100,7 @@ enum ShareConsent {
   static func bindsLink(
     from source: [FileID], to target: [FileID], by caller: CallerIdentity, _ core: Filesystem
   ) async throws(FilesystemError) -> Bool {
-    guard source != target, ShareCrossing.mayHaveShares(target, core) else { return false }
+    guard source != target else { return false }
     return try await !core.ownsRootDirectory(caller)
   }
 

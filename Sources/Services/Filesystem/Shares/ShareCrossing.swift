@@ -44,9 +44,7 @@ struct ShareCrossing: Sendable {
     _ source: [FileID], _ target: [FileID], isBinding: Bool, _ edit: inout Edit
   ) async throws(FilesystemError) -> ShareCrossing? {
     guard source != target else { return nil }
-    // Lower format levels have no shares, so the conditions would only cause conflicts.
-    let allowsShares: Bool = Self.mayHaveShares(target, edit.filesystem)
-    let generation: Generation? = isBinding && allowsShares ? target.last?.generation : nil
+    let generation: Generation? = isBinding ? target.last?.generation : nil
     let common: Int = target.count - Filesystem.unsharedAncestors(target, for: source).count
     let from = try await Self.innermostShare(on: source, after: common, binding: generation, &edit)
     let to = try await Self.innermostShare(on: target, after: common, binding: generation, &edit)
@@ -54,11 +52,6 @@ struct ShareCrossing: Sendable {
     if let from, let to { return ShareCrossing(from: from, to: to) }
     let around = try await Self.innermostShare(on: Array(target.prefix(common)), binding: generation, &edit)
     return ShareCrossing(from: from ?? around, to: to ?? around)
-  }
-
-  /// False only if this node stores the last of these directories, at a format level without shares.
-  static func mayHaveShares(_ way: [FileID], _ core: Filesystem) -> Bool {
-    core.member.map { $0.generation != way.last?.generation || $0.formatLevel >= .shares } ?? true
   }
 
   /// The share that decides about the files in the last directory of a way from the home.

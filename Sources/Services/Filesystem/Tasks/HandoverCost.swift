@@ -23,11 +23,11 @@ struct HandoverCost: Sendable {
     -> UInt64
   {
     let volume: any Volume = try await core.volumes.volume(of: folder)
-    let space: UsableSpace?
+    let space: UsableSpace
     do { space = try await volume.space(below: folder, owners: [manager], for: core.identity) } catch {
       throw FilesystemError(error, sectorSize: volume.sectorSize)
     }
-    guard let (quota, used) = space?.limits.first(where: \.quota.isForOwner) else { return .max }
+    guard let (quota, used) = space.limits.first(where: \.quota.isForOwner) else { return .max }
     return quota.limit - min(used, quota.limit)
   }
 

@@ -8,8 +8,8 @@ internal import Trust
 struct RekeyMemory: Sendable {
   /// After a restore: the holders that are not checked yet; nil until the store was searched.
   var unreviewed: [KeyHolder: FileID]?
-  /// Whether this leader has stored the task, and has not walked yet. Otherwise an earlier release may have removed
-  /// readcaps for the task, which leaves no trace.
+  /// Whether this leader has stored the task, and has not walked yet. Otherwise the store may lack the facts
+  /// about readcaps that were removed for the task.
   var maySkipWalk: Bool = false
   /// The last known heir of the withdrawn key. It counts while the cluster of its credential does not answer.
   var heir: AgreementPublicKey?
@@ -25,8 +25,8 @@ struct RekeyMemory: Sendable {
   var result: String?
   /// The problem about files that have kept their old keys in the last walk; empty if there were none.
   var oldKeysProblem: String = ""
-  /// The clusters above that were told of the removal, and whether each has understood.
-  var reports: [Generation: Bool] = [:]
+  /// The clusters above that were told of the removal.
+  var reportedTo: Set<Generation> = []
   /// Whether a cluster below has made the removal, and tells the clusters above itself.
   var wasReportedFromBelow: Bool = false
 

@@ -25,7 +25,7 @@ package struct TaskRecord: Hashable, Sendable {
   /// before the keys of the files are replaced. The task does nothing as long as the former credential is valid.
   let revokedPrincipal: RevokedPrincipal?
   /// For `drain`: the generation to take the directory back from. If another generation serves the directory now, the
-  /// drain is complete. Nil in records of earlier releases.
+  /// drain is complete. Nil if the record does not name it.
   let drainedGeneration: Generation?
   /// Nanoseconds since 1970 UTC.
   package let started: Int64
@@ -36,11 +36,9 @@ package struct TaskRecord: Hashable, Sendable {
     /// The digest of the key-agreement key to which the readcaps are sealed; nil for any key.
     let keyID: Digest32?
     /// The first 64 bits of the digest of the principal's new key, which gets new readcaps; nil for none. Encoded in
-    /// the field of `drainedGeneration`, so that earlier releases can read the record. They remove the readcaps without
-    /// replacing them.
+    /// the field of `drainedGeneration`.
     fileprivate(set) var successor: UInt64?
-    /// Whether existing data keeps the former keys. Encoded in the task's id, so that earlier releases can read the
-    /// record. They seal the data again.
+    /// Whether existing data keeps the former keys. Encoded in the task's id.
     fileprivate(set) var keysOnly: Bool
 
     init(principal: TreePath, keyID: Digest32?, successor: AgreementPublicKey? = nil, keysOnly: Bool = false) {
@@ -81,8 +79,8 @@ package struct TaskRecord: Hashable, Sendable {
     self.started = started
   }
 
-  /// The owner whose share of the limit for tasks this one uses. The id contains it, because earlier releases refuse
-  /// records with unknown fields. A task of an earlier release has a share of its own.
+  /// The owner whose share of the limit for tasks this one uses. The id begins with it. A task whose id is
+  /// entirely random has a share of its own.
   var quotaOwner: TaskQuotaOwner {
     // Tasks for all credentials that were removed from one directory use the same share.
     if let directory = self.revokedPrincipal?.principal.parent { return TaskQuotaOwner(removingFrom: directory) }
@@ -94,7 +92,7 @@ package struct TaskRecord: Hashable, Sendable {
   private static let keysOnlySuffix = "-keys"
   private static let reviewSuffix: String = "-review"
 
-  /// Whether this `rekey` checks the holders of keys after a restore. Earlier releases run it as an ordinary one.
+  /// Whether this `rekey` checks the holders of keys after a restore.
   var reviewsHolders: Bool { self.id.hasSuffix(Self.reviewSuffix) }
 
   var bytes: [UInt8] {

@@ -342,7 +342,7 @@ final class Displacement: Sendable {
       try await history.pass(from: former, to: former, self.access, &edit)
       return try await history.store(in: kept, &edit)
     }
-    // An item of an earlier release may be a version itself, and then the older ones belong to another file.
+    // An item without a kind may be a version itself, and then the older ones belong to another file.
     if self.request.deletesVersions, !history.versions.isEmpty, removed == nil || removed?.kind == .removed {
       try await history.pass(from: former, to: former, self.access, &edit)
       self.state.withLock { $0.hasDeletedVersions = true }

@@ -20,7 +20,7 @@ struct FileHistory: Sendable {
   private var directory: InodeState
   /// The oldest first.
   private(set) var versions: [Item] = []
-  /// Items of an earlier release with the file's name and another owner. They may or may not be its versions.
+  /// Items without a kind that have the file's name and another owner. They may or may not be its versions.
   private var doubtfulItems: [Item] = []
   /// The versions that the file had under this name before the edit.
   private var formerStamps: Set<VersionList.Stamp> = []
@@ -37,7 +37,7 @@ struct FileHistory: Sendable {
     if let list = try await edit.extendedAttributes(of: entry)?.versions {
       self.versions = try await Self.items(list.stamps.map { $0.trashName(of: original) }, in: directory, &edit)
     } else if removed?.kind == nil {
-      // In earlier releases, only the name tied a version to its file.
+      // Only the name ties an item without a kind to its file.
       let names = (TrashEntries.trashNames(of: original, in: directory, edit) ?? []).filter {
         $0.kind == nil && $0.removalTimeMilliseconds < removed?.removalTimeMilliseconds ?? .max
       }
@@ -78,7 +78,7 @@ struct FileHistory: Sendable {
   func store(in entry: DirectoryEntry, _ edit: inout Edit) async throws(FilesystemError) {
     guard entry.type == .file, var values = try await edit.extendedAttributes(of: entry) else { return }
     if values.versions == nil, self.versions.isEmpty {
-      // Without a list, the file would get the items that an earlier release has kept under this name.
+      // Without a list, the file would get the items without a kind that have this name.
       guard
         TrashEntries.trashNames(of: entry.name, in: self.directory, edit)?.contains(where: { $0.kind == nil }) == true
       else {
@@ -190,7 +190,7 @@ struct FileHistory: Sendable {
 
   /// Leaves the versions without their file.
   func stayBehind(_ file: AttributesPart, _ edit: inout Edit) async throws(FilesystemError) {
-    // The versions of an earlier release look like removed files, so their own rules must protect them.
+    // Versions without a kind look like removed files, so their own rules must protect them.
     try await Self.limit(self.doubtfulItems + self.versions.filter { $0.name.kind == nil }, toReadersOf: file, &edit)
     // A later revocation would not find the readcaps.
     for var entry in self.versions.map(\.entry) {

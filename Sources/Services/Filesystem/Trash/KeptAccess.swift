@@ -41,7 +41,7 @@ struct KeptAccess: Sendable {
   func isOpen(
     _ item: DirectoryEntry, in directory: InodeState, _ access: PathAccess, _ edit: inout Edit
   ) async throws(FilesystemError) -> Bool {
-    guard let name = TrashName(item.name), try await self.applies() else { return true }
+    guard let name = TrashName(item.name), self.applies else { return true }
     // The entry may be older than the edit, and have a former key.
     guard let entry = try await edit.entry(item.name, in: directory) else { return false }
     guard let attributes = try await edit.intactDraft(entry.fileID)?.currentAttributes else { return true }
@@ -113,7 +113,7 @@ struct KeptAccess: Sendable {
   }
 
   private func keptFile(at place: ResolvedPath) async throws(FilesystemError) -> KeptFile? {
-    guard place.isInTrash, let found = place.found?.state, try await self.applies(),
+    guard place.isInTrash, let found = place.found?.state, self.applies,
       let record = try await Self.intactRecord(found, in: self.core)
     else { return nil }
     let (states, records): ([InodeState], [InodeRecord]) = (place.way + [found], place.wayRecords + [record])
@@ -138,8 +138,6 @@ struct KeptAccess: Sendable {
     }
   }
 
-  private func applies() async throws(FilesystemError) -> Bool {
-    if self.caller == .principal(self.core.identity.path) { return false }
-    do { return try await self.core.sectors.appliedFormatLevel() >= .shares } catch { throw .sector(error) }
-  }
+  /// False for this node itself.
+  private var applies: Bool { self.caller != .principal(self.core.identity.path) }
 }

@@ -18,9 +18,7 @@ enum KeptMarks {
   ) async throws(FilesystemError) {
     guard let name = TrashName(item.name) else { return }
     let hasOtherNames: Bool = try await edit.draft(item.fileID).currentLinks?.count != 1
-    if !hasOtherNames, try await Self.canFreeze(item.fileID, in: edit.filesystem) {
-      try await edit.setFrozen(true, of: item.fileID)
-    }
+    if !hasOtherNames { try await edit.setFrozen(true, of: item.fileID) }
     guard item.key != nil, var values = try await edit.extendedAttributes(of: item) else { return }
     let attributes: AttributesPart = try await edit.attributes(of: item.fileID)
     let earlier: KeptNote? = TrashName(former).flatMap { KeptNote(of: $0, attributes, values) }
@@ -56,12 +54,5 @@ enum KeptMarks {
     values.keptNotes.removeAll { !hasOtherNames || $0.number == name.uniqueNumber }
     if values.keptNotes.isEmpty { values.hold = nil }
     try await edit.setExtendedAttributes(values, of: item)
-  }
-
-  /// Whether this process's cluster and that of an inode both have the format level for frozen items.
-  static func canFreeze(_ file: FileID, in core: Filesystem) async throws(FilesystemError) -> Bool {
-    if let member = core.member, member.formatLevel < .frozenItems { return false }
-    let volume: any Volume = try await core.volumes.volume(of: file)
-    do { return try await volume.appliedFormatLevel() >= .frozenItems } catch { throw .sector(error) }
   }
 }

@@ -12,7 +12,7 @@ struct KeptProtection: Sendable {
 
   private var core: Filesystem { self.ledger.filesystem }
 
-  /// Records the present rights for the items of earlier releases. Call it before a share admits people to a place.
+  /// Records the present rights for the items that have no note. Call it before a share admits people to a place.
   func addNotes(at place: ResolvedPath) async throws(FilesystemError) {
     try await KeptWalk(ledger: self.ledger).visit(place) { batch throws(FilesystemError) in
       try await batch.mark(batch.items.filter(\.needsNote))

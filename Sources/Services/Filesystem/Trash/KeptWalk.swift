@@ -5,7 +5,7 @@ internal import SectorStore
 internal import Sectors
 internal import Trust
 
-/// Finds a file's versions, or the items below a directory that this cluster serves. Finds none below format level 3.
+/// Finds a file's versions, or the items below a directory that this cluster serves.
 struct KeptWalk: Sendable {
   let ledger: TrashLedger
   /// Whether to leave out subdirectories with a trash rule of their own.
@@ -16,7 +16,7 @@ struct KeptWalk: Sendable {
   func visit(
     _ place: ResolvedPath, _ body: (KeptBatch) async throws(FilesystemError) -> Void
   ) async throws(FilesystemError) {
-    guard let top = place.found?.state, try await self.mayFindItems(below: top.fileID) else { return }
+    guard let top = place.found?.state, self.mayFindItems(below: top.fileID) else { return }
     guard top.type == .directory else {
       if let versions = try await self.versions(at: place) { try await body(versions) }
       return
@@ -48,12 +48,9 @@ struct KeptWalk: Sendable {
     }
   }
 
-  private func mayFindItems(below top: FileID) async throws(FilesystemError) -> Bool {
+  private func mayFindItems(below top: FileID) -> Bool {
     // The ledger knows nothing of items that the parent cluster has kept in a folder from before the delegation.
-    if self.core.member?.generation == top.generation, self.ledger.record == nil, !self.ledger.hasChangeReport {
-      return false
-    }
-    do { return try await self.core.sectors.appliedFormatLevel() >= .shares } catch { throw .sector(error) }
+    self.core.member?.generation != top.generation || self.ledger.record != nil || self.ledger.hasChangeReport
   }
 
   private func versions(at place: ResolvedPath) async throws(FilesystemError) -> KeptBatch? {

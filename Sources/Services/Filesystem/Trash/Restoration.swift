@@ -21,7 +21,7 @@ enum Restoration {
     let own = try await edit.attributes(of: item.fileID)
     let takesOwner = replaced && standing == present.map { .version(of: $0) }
     if standing == .removed, name.kind == nil, replaced, let present {
-      // An earlier release has stored the item, and the caller treats it as a version.
+      // The item has no kind, and the caller treats it as a version.
       try await edit.requireReadable(present.fileID, at: place)
       standing = .version(of: present)
     }

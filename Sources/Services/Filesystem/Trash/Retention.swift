@@ -49,7 +49,7 @@ struct Retention: Sendable {
   /// The caller's own content is temporary in files that are younger than this, in seconds. 0 unless a program that
   /// does not know about the trash sent the request.
   let minimumAge: Int64
-  /// The only content that is the caller's own. Nil for mounts of earlier releases, where all content counts as that.
+  /// The only content that is the caller's own. Nil if the request has no origin: all content counts as that.
   private let ownContentToken: String?
   /// Whether the caller needs the trash to prevent a loss, even in a directory without a rule.
   let reliesOnTrash: Bool

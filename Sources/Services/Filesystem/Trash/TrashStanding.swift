@@ -26,7 +26,7 @@ enum TrashStanding: Hashable, Sendable {
     if case .version(let file) = standing { try await edit.requireReadable(file.fileID, at: place) }
     if place.access.share?.role(of: edit.caller) != nil { return standing }
     if try await place.access.hasOwnerRights(for: edit.attributes(of: item.fileID), edit.caller) { return standing }
-    // An item of an earlier release may be a version. In a large directory, its file cannot find it to close it.
+    // An item without a kind may be a version. In a large directory, its file cannot find it to close it.
     if standing == .stayedBehind
       || name.kind == nil && TrashEntries.trashNames(of: name.original, in: directory, edit) == nil
     {

@@ -52,7 +52,7 @@ struct Versions: Sendable {
     }
   }
 
-  /// The versions of a file in one directory, and the items that an earlier release has kept under its names.
+  /// The versions of a file in one directory, and the items without a kind that have one of its names.
   private func possibleVersions(
     of file: InodeRecord, in directory: InodeState
   ) async throws(FilesystemError) -> [DirectoryEntry] {

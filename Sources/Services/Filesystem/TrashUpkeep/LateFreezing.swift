@@ -5,22 +5,20 @@ internal import SectorStore
 internal import Sectors
 internal import Trust
 
-/// Marks the items that were kept at a lower format level or by an earlier release, or have lost their other names.
+/// Marks the items in the trash that were stored without their marks, or have lost their other names.
 enum LateFreezing {
   /// - Parameter way: the records from the home to the directory.
   static func freeze(
     among entries: [DirectoryEntry], in directory: InodeState, below way: [InodeRecord], _ core: Filesystem
   ) async throws(FilesystemError) {
-    guard let member = core.member, member.formatLevel >= .shares else { return }
+    guard core.member != nil else { return }
     let groups: [Generation: [DirectoryEntry]] = Dictionary(
       grouping: entries.filter(\.name.isInTrash), by: \.fileID.generation)
     for (_, entries) in groups.sorted(by: { $0.key > $1.key }) {
       let batch: KeptBatch = try await KeptBatch(among: entries, in: directory, below: way, core)
-      guard let first = entries.first else { continue }
-      let canFreeze: Bool = try await KeptMarks.canFreeze(first.fileID, in: core)
       try await batch.mark(
         batch.items.filter {
-          $0.needsNote || canFreeze && !$0.record.links.part.isFrozen && $0.record.links.part.count == 1
+          $0.needsNote || !$0.record.links.part.isFrozen && $0.record.links.part.count == 1
         })
     }
   }

@@ -117,7 +117,6 @@ package struct TrashKeeper: Sendable {
       {
         continue
       }
-      let level: FormatLevel = member.formatLevel
       var scan: TrashScan?
       let hasSucceeded: Bool = await jobs.attempt(job) {
         scan = try await self.scan(
@@ -129,7 +128,7 @@ package struct TrashKeeper: Sendable {
         self.state.changeFlag.noteChange()
       }
       last = PreviousTrashScan(
-        begin: begin, end: .now, formatLevel: level, shortestRetentionSeconds: scan?.shortestRetentionSeconds)
+        begin: begin, end: .now, shortestRetentionSeconds: scan?.shortestRetentionSeconds)
       if entersSites, let last {
         let pause: Duration = TrashSchedule.pause(
           shortest: last.shortestRetentionSeconds, duration: last.end - last.begin, isChanged: false)
@@ -142,7 +141,7 @@ package struct TrashKeeper: Sendable {
   private func isScanDue(after last: PreviousTrashScan) -> Bool {
     let pause = TrashSchedule.pause(
       shortest: last.shortestRetentionSeconds, duration: last.end - last.begin,
-      isChanged: self.state.changeFlag.isChanged || last.formatLevel != self.member?.formatLevel)
+      isChanged: self.state.changeFlag.isChanged)
     return last.end + pause <= .now
   }
 }
@@ -151,8 +150,6 @@ package struct TrashKeeper: Sendable {
 private struct PreviousTrashScan: Sendable {
   let begin: ContinuousClock.Instant
   let end: ContinuousClock.Instant
-  /// A higher level may allow freezing the items.
-  let formatLevel: FormatLevel
   /// The shortest time that an item is kept, in seconds; nil when there are none.
   let shortestRetentionSeconds: UInt32?
 }

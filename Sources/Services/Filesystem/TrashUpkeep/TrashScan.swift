@@ -252,7 +252,7 @@ struct TrashScan: Sendable {
 
   private mutating func addBytes(of record: InodeRecord) {
     let stored = record.sectorsByteCount - record.content.part.holesByteCount
-    // The holes of files from earlier releases are unknown, so the sum can reach the largest number.
+    // Some records do not count their holes, so the sum can reach the largest number.
     self.byteCount += min(stored, .max - self.byteCount)
   }
 

@@ -39,8 +39,7 @@ struct WatchPosition: Hashable, Sendable {
     self.incarnation = UInt32(truncatingIfNeeded: number(1))
   }
 
-  /// The format, and four numbers of 8 bytes, big-endian. Target and incarnation share the second number. Release 1.4
-  /// refuses any other length, and reads both as an unknown incarnation, so it reports `changesLost`.
+  /// The format, and four numbers of 8 bytes, big-endian. Target and incarnation share the second number.
   var bytes: [UInt8] {
     let shared: UInt64 = UInt64(self.target.rawValue) << 32 | UInt64(self.incarnation)
     return [self.generation, shared, self.logIndex, self.time].reduce(into: [Self.format]) { bytes, number in

@@ -15,7 +15,7 @@ struct WatchTarget: Hashable, Sendable {
     case absent = 3
   }
 
-  /// The target in a position of release 1.4 or earlier.
+  /// The target in a saved position that names none.
   static let unrecorded: WatchTarget = WatchTarget(rawValue: 0)
   /// A watched file that does not exist.
   static let absent: WatchTarget = WatchTarget(.absent, hashing: [])

@@ -22,10 +22,6 @@ package struct WebLinkServiceHandler: Blocktree_V1_WebLinkService.SimpleServiceP
   package func makeWebLink(
     request: Blocktree_V1_MakeWebLinkRequest, context: ServerContext
   ) async throws -> Blocktree_V1_MakeWebLinkResponse {
-    let level: FormatLevel = try await self.perform(context) { _ async throws(FilesystemError) in
-      try await WebLinkStore(self.files.filesystem).member.formatLevel
-    }
-    guard level >= .shares else { throw FormatLevelTooLow() }
     let link = try await self.perform(context) { caller async throws(FilesystemError) in
       try await self.links.make(request, by: caller)
     }
@@ -69,13 +65,5 @@ package struct WebLinkServiceHandler: Blocktree_V1_WebLinkService.SimpleServiceP
     return try await self.files.performMultiCommitCall(context) { _ async throws(FilesystemError) in
       try await body(caller)
     }
-  }
-}
-
-private struct FormatLevelTooLow: Error, StatusConvertible {
-  var status: GoogleRPCStatus {
-    .init(
-      .failedPrecondition, "Links need format level 3; run 'btrpc cluster raise-format'.",
-      reason: "UNSUPPORTED_VERSION", ["format_level": "3"])
   }
 }

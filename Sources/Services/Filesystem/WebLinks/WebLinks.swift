@@ -21,7 +21,6 @@ package struct WebLinks: Sendable {
 
   package init(_ core: Filesystem) { self.core = core }
 
-  /// The cluster must have format level 3.
   package func make(
     _ request: Blocktree_V1_MakeWebLinkRequest, by caller: VerifiedCredential
   ) async throws(FilesystemError) -> Blocktree_V1_WebLink {

@@ -42,7 +42,9 @@ struct DuplicateProcessWatch: ServiceLifecycle.Service {
     let found = await withTaskGroup(of: CheckResult.self) { group -> NetworkAddress? in
       for place in addresses {
         group.addTask {
-          let isThere = try? await dialer.withConnection(to: place) { $0.peer.keyID == own.keyID }
+          let isThere = try? await dialer.admittingOlderReleases.withConnection(to: place) {
+            $0.peer.keyID == own.keyID
+          }
           return isThere ?? false ? .found(place) : .notFound
         }
       }
@@ -82,7 +84,8 @@ struct DuplicateProcessWatch: ServiceLifecycle.Service {
   }
 
   private func checkForDuplicate(at address: NetworkAddress) async {
-    let other = try? await self.dialer.withConnection(to: address) { connection -> MemberIdentity? in
+    let other = try? await self.dialer.admittingOlderReleases.withConnection(to: address) {
+      connection -> MemberIdentity? in
       guard connection.peer.keyID == self.own.keyID, let identity = self.identity() else { return nil }
       return try await MemberConnections.introduceReturningIdentity(identity, over: connection)
     }

@@ -45,7 +45,6 @@ struct LeaderInspection: Sendable {
 
   /// Lets the leader read its whole store, and returns its status afterwards.
   func scrub() async throws -> Status {
-    // One connection for all calls, because an earlier release forgets its damage when it restarts.
     try await self.dialer.withConnection(to: self.address, expecting: self.leader.path) { connection in
       let pass: UInt64 = try await Blocktree_V1_ClusterService.Client(wrapping: connection.client)
         .scrub(.with { $0.rate = Self.scrubRate }, options: Self.options).pass

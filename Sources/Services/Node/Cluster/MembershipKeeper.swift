@@ -52,8 +52,6 @@ final class MembershipKeeper: ServiceLifecycle.Service {
     var lastQueryTimes: [TreePath: UInt64] = [:]
     var runningIdentityQueries: Set<TreePath> = []
     var snapshotRecipients: Set<MemberID> = []
-    /// Processes that cannot join because they do not support the cluster's format level. Used to log each only once.
-    var incompatibleProcesses: Set<TreePath> = []
     /// The state at the last check, if there was nothing to do.
     var lastIdleRevision: SectorCluster.StateRevision?
     var damageHandover = DamageHandoverPolicy()
@@ -175,25 +173,7 @@ final class MembershipKeeper: ServiceLifecycle.Service {
       return (isNewer ? state.identities[path] : nil, mayAsk)
     }
     if mayAsk { tasks.addTask { await self.queryIdentity(path) } }
-    guard let answer, self.supportsFormats(answer, at: path) else { return known }
-    return answer.presentOrFutureMember ?? known
-  }
-
-  /// Whether a process supports the cluster's format level, so that it can read everything that the cluster may store.
-  private func supportsFormats(_ identity: MemberIdentity, at path: TreePath) -> Bool {
-    let level = self.cluster.formatLevel
-    let isSupported = identity.supportedFormatLevel >= level
-    let hasChanged = self.state.withLock { state in
-      isSupported ? state.incompatibleProcesses.remove(path) != nil : state.incompatibleProcesses.insert(path).inserted
-    }
-    if !isSupported, hasChanged {
-      self.logger.warning(
-        "a node cannot join the cluster, because it does not support its format level; install a newer release there",
-        metadata: [
-          "process": "\(path)", "supported": "\(identity.supportedFormatLevel.rawValue)", "level": "\(level.rawValue)",
-        ])
-    }
-    return isSupported
+    return answer?.presentOrFutureMember ?? known
   }
 
   /// Whether the process at a path had a store when it last answered. True until it has answered.
@@ -405,10 +385,7 @@ final class MembershipKeeper: ServiceLifecycle.Service {
         index = snapshot.index
         self.logger.info(
           "sent a snapshot",
-          metadata: [
-            "to": "\(path)", "index": "\(snapshot.index.rawValue)", "bytes": "\(sent.byteCount)",
-            "kind": sent.isByDifferences ? "differences" : "whole",
-          ])
+          metadata: ["to": "\(path)", "index": "\(snapshot.index.rawValue)", "bytes": "\(sent)"])
         self.expireCachedIdentity(path)
         self.cluster.replica.snapshotTransferEnded(for: member, through: index)
         // While the snapshot is open, the log entries after it are kept.

@@ -23,7 +23,7 @@ struct ScrubProgress: Codable, Hashable, Sendable {
   /// The requested rate of the running pass, in bytes per second; nil for the configured rate.
   var rate: UInt64?
   var last: ScrubPass?
-  /// The damage that is not repaired; nil in the files of earlier releases.
+  /// The damage that is not repaired; nil if the file does not list it.
   var damage: KnownDamage?
 
   init(member: UInt64) { self.member = member }

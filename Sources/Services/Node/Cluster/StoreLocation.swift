@@ -58,7 +58,7 @@ struct StoreLocation: Sendable {
     do throws(FileError) {
       try fixed.finishInterruptedMove()
       if self.isStore(self.incomingStorePath) { try fixed.replaceStore(by: self.incomingStorePath) }
-      // Earlier releases receive snapshots beside the directory, on the wrong disk.
+      // An unfinished upgrade can have left a snapshot beside the directory, on the wrong disk.
       let stranded: String = self.path + ".incoming"
       if self.isStore(stranded) {
         try self.files.rename(stranded, to: Self.unusedPath(self.path + ".superseded"))

@@ -103,12 +103,7 @@ struct GenerationClaim: Sendable {
     let bootstrap = InitialHomeData(
       home: self.parent.home.clusterHome, members: members.values.sorted { $0.path < $1.path })
     let (files, identity) = (self.files, self.identity)
-    let limits: [QuotaSetting]? = try await self.parent.volume().quotaSettings(for: identity.credential)
-    if limits == nil {
-      self.logger.warning(
-        "limits on space were not taken over, because the parent cluster runs an earlier release; set them again")
-    }
-    let above: Blocktree_V1_SectorServiceStatusResponse = try await self.parent.volume().status()
+    let limits: [QuotaSetting] = try await self.parent.volume().quotaSettings(for: identity.credential)
     // This makes the store completely, or not at all.
     try await OwnerOnlyFiles.createDirectoryAtomically(path) { temporary in
       let configuration = StoreConfiguration(generation: generation.rawValue, sectorSize: sectorSize)
@@ -126,13 +121,7 @@ struct GenerationClaim: Sendable {
           member: SectorCluster.SigningMember(credential: identity.credential, key: identity.keys.signing),
           verifier: self.parent.verifier, signatures: SignatureCache(), now: WallClock.nanoseconds,
           bootstrap: bootstrap)
-        // Shared folders need their level in every cluster of the domain.
-        let level: FormatLevel = FormatLevel(supportedByOther: above.formatLevel)
-        if level >= .shares || above.allowsSharing {
-          try await cluster.formatLevels.raiseAsOnlyMember(to: max(level, .shares))
-        }
-        if above.allowsSharing { try await cluster.sharing.allowSharing() }
-        try await cluster.quotas.inheritQuotas(limits ?? [])
+        try await cluster.quotas.inheritQuotas(limits)
       } catch {
         store.stopWithoutCheckpoint()
         throw error

@@ -128,7 +128,7 @@ struct StoredNodeState: Codable, Equatable, Sendable {
     return self.detection.flatMap { $0.published == self.advertise ? $0.address : nil }
   }
 
-  /// Replaces a detected address. `advertise` gets a plain address, which earlier releases can read.
+  /// Replaces a detected address. `advertise` gets a plain address.
   mutating func follow(_ detected: DetectedAddress) {
     guard self.detectedAddress != nil, let host = detected.host,
       let address = try? NetworkAddress(host: host, port: NetworkAddress(parsing: self.listen).port)

@@ -257,8 +257,8 @@ struct NodeMetrics: Sendable {
       MetricFamily(
         "blocktree_snapshots_sent_total", .counter, help: "Snapshots that other members have received completely.",
         [
-          Sample([Label("kind", "differences")], .integer(totals.differencesCount)),
-          Sample([Label("kind", "whole")], .integer(totals.wholeCount)),
+          Sample([Label("kind", "differences")], .integer(totals.installedCount)),
+          Sample([Label("kind", "whole")], .integer(0)),
         ]),
     ]
   }

@@ -173,7 +173,7 @@ package struct ClusterRestoration: Sendable {
     if !OwnerOnlyFiles.exists(self.directory.credential) {
       guard self.rootKeyPath != nil else {
         throw NodeError.restoreFailed(
-          "\(self.directory.path) has no credential of a node; to issue one, name the root principal's key with "
+          "\(self.directory.path) has no credential of a node; to issue one, name the root key with "
             + "--root-key FILE")
       }
       if try OwnerOnlyFiles.list(self.directory.path).map(InPlaceDirectoryCreation.isVacant) ?? true {
@@ -281,7 +281,7 @@ package struct ClusterRestoration: Sendable {
         try directory.root()
       }
     guard rootKeys?.signing.verifyingKey ?? root.verifyingKey == root.verifyingKey else {
-      throw NodeError.restoreFailed("the key is not that of the domain's root principal")
+      throw NodeError.restoreFailed("the key is not the domain's root key")
     }
     return Destination(directory: directory, root: root, rootKeys: rootKeys, identity: identity)
   }

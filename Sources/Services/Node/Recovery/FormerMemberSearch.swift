@@ -16,7 +16,8 @@ enum FormerMemberSearch {
   /// Connects without a credential, because the members may not know that of the restored node.
   static func answering(among members: [KnownProcess], root: RootCertificate) async throws -> [TreePath] {
     let dialer: Dialer = Dialer(
-      try TransportSecurity(root: root, identity: nil), group: MultiThreadedEventLoopGroup.singleton)
+      try TransportSecurity(root: root, identity: nil), group: MultiThreadedEventLoopGroup.singleton
+    ).admittingOlderReleases
     return await withTaskGroup(of: TreePath?.self) { tasks in
       for member in members.prefix(self.countMax) {
         for address in member.addresses {

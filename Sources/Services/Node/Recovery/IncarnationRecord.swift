@@ -44,7 +44,7 @@ struct IncarnationRecord: Sendable {
     let recorded: RecoveryWarrant?
     do { recorded = try self.recorded.read() } catch { throw .restoreFailed("\(error); add --root-key FILE") }
     let known: [RecoveryWarrant] = try [recorded, self.received.read()].compactMap(\.self)
-    // A restore by an earlier release has left only the digest of its warrant.
+    // The record can have only the digest of the warrant.
     let completed: Data? = try StoredNodeState(readingFrom: self.directory.stateFile).completedRecovery
     let isUnknown: Bool = known.isEmpty && completed != nil && completed != source.warrant.map(Self.digest)
     guard

@@ -206,7 +206,7 @@ struct RestoreImport: Sendable {
     }
     guard !isRoot || salvage.hasRootDirectory else { throw self.refusal("it has lost the root directory") }
     let summary: BackupSummary? = BackupSummary(header, .with { $0.recordCount = counts.records })
-    let rest: [SnapshotItem] = state.items(after: store.losses, level: store.formatLevel)
+    let rest: [SnapshotItem] = state.items(after: store.losses)
     for item in rest { counts.countRow(item.cursor.kind) }
     if store.losses.mayLackRecords { counts.records += state.missingRecordCount }
     try builder.add(try salvage.add(rest + [.end(counts)]))

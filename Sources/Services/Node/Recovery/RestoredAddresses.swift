@@ -20,7 +20,7 @@ enum RestoredAddresses {
       let stored: ProcessAddresses = try ProcessAddresses(StoredNodeState(readingFrom: directory.stateFile))
       return chosen.map { ProcessAddresses(listen: stored.listen, advertised: $0) } ?? stored
     }
-    // Backups of earlier releases have only the published addresses.
+    // A header without these settings leaves only the published addresses.
     let stated: ListenAddress? = try? ListenAddress(parsing: header.listen)
     let candidates: [ListenAddress] =
       stated.map { [$0] } ?? (former.addresses?.addresses.addresses ?? []).map { .init(host: $0.host, port: $0.port) }

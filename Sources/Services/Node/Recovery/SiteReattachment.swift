@@ -30,7 +30,7 @@ package struct SiteReattachment: Sendable {
     defer { OwnerOnlyFiles.unlock(lock) }
     let rootKeys: PrincipalKeys = try self.rootKeys()
     guard rootKeys.signing.verifyingKey == identity.root.verifyingKey else {
-      throw NodeError.restoreFailed("the key is not that of the domain's root principal")
+      throw NodeError.restoreFailed("the key is not the domain's root key")
     }
     let state: StoredNodeState = try StoredNodeState(readingFrom: self.directory.stateFile)
     guard let home = try DelegatedHome(state, of: identity.credential.path), state.ownGeneration(in: home) == nil else {

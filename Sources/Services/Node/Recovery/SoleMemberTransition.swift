@@ -95,7 +95,7 @@ enum SoleMemberTransition {
             process: credential.path, member: store.configuration.presetMemberID ?? 0,
             issuedAtMilliseconds: WallClock.milliseconds())
         } catch {
-          throw NodeError.restoreFailed("the key is not that of the domain's root principal")
+          throw NodeError.restoreFailed("the key is not the domain's root key")
         }
       } else {
         try known.requireCurrent(present)

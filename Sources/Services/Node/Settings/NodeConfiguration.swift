@@ -12,9 +12,6 @@ package import Trust
 /// The settings of a running node: from flags, then the environment, then a file named by `--config`, then `node.json`.
 /// A setting `store.checkpointBytes` is `BLOCKTREE_STORE_CHECKPOINT_BYTES` in the environment, and
 /// `{"store": {"checkpointBytes": …}}` in a file. A malformed setting prevents the node from starting.
-///
-/// The manual and the help omit settings that no operator needs. These are still accepted, because existing files and
-/// scripts may contain them.
 package struct NodeConfiguration: Sendable {
   package enum LogFormat: String, Sendable, CaseIterable {
     case text, json, journal
@@ -47,7 +44,7 @@ package struct NodeConfiguration: Sendable {
   /// `scrub.rateBytes`: how many bytes of the store are verified per second, in the background; 0 for none.
   /// `scrub.intervalHours`: how often the whole store is verified.
   var scrub = ScrubSchedule()
-  /// `limits.…`: connections, handshakes, handshakeSeconds, idleSeconds, messageBytes, streamsPerConnection.
+  /// `limits.…`: connections, idleSeconds.
   package var limits = TransportLimits()
 
   /// `dns.name`: the domain's name in DNS, used to find processes of the root directory when no process above can be
@@ -160,18 +157,7 @@ package struct NodeConfiguration: Sendable {
   }
 
   private mutating func readLimits(_ reader: SettingsReader) throws(NodeError) {
-    let bounds: [(String, WritableKeyPath<TransportLimits, Int>, ClosedRange<Int>)] = [
-      ("limits.connections", \.maxConnections, 1...65_536),
-      ("limits.handshakes", \.maxConcurrentHandshakes, 1...65_536),
-      ("limits.messageBytes", \.maxMessageByteCount, (64 << 10)...(64 << 20)),
-      ("limits.streamsPerConnection", \.maxConcurrentStreams, 1...65_536),
-    ]
-    for (name, field, range) in bounds {
-      if let number = try reader.number(name, in: range) { self.limits[keyPath: field] = number }
-    }
-    if let seconds = try reader.number("limits.handshakeSeconds", in: 1...600) {
-      self.limits.handshakeTimeout = .seconds(seconds)
-    }
+    self.limits.maxConnections = try reader.number("limits.connections", in: 1...65_536) ?? self.limits.maxConnections
     if let seconds = try reader.number("limits.idleSeconds", in: 1...86_400) {
       self.limits.serverIdleTimeout = .seconds(seconds)
     }

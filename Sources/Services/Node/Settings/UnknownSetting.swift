@@ -14,8 +14,7 @@ package struct UnknownSetting: Hashable, Sendable {
   static let knownNames: [String] = [
     "listen", "advertise", "threads", "log.level", "log.format", "shutdown.graceSeconds", "store.checkpointBytes",
     "cluster.heartbeatMilliseconds", "cluster.leases", "scrub.rateBytes", "scrub.intervalHours", "limits.connections",
-    "limits.handshakes", "limits.handshakeSeconds", "limits.idleSeconds", "limits.messageBytes",
-    "limits.streamsPerConnection", "dns.name", "dns.servers", "metrics.listen", "traces.endpoint", "traces.ratio",
+    "limits.idleSeconds", "dns.name", "dns.servers", "metrics.listen", "traces.endpoint", "traces.ratio",
     "traces.paths", "cluster.seeds",
   ]
 

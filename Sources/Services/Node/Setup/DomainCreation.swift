@@ -26,20 +26,17 @@ package struct DomainCreation: Sendable {
   package var refusesAnonymousCallers: Bool
   /// How many days to keep removed and replaced files; 0 to delete them at once. Owners can change this later.
   package var trashDays: Int
-  package var formatLevel: UInt32
   /// A new file for the root key; nil for one in the node's directory.
   package var rootKeyPath: String?
 
-  package static let formatLevelMax: UInt32 = FormatLevel.newest.rawValue
   /// The longest time that ``trashDays`` accepts.
   package static let trashDaysMax = Int(TrashName.keptSecondsMax) / 86_400
 
   package init(
     listen: ListenAddress, advertise: NetworkAddress? = nil, processName: String = "node1", userName: String = "owner",
-    sectorSize: Int = 4_096, dns: String? = nil, isClosed: Bool = false, trashDays: Int = 0, formatLevel: UInt32 = 1
+    sectorSize: Int = 4_096, dns: String? = nil, isClosed: Bool = false, trashDays: Int = 0
   ) {
     self.trashDays = trashDays
-    self.formatLevel = formatLevel
     self.refusesAnonymousCallers = isClosed
     self.listen = listen
     self.advertise = advertise
@@ -74,9 +71,6 @@ package struct DomainCreation: Sendable {
     }
     guard (0...Self.trashDaysMax).contains(self.trashDays) else {
       throw NodeError.setting("trash-days", expected: "a number of days, at most \(Self.trashDaysMax)")
-    }
-    guard FormatLevel(rawValue: self.formatLevel) != nil else {
-      throw NodeError.setting("format-level", expected: "a number from 1 to \(Self.formatLevelMax)")
     }
     try ExistingNode.requireNone(in: directory)
     let listen = try LocalAddress.withChosenPort(self.listen)
@@ -193,7 +187,6 @@ package struct DomainCreation: Sendable {
       try await format.commit(
         to: sectors, as: identity,
         signer: RecordSigner(key: node.keys.signing, chainDigest: identity.chainDigest, cache: signatures))
-      try await sectors.formatLevels.raiseAsOnlyMember(to: FormatLevel(rawValue: self.formatLevel) ?? .first)
     } catch {
       store.stopWithoutCheckpoint()
       if case .diskFull? = error as? SectorError { throw NodeError.store(place, .noSpace) }

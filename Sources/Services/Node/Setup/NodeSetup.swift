@@ -57,7 +57,7 @@ package struct NodeSetup: Sendable {
     let own: ProcessAddresses = try self.chooseAddresses(connectedFrom: nil)
     var creation = DomainCreation(
       listen: own.listen, advertise: own.advertised, processName: processName, userName: user, dns: dns, isClosed: true,
-      trashDays: Self.trashDays, formatLevel: DomainCreation.formatLevelMax)
+      trashDays: Self.trashDays)
     (creation.detected, creation.rootKeyPath) = (own.detected, rootKeyPath)
     let result = try await creation.run(at: directory)
     return (Outcome(directory: directory, listen: own.listen, address: own.advertised), result)

@@ -142,8 +142,6 @@ extension RemoteVolume {
 
   func freezeState() async throws(SectorError) -> FreezeState {
     let status = try await self.status()
-    // Earlier releases do not send this field.
-    guard status.freeze != .unspecified else { return .open }
     guard let state = FreezeState(status.freeze) else { throw SectorError.malformedAnswer("freeze") }
     return state
   }
@@ -199,13 +197,7 @@ extension RemoteVolume {
     }
     // This call is idempotent, so it can be retried like a read.
     _ = try await self.cluster.call(.read) { call in
-      do { return try await call.sectors.setTask(request, options: call.options) } catch let error as RPCError
-        where error.code == .unimplemented
-      {
-        // The called process has an earlier release without this call. End here: other processes would only name it
-        // again.
-        throw SectorError.notLeader(nil)
-      }
+      try await call.sectors.setTask(request, options: call.options)
     }
   }
 
@@ -217,8 +209,7 @@ extension RemoteVolume {
     // This call is idempotent, so it can be retried like a read.
     return try await self.cluster.call(.read) { call in
       let response = try await call.sectors.changeLock(message, options: call.options)
-      return SuccessfulLockChange(
-        token: response.token, lease: .milliseconds(Int64(response.leaseMs)), tookOver: response.tookOver)
+      return SuccessfulLockChange(token: response.token, lease: .milliseconds(Int64(response.leaseMs)))
     }
   }
 
@@ -246,7 +237,6 @@ extension RemoteVolume {
 
   func preferLeader(_ leader: TreePath) { self.cluster.preferLeader(leader) }
 
-  /// Earlier releases ignore this, and delete files without a name even while they are open.
   func keepOpen(_ opened: [OpenInode], closed: [LockHolder]) async throws(SectorError) {
     for open in opened { try self.requireOwnGeneration(open.fileID) }
     let request = Blocktree_V1_KeepLocksRequest.with {

@@ -27,15 +27,12 @@ final class RemoteVolume: Volume {
   static let readByteCountMax = 4 << 20
   /// The maximum number of records that are cached for ``possiblyStaleRecord(_:)``.
   private static let cachedRecordsMax = 1_024
-  private static let formatLevelLifetime: Duration = .seconds(10)
 
   let cluster: RemoteCluster
   let sectorSize: Int
   let signers: SignerCache
   let signatures: SignatureCache
   private let cachedRecords = Mutex<[FileID: InodeRecord]>([:])
-  /// The cluster's format level if it allows shares, and when it was last requested.
-  private let cachedFormatLevel: Mutex<(level: FormatLevel, time: ContinuousClock.Instant)?> = Mutex(nil)
   /// Ids for the commits that complete no operation of a caller.
   let operationIDs = OperationIDs()
 
@@ -72,22 +69,8 @@ final class RemoteVolume: Volume {
     guard file.generation == self.generation else { throw .wrongGeneration(file.generation) }
   }
 
-  func appliedFormatLevel() async throws(SectorError) -> FormatLevel {
-    // The level never falls. So once the cluster has the highest one, do not ask again.
-    let cached: (level: FormatLevel, time: ContinuousClock.Instant)? = self.cachedFormatLevel.withLock { $0 }
-    if let cached, cached.level == .newest || .now < cached.time + Self.formatLevelLifetime { return cached.level }
-    var level: FormatLevel
-    do throws(SectorError) { level = FormatLevel(supportedByOther: try await self.status().formatLevel) } catch {
-      guard let cached else { throw error }
-      level = cached.level
-    }
-    // A lower level makes calls fail, so its end must be noticed at once.
-    if level >= .shares { self.cachedFormatLevel.withLock { $0 = (level, .now) } }
-    return level
-  }
-
   func space(below directory: FileID, owners: [TreePath], for process: VerifiedCredential) async throws(SectorError)
-    -> UsableSpace?
+    -> UsableSpace
   {
     let status: Blocktree_V1_SectorServiceStatusResponse = try await self.cluster.call(.read) { call in
       var request: Blocktree_V1_SectorServiceStatusRequest = .init()
@@ -95,24 +78,26 @@ final class RemoteVolume: Volume {
       return try await call.sectors.status(request, options: call.options)
     }
     guard status.generation == self.generation.rawValue else { throw .malformedAnswer("generation") }
-    return status.hasSpace ? try UsableSpace(status.space) : nil
+    guard status.hasSpace else { throw .malformedAnswer("space") }
+    return try UsableSpace(status.space)
   }
 
   func quotas(covering file: FileID, owner: TreePath?, for process: VerifiedCredential) async throws(SectorError)
-    -> [Quota]?
+    -> [Quota]
   {
     let status: Blocktree_V1_SectorServiceStatusResponse = try await self.cluster.call(.read) { call in
       var request: Blocktree_V1_SectorServiceStatusRequest = .init()
       (request.quotasOf, request.quotaOwner) = (file.message, owner?.description ?? "")
       return try await call.sectors.status(request, options: call.options)
     }
-    guard status.generation == self.generation.rawValue, status.quotas.limits.count <= Quota.countMax else {
+    guard status.generation == self.generation.rawValue, status.hasQuotas, status.quotas.limits.count <= Quota.countMax
+    else {
       throw .malformedAnswer("quotas")
     }
-    return status.hasQuotas ? try status.quotas.limits.map { limit throws(SectorError) in try Quota(limit) } : nil
+    return try status.quotas.limits.map { limit throws(SectorError) in try Quota(limit) }
   }
 
-  func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]? {
+  func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting] {
     let status = try await self.cluster.call(.read) { call in
       var request = Blocktree_V1_SectorServiceStatusRequest()
       request.withLimits = true
@@ -121,15 +106,12 @@ final class RemoteVolume: Volume {
     guard status.generation == self.generation.rawValue, status.limits.count <= Quota.countMax else {
       throw .malformedAnswer("limits")
     }
-    guard status.listsLimits else { return FormatLevel(supportedByOther: status.formatLevel) < .quotas ? [] : nil }
     return try status.limits.map { limit throws(SectorError) in try QuotaSetting(limit) }
   }
 
   func shares(of person: TreePath?, onlyHandovers: Bool, for process: VerifiedCredential) async throws(SectorError)
     -> ShareIndex.Found
   {
-    // Below this level, the cluster has no shares, and may not know the call.
-    guard try await self.appliedFormatLevel() >= .shares else { return ShareIndex.Found() }
     let answer = try await self.cluster.call(.read) { call in
       var request = Blocktree_V1_FindSharesRequest()
       request.person = person?.description ?? ""
@@ -149,29 +131,18 @@ final class RemoteVolume: Volume {
       try await self.cluster.call(.read) { call in
         var request: Blocktree_V1_FindKeyUseRequest = Blocktree_V1_FindKeyUseRequest()
         (request.keyID, request.firstInode) = (Data(key?.bytes ?? []), first)
-        do {
-          let answer: Blocktree_V1_FindKeyUseResponse = try await call.sectors.findKeyUse(
-            request, options: call.options)
-          var use: KeyUse = KeyUse(mayBeUsed: answer.mayBeUsed, children: answer.children.compactMap(ChildCluster.init))
-          if answer.nextInode > 0 { use.nextInode = answer.nextInode }
-          return use
-        } catch let error as RPCError where error.code == .unimplemented {
-          // An earlier release cannot tell.
-          return KeyUse(mayBeUsed: true)
-        }
+        let answer: Blocktree_V1_FindKeyUseResponse = try await call.sectors.findKeyUse(request, options: call.options)
+        var use: KeyUse = KeyUse(mayBeUsed: answer.mayBeUsed, children: answer.children.compactMap(ChildCluster.init))
+        if answer.nextInode > 0 { use.nextInode = answer.nextInode }
+        return use
       }
     }
   }
 
-  func report(_ removal: ReportedRemoval, by process: VerifiedCredential) async throws(SectorError) -> Bool {
+  func report(_ removal: ReportedRemoval, by process: VerifiedCredential) async throws(SectorError) {
     // This call is idempotent, so it can be retried like a read.
-    try await self.cluster.call(.read) { call in
-      do {
-        _ = try await call.sectors.reportRemoval(removal.message, options: call.options)
-        return true
-      } catch let error as RPCError where error.code == .unimplemented {
-        return false
-      }
+    _ = try await self.cluster.call(.read) { call in
+      try await call.sectors.reportRemoval(removal.message, options: call.options)
     }
   }
 

@@ -53,7 +53,6 @@ extension SectorError {
     case "LOCKED": return path("owner").map { .locked(by: $0) }
     case "FILE_OPEN":
       return .inUse((details["files"] ?? "").split(separator: ",").compactMap { FileID(text: String($0)) })
-    case "SHARING_REFUSED": return SharingRefusal(metadata: details).map { .sharingRefused($0) }
     case "LAST_OWNER": return .lastOwner
     case "LAST_PROCESS": return .lastProcess
     case "PROCESS_NEEDED" where details["cause"] == "relay": return path("process").map { .onlyRelay($0) }

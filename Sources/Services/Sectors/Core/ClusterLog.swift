@@ -233,15 +233,6 @@ final class ClusterLog: Sendable {
     return SectorError(error, generation: self.generation)
   }
 
-  /// The format level of the cluster, as far as this member has applied the log. Needs no I/O.
-  ///
-  /// The level never falls. So after checking it once, the caller can write the formats that it allows at any later
-  /// time.
-  var formatLevel: FormatLevel {
-    // If the fact cannot be read, the store accepts no changes either.
-    (try? self.store.formatLevel()) ?? .first
-  }
-
   /// Whether the cluster's data may be changed, by what this member has applied. Needs no I/O. Right after
   /// `waitUntilCurrent`, this includes every change that was answered before.
   var freeze: FreezeState {

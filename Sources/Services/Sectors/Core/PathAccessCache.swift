@@ -73,7 +73,7 @@ extension SectorCluster {
     }
     guard var access = top else {
       accessCache.detached.formUnion(walk.map(\.fileID) + [directory])
-      return self.accessBelowUnknownDirectories
+      return .unknown
     }
     for record in walk.reversed() {
       access = access.entering(record.attributes.part, for: accessCache.caller)
@@ -82,11 +82,6 @@ extension SectorCluster {
       if isFrozen { accessCache.frozen.insert(record.fileID) }
     }
     return access
-  }
-
-  /// Lower format levels have no shares, so permissions of the caller's own count there.
-  private var accessBelowUnknownDirectories: PathAccess {
-    self.log.formatLevel < .shares ? .belowClosedDirectory : .unknown
   }
 
   /// The record of a directory; nil if it does not exist, is damaged, or is not a directory.
@@ -107,7 +102,7 @@ extension SectorCluster {
   /// A caller's access to the inodes directly in the home of a delegated cluster.
   private func pathAccessInHome(for caller: CallerIdentity) async -> PathAccess {
     await self.ancestorAttributes.withLock({ $0 })?()?.reduce(PathAccess.open) { $0.entering($1, for: caller) }
-      ?? self.accessBelowUnknownDirectories
+      ?? .unknown
   }
 
   /// Whether a principal has the key of the home, by a readcap that a cluster above stores.

@@ -23,7 +23,6 @@ extension SectorCluster {
 
   package var isLeading: Bool { self.log.isLeading }
   package var knowsLeader: Bool { self.replica.leader != nil }
-  package var formatLevel: FormatLevel { self.log.formatLevel }
   package var freeze: FreezeState { self.log.freeze }
 
   /// Runs one operation, which reads and may commit something based on these reads.

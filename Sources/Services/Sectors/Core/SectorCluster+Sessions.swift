@@ -88,7 +88,6 @@ extension SectorCluster {
 
   /// The bytes that a session stores for an operation of a commit.
   func storedResult(of operation: Commit.Operation, in commit: Commit) -> [UInt8] {
-    guard self.formatLevel >= .requestDigests else { return operation.result }
     let digest = commit.isForOtherCallers ? operation.requestDigest : commit.changesDigest
     return StoredResult(operation.result, requestDigest: digest).bytes
   }

@@ -10,7 +10,6 @@ extension SectorCluster {
   /// - Parameters:
   ///   - owner: the owner of the directory that the cluster serves.
   ///   - time: nanoseconds since 1970 UTC.
-  /// - Throws: `permissionDenied` if a member of an earlier release leads, which lets no process create it.
   package func createSuperblockIfMissing(
     owner: TreePath, by process: VerifiedCredential, _ signer: RecordSigner, contentID: [UInt8], time: Int64
   ) async throws {

@@ -120,7 +120,6 @@ extension SectorCluster {
     }
     var accepted = AcceptedCommit(commit: commit, term: view.term, pendingDependencies: view.pendingDependencies)
     for record in commit.records {
-      try self.requireAllowedFormat(of: record)
       let old = presentInodes[record.fileID] ?? NewestInode(record: nil, unfinished: [])
       try await self.validateRecord(record, over: old, by: committer, policy, view, &accepted)
       accepted.cachedDataChanges += commit.cachedDataChanges(from: old.record, to: record)
@@ -452,16 +451,5 @@ extension SectorCluster {
       default: throw self.log.error(error)
       }
     }
-  }
-
-  /// Throws if the cluster's format level does not allow a record. Earlier releases could not handle it.
-  func requireAllowedFormat(of record: InodeRecord) throws(SectorError) {
-    if record.links.part.isFrozen, self.formatLevel < .frozenItems {
-      throw .invalidRecord(record.fileID, .contradiction("frozen"))
-    }
-    guard record.content.part.directoryFormat == DirectoryTree.format, self.formatLevel < .largeDirectories else {
-      return
-    }
-    throw .invalidRecord(record.fileID, .contradiction("directory_format"))
   }
 }

@@ -80,8 +80,6 @@ package enum SectorError: Error, Hashable, Sendable {
   case quotaExceeded(ExceededQuota)
   /// The commit would move a directory with more files and directories than this into or out of a limit on space.
   case quotaMoveTooLarge(limit: Int)
-  /// The commit has a share or a device, and an earlier release could serve it.
-  case sharingRefused(SharingRefusal)
   /// A bug in this program.
   case internalFault(String)
 

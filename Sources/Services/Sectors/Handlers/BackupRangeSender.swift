@@ -17,13 +17,12 @@ struct BackupRangeSender: Sendable {
 
   func send(_ header: Blocktree_V1_BackupHeader, by exchange: inout BackupPieceSender) async throws {
     var header = header
-    header.formatLevel = try self.handler.cluster.store.formatLevel().rawValue
+    header.formatLevel = try self.handler.cluster.store.version()
     // The client tries another member only if it has no header yet. So look for known damage before the header.
     if let cursor = self.handler.damagedPage.take() { _ = try await self.ranges(after: cursor) }
     var ranges = try await self.ranges(after: nil)
     try await exchange.response.write(.with { $0.header = header })
-    var tally = BackupTally(
-      hashesBlocks: !self.acceptsOutlineDigest || header.formatLevel < BackupPiece.outlineFormatLevel)
+    var tally = BackupTally(hashesBlocks: !self.acceptsOutlineDigest)
     var readByteCount: UInt64 = 0
     while let last = ranges.last {
       async let following = self.ranges(after: last.end)

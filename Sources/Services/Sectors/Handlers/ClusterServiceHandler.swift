@@ -7,7 +7,7 @@ internal import Inodes
 internal import SectorStore
 package import Support
 internal import SwiftProtobuf
-internal import Transport
+package import Transport
 package import Trust
 
 /// The gRPC cluster service: reports a cluster's state and leader, and operates the cluster.
@@ -21,7 +21,7 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
   private let transfers: SnapshotTransfers?
   private let jobs: JobMonitor
   private let reportKeys: KeyReport
-  private let askFormatLevel: FormatLevels.Query
+  private let outdatedNodes: OutdatedNodes?
   private let releaseVersion: String
   private let filesystemID: [UInt8]
   private let nowMilliseconds: @Sendable () -> UInt64
@@ -37,23 +37,23 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
   /// - Parameters:
   ///   - release: the release of this process.
   ///   - clock: milliseconds since 1970 by this machine's clock.
-  ///   - askFormatLevel: asks another member which format level it supports.
   ///   - recovered: begins a new incarnation with a warrant that is valid for this member now. The new incarnation is
   ///     durable when the function returns.
   package init(
     _ cluster: SectorCluster, upkeep: (any StoreMaintenance)? = nil, transfers: SnapshotTransfers? = nil,
     jobs: JobMonitor, release: String, reportKeys: @escaping KeyReport = { _ in },
-    clock: @escaping @Sendable () -> UInt64, askFormatLevel: @escaping FormatLevels.Query,
+    outdatedNodes: OutdatedNodes? = nil,
+    clock: @escaping @Sendable () -> UInt64,
     recovered: @escaping @Sendable (RecoveryWarrant) async throws -> Void
   ) {
     self.cluster = cluster
     self.reportKeys = reportKeys
+    self.outdatedNodes = outdatedNodes
     self.maintenance = upkeep
     self.transfers = transfers
     self.jobs = jobs
     self.releaseVersion = release
     self.filesystemID = FilesystemID.of(cluster.store.directory) ?? []
-    self.askFormatLevel = askFormatLevel
     self.nowMilliseconds = clock
     self.performRecovery = recovered
   }
@@ -67,7 +67,6 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
     response.release = self.releaseVersion
     response.disk.filesystemID = Data(self.filesystemID)
     response.disk.disablesMirrorRepair = self.cluster.store.disablesMirrorRepair
-    response.capabilities = Capabilities.current.rawValue
     response.clockMs = Int64(clamping: self.nowMilliseconds())
     if let maintenance {
       response.scrub = .init(maintenance.scrubStatus, generation: self.cluster.generation)
@@ -78,6 +77,10 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
     // Errors can name paths. A store that cannot tell its owner must still report its status.
     let showsErrors: Bool = (try? await self.cluster.roles.mayMaintain(caller)) ?? false
     if showsErrors, caller.kind == .user { await self.reportKeys(&response) }
+    // Every caller can see the members, but not the nodes of other directories.
+    response.nodesToUpgrade = (self.outdatedNodes?.paths() ?? []).map(\.description).filter { node in
+      showsErrors || response.members.contains { $0.process == node }
+    }
     response.failingJobs = failures.map { failure in
       Blocktree_V1_ClusterFailingJob.with {
         $0.name = failure.job
@@ -122,24 +125,6 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
     // The leader has left itself, and its successor does not know that the node must stay out.
     guard path != self.cluster.memberPath else { throw SectorError.notLeader(self.cluster.members.leader) }
     return .with { $0.mayReturn = self.cluster.credentials.entry(path) != nil }
-  }
-
-  package func raiseFormatLevel(
-    request: Blocktree_V1_RaiseFormatLevelRequest, context: ServerContext
-  ) async throws -> Blocktree_V1_RaiseFormatLevelResponse {
-    let caller = try self.cluster.roles.caller(context)
-    // Only the leader is sure to know the present owners.
-    try await self.cluster.requireLeadingTerm()
-    guard try await self.cluster.roles.isOwner(caller) else { throw SectorError.permissionDenied }
-    let wanted = request.level == 0 ? .newest : FormatLevel(rawValue: request.level)
-    // This release does not know the level.
-    guard let wanted else { throw FormatLevelError.tooOld([self.cluster.memberPath]) }
-    if wanted >= .frozenItems, self.cluster.formatLevel < .frozenItems {
-      let gateways: [TreePath] = await self.cluster.sharing.gatewaysIgnoringFrozenItems()
-      guard gateways.isEmpty else { throw FormatLevelError.tooOld(gateways) }
-    }
-    let level = try await self.cluster.formatLevels.raiseFormatLevel(to: wanted, ask: self.askFormatLevel)
-    return .with { $0.level = level.rawValue }
   }
 
   package func setQuota(

@@ -139,7 +139,6 @@ extension SectorError: StatusConvertible {
       .init(
         .resourceExhausted, "A limit is reached: \(what).", reason: "LIMIT_REACHED",
         ["limit": "\(limit)", "field": what])
-    // Earlier releases know this reason. Gateways among them pass on only "field" and "limit".
     case .quotaExceeded(let quota):
       .init(
         .resourceExhausted,
@@ -154,7 +153,6 @@ extension SectorError: StatusConvertible {
         .resourceExhausted,
         "A directory with more than \(limit) files cannot be moved into or out of a limit on space; copy it instead.",
         reason: "LIMIT_REACHED", ["limit": "\(limit)", "field": Self.quotaMoveField])
-    case .sharingRefused(let refusal): refusal.status
     case .internalFault:
       // The log has the details, the answer does not.
       .init(.internalError, "This node has failed.", reason: "INTERNAL")

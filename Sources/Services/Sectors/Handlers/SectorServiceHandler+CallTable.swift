@@ -21,7 +21,6 @@ extension SectorServiceHandler: CallTable {
       UnaryCall(Method.FindLock.descriptor) { try await self.findLock(request: $0, context: $1) },
       UnaryCall(Method.KeepLocks.descriptor) { try await self.keepLocks(request: $0, context: $1) },
       UnaryCall(Method.SetTask.descriptor) { try await self.setTask(request: $0, context: $1) },
-      UnaryCall(Method.PrepareSharing.descriptor) { try await self.prepareSharing(request: $0, context: $1) },
       UnaryCall(Method.FindShares.descriptor) { try await self.findShares(request: $0, context: $1) },
       UnaryCall(Method.FindKeyUse.descriptor) { try await self.findKeyUse(request: $0, context: $1) },
       UnaryCall(Method.ReportRemoval.descriptor) { try await self.reportRemoval(request: $0, context: $1) },

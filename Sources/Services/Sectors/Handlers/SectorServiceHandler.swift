@@ -141,7 +141,6 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
     return .with {
       $0.token = answer.token
       $0.leaseMs = answer.lease.milliseconds
-      $0.tookOver = answer.tookOver
     }
   }
 
@@ -270,7 +269,7 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
   ) async throws -> Blocktree_V1_SectorServiceStatusResponse {
     let caller = try self.cluster.roles.caller(context)
     let cluster = self.cluster
-    let limits: [QuotaSetting]? = request.withLimits ? try await cluster.quotas.quotaSettings(for: caller) : nil
+    let limits: [QuotaSetting] = request.withLimits ? try await cluster.quotas.quotaSettings(for: caller) : []
     if request.withTopLevel, !cluster.roles.isClusterWideFilesystemService(caller) {
       throw SectorError.permissionDenied
     }
@@ -292,12 +291,9 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
       $0.member = cluster.memberPath.description
       $0.role = cluster.replica.leader == cluster.replica.member ? "leader" : "follower"
       $0.freeze = cluster.freeze.message
-      $0.formatLevel = cluster.formatLevel.rawValue
-      $0.limits = limits?.map(\.message) ?? []
-      $0.listsLimits = limits != nil
+      $0.limits = limits.map(\.message)
       $0.appliedTerm = cluster.store.status().appliedTerm
       $0.topLevel = topLevel
-      $0.allowsSharing = cluster.sharing.allowsSharing
       $0.incarnation = cluster.incarnation.number.rawValue
     }
   }

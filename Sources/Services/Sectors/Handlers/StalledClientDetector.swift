@@ -20,13 +20,6 @@ final class StalledClientDetector: Sendable {
     return try await body()
   }
 
-  /// Exempts our own work inside of ``waiting(isolation:_:)``.
-  func working<Value, Failure>(_ body: () throws(Failure) -> Value) throws(Failure) -> Value {
-    self.changeWaitCount(by: -1)
-    defer { self.changeWaitCount(by: 1) }
-    return try body()
-  }
-
   /// A writer whose writes count as waiting.
   func watching<Element>(_ writer: RPCWriter<Element>) -> RPCWriter<Element> {
     RPCWriter(wrapping: WatchedWriter(writer: writer, detector: self))

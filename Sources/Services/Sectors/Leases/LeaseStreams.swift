@@ -10,14 +10,11 @@ package import Trust
 package final class LeaseStreams: Sendable {
   private let log: ClusterLog
   private let leases: LeaseKeeper
-  private let formatLevels: FormatLevels
   private let recentCatchUp: RecentCatchUp
-  private let leaseSupport: Mutex<LeaseSupport> = Mutex(LeaseSupport())
 
-  init(log: ClusterLog, leases: LeaseKeeper, formatLevels: FormatLevels) {
+  init(log: ClusterLog, leases: LeaseKeeper) {
     self.log = log
     self.leases = leases
-    self.formatLevels = formatLevels
     self.recentCatchUp = RecentCatchUp(now: log.monotonicNow) {
       log.replica.appliedIndex
     } catchUp: {
@@ -30,12 +27,6 @@ package final class LeaseStreams: Sendable {
   /// - Parameter logIndex: the largest ``LeaseGrant/logIndex`` that the holder has got.
   package func relyOnLeases(upTo logIndex: UInt64) async {
     if await self.recentCatchUp.covers(logIndex) { ReadConfirmation.noteConfirmation(of: self.log) }
-  }
-
-  /// Sets how this member asks the others for their format levels. Without that, a cluster of several members grants no
-  /// leases at the first format level.
-  package func provideFormatLevels(by query: @escaping FormatLevels.Query) {
-    self.leaseSupport.withLock { $0.query = query }
   }
 
   /// Returns when this member has time for another lease holder. Call this before any other work for its stream.
@@ -60,8 +51,7 @@ package final class LeaseStreams: Sendable {
   /// - Throws: `notLeader` if another member may lead.
   package func renewLeases(over stream: LeaseStream, renewal: UInt64) async throws(SectorError) {
     // Check the freeze under the same lock that retires the cluster.
-    let isSupported = await self.allMembersRespectLeases()
-    let isRenewed = self.log.inOrder { isSupported && !$0.isFrozen ? self.leases.renew(stream) : nil }
+    let isRenewed = self.log.inOrder { $0.isFrozen ? nil : self.leases.renew(stream) }
     guard let isRenewed else {
       stream.continuation.yield(.renewed(renewal, .zero))
       return
@@ -71,34 +61,4 @@ package final class LeaseStreams: Sendable {
     // Otherwise the stream has ended, perhaps at the holder's request.
     if isRenewed { stream.continuation.yield(.renewed(renewal, LeaseLimits.duration)) }
   }
-
-  /// At the first format level, a member that does not answer may be going back to an earlier release.
-  private func allMembersRespectLeases() async -> Bool {
-    if self.log.formatLevel >= .leases { return true }
-    let (status, now) = (self.log.replica.status, self.log.monotonicNow())
-    if status.membership.members.allSatisfy({ $0 == self.log.replica.member }) { return true }
-    let check = self.leaseSupport.withLock { support -> Task<Bool, Never>? in
-      if let last = support.lastCheck, last.membershipIndex == status.membershipIndex,
-        now - last.start < LeaseSupport.validity
-      {
-        return last.result
-      }
-      guard let query = support.query else { return nil }
-      let result = Task {
-        (try? await self.formatLevels.requireSupport(of: .leases, by: status.membership, ask: query)) != nil
-      }
-      support.lastCheck = (now, status.membershipIndex, result)
-      return result
-    }
-    return await check?.value ?? false
-  }
-}
-
-/// The last check whether all members respect leases. A member of an earlier release would ignore them as a leader.
-private struct LeaseSupport: Sendable {
-  var query: FormatLevels.Query?
-  var lastCheck: (start: ContinuousClock.Instant, membershipIndex: Raft.LogIndex, result: Task<Bool, Never>)?
-
-  /// How long the result of a check counts.
-  static let validity = Duration.seconds(2)
 }

@@ -63,7 +63,7 @@ package struct ClusterLocks: Sendable {
     } else {
       try await self.log.waitUntilCurrent()
     }
-    return SuccessfulLockChange(token: token, lease: LockLimits.lease, tookOver: request.formerHolder != nil)
+    return SuccessfulLockChange(token: token, lease: LockLimits.lease)
   }
 
   /// The lock that excludes a request, or nil. Queued holders do not count.
@@ -151,7 +151,8 @@ package struct ClusterLocks: Sendable {
   static func locks(in store: SectorStore) throws(StoreError) -> [InodeNumber: FileLocks] {
     var files: [InodeNumber: FileLocks] = [:]
     for (key, value) in try store.facts(prefix: self.lockFactPrefix) where !value.isEmpty {
-      if key == SharingGate.lockedOutFact.key { continue }
+      // Stores and backups up to version 4 can have this fact, which is not a lock.
+      if key == "lock.out-earlier-releases" { continue }
       guard let inode = UInt64(key.dropFirst(self.lockFactPrefix.count)), let locks = FileLocks(bytes: value) else {
         throw .damaged(.fact(key))
       }
@@ -167,12 +168,9 @@ package struct SuccessfulLockChange: Hashable, Sendable {
   package let token: UInt64
   /// How long the locks last, counted from sending the request.
   package let lease: Duration
-  /// Whether the holder took over the locks of a former one, if requested.
-  package let tookOver: Bool
 
-  package init(token: UInt64, lease: Duration, tookOver: Bool) {
+  package init(token: UInt64, lease: Duration) {
     self.token = token
     self.lease = lease
-    self.tookOver = tookOver
   }
 }

@@ -3,8 +3,8 @@
 /// Fencing tokens of locks. A later lock always has a larger token, even after recoveries and restores: a program that
 /// hears from two holders trusts the one with the larger token.
 ///
-/// While terms are small, a token consists of the leader's term and a counter. The first release does the same, and its
-/// processes may lead in turn with newer ones. A restore adds 2^32 to 2^33 to the term, which leaves no room for a
+/// While terms are small, a token consists of the leader's term and a counter.
+/// A restore adds 2^32 to 2^33 to the term, which leaves no room for a
 /// counter. From then on the last token is stored with each lock. The number of locks granted after a backup is
 /// unknown, so the next restore derives its first token from the present time. The step for each second is larger than
 /// the number of locks that a cluster can grant in it.
@@ -42,7 +42,7 @@ enum FencingTokens {
   /// Larger than all tokens from terms that a cluster reaches without a restore. Small enough for programs that compare
   /// tokens as signed numbers.
   private static let restoredTokenMin: UInt64 = 1 << 62
-  /// In the first release, the term of a restored store is too large for a token and loses its upper bits. So tokens of
-  /// that release can have any value below this.
+  /// A restored store without a stored token has given out tokens from a term that had lost its upper bits. Those
+  /// can have any value below this.
   private static let unstoredTokenMax: UInt64 = 0xFFFF << 48
 }

@@ -72,11 +72,10 @@ struct DuplicateMemberDetector: Sendable {
 
   /// Records a message from a member.
   ///
-  /// - Parameter run: the sender's run; 0 for an older release, which is always accepted.
+  /// - Parameter run: the sender's run.
   /// - Returns: whether to accept the message.
   mutating func acceptsUnlessLaterDuplicate(_ run: UInt64, of member: MemberID, at now: ContinuousClock.Instant) -> Bool
   {
-    guard run != 0 else { return true }
     if self.entries.count >= Self.memberCountMax, self.entries[member] == nil { self.entries = [:] }
     return self.entries[member, default: RecentRuns()].acceptsUnlessLaterDuplicate(run, at: now)
   }

@@ -45,7 +45,6 @@ package enum MemberLimits {
     var limits = limits
     limits.connectTimeout = .seconds(4)
     limits.handshakeTimeout = .seconds(10)
-    // Processes of the first release close the connection if they are pinged more often than every ten seconds.
     limits.keepaliveInterval = .seconds(12)
     limits.pingAnswerTimeout = .seconds(5)
     return limits

@@ -68,15 +68,12 @@ package struct MemberIdentity: Hashable, Sendable {
   package var warrant: [UInt8]
   /// The index of the last log entry on the process's disk.
   package var lastLogIndex: Raft.LogIndex
-  /// Identifies the run of the process, see ``ProcessRun/id``; 0 for an older release.
+  /// Identifies the run of the process, see ``ProcessRun/id``.
   package var run: UInt64
-  /// The highest format level that the process supports, or the newest that this release knows, if that is lower.
-  package var supportedFormatLevel: FormatLevel
 
-  /// - Parameter supportedFormatLevel: by default, that of this process.
   package init(
     generation: UInt64, member: MemberID?, incarnation: GroupIncarnation, warrant: [UInt8] = [],
-    lastLogIndex: Raft.LogIndex, run: UInt64, supportedFormatLevel: FormatLevel = .newest
+    lastLogIndex: Raft.LogIndex, run: UInt64
   ) {
     self.generation = generation
     self.presentOrFutureMember = member
@@ -84,7 +81,6 @@ package struct MemberIdentity: Hashable, Sendable {
     self.warrant = warrant
     self.lastLogIndex = lastLogIndex
     self.run = run
-    self.supportedFormatLevel = supportedFormatLevel
   }
 }
 

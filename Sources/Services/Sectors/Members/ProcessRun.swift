@@ -26,8 +26,7 @@ package final class ProcessRun: Sendable {
 
   /// Requests that this process stops, if another process that runs as the same member started earlier.
   ///
-  /// - Parameter run: identifies the run of the other process; 0 for an older release, which would never stop by
-  ///   itself.
+  /// - Parameter run: identifies the run of the other process; 0 if this process must stop in any case.
   package func stopIfEarlierDuplicate(_ run: UInt64) {
     if run < self.id { self.earlierDuplicateFound.store(true, ordering: .releasing) }
   }

@@ -193,7 +193,6 @@ extension Blocktree_V1_MemberIdentity {
     self.warrant = Data(identity.warrant)
     self.lastLogIndex = identity.lastLogIndex.rawValue
     self.run = identity.run
-    self.supportedFormatLevel = identity.supportedFormatLevel.rawValue
   }
 }
 
@@ -359,8 +358,7 @@ extension MemberIdentity {
     self.init(
       generation: message.generation, member: message.member == 0 ? nil : MemberID(message.member),
       incarnation: GroupIncarnation(message.incarnation), warrant: try Self.warrant(message.warrant),
-      lastLogIndex: Raft.LogIndex(message.lastLogIndex), run: message.run,
-      supportedFormatLevel: FormatLevel(supportedByOther: message.supportedFormatLevel))
+      lastLogIndex: Raft.LogIndex(message.lastLogIndex), run: message.run)
   }
 
   /// The bytes of a warrant, unverified.

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import GRPCCore
-package import GRPCProtobuf
 package import Inodes
 package import SectorStore
 package import Support
@@ -13,7 +12,6 @@ package import Trust
 package struct ClusterQuotas: Sendable {
   let log: ClusterLog
   let roles: CallerRoles
-  let formatLevels: FormatLevels
 
   /// The limits on space: first those of directories, then those of owners, each sorted by path. Includes all changes
   /// that were acknowledged before the call.
@@ -64,7 +62,7 @@ package struct ClusterQuotas: Sendable {
   ///   - directory: stored by this cluster, or its home. For the home, the limit covers everything in this cluster.
   ///   - path: the path of the directory, for messages.
   ///   - limit: in bytes; nil to remove the limit.
-  /// - Throws: `QuotaError`; `SectorError`, usually `notLeader`.
+  /// - Throws: `SectorError`, usually `notLeader`; `limitReached` if the cluster has too many limits.
   package func setQuota(below directory: FileID, path: TreePath, limit: UInt64?) async throws {
     let term = try await self.log.requireLeadingTerm()
     if directory == self.log.home.directory {
@@ -95,7 +93,7 @@ package struct ClusterQuotas: Sendable {
   /// Limits the space for all files of an owner in this cluster, or removes that limit. Durable on return.
   ///
   /// - Parameter limit: in bytes; nil to remove the limit.
-  /// - Throws: `QuotaError`; `SectorError`, usually `notLeader`.
+  /// - Throws: `SectorError`, usually `notLeader`; `limitReached` if the cluster has too many limits.
   package func setQuota(ofOwner owner: TreePath, limit: UInt64?) async throws {
     let term = try await self.log.requireLeadingTerm()
     try await self.setQuota(.owner(owner.bytes), path: owner, limit: limit, in: term)
@@ -105,9 +103,10 @@ package struct ClusterQuotas: Sendable {
     let present = try await self.all()
     let isPresent = present.contains { $0.scope == scope }
     if limit == nil, !isPresent { return }
-    guard self.log.formatLevel >= .quotas else { throw QuotaError.formatLevelTooLow(needed: .quotas) }
     try self.log.requireNotFrozen()
-    guard isPresent || present.count < Quota.countMax else { throw QuotaError.tooMany }
+    guard isPresent || present.count < Quota.countMax else {
+      throw SectorError.limitReached("limits on space", limit: Quota.countMax)
+    }
     let command: QuotaCommand = limit.map { .set(Quota(scope, path: path.bytes, limit: $0)) } ?? .remove(scope)
     try await self.log.write([command.fact], in: term)
   }
@@ -183,7 +182,7 @@ package struct ClusterQuotas: Sendable {
   /// of owners in a delegation.
   ///
   /// - Throws: `permissionDenied` for a process that can do neither.
-  package func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]? {
+  package func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting] {
     let isAbove: Bool = self.roles.isAncestorFilesystemService(process)
     let directory: FileID? = self.roles.sectorHostDirectory(of: process)
     guard isAbove || directory?.generation == self.log.generation else { throw .permissionDenied }
@@ -193,11 +192,8 @@ package struct ClusterQuotas: Sendable {
     }
   }
 
-  /// Gives a new cluster the limits of its parent, and the format level for them. They apply on return. This member
-  /// must be the only one.
+  /// Gives a new cluster the limits of its parent. They apply on return. This member must be the only one.
   package func inheritQuotas(_ settings: [QuotaSetting]) async throws {
-    if settings.isEmpty { return }
-    try await self.formatLevels.raiseAsOnlyMember(to: .quotas)
     for setting in settings {
       if case .owner = setting.scope {
         try await self.setQuota(ofOwner: setting.path, limit: setting.limit)
@@ -206,26 +202,6 @@ package struct ClusterQuotas: Sendable {
       }
     }
     while self.log.store.hasUncountedQuotas { try await self.countNextInodesForQuotas() }
-  }
-}
-
-/// Reasons why a limit was not set. Nothing was changed.
-package enum QuotaError: Error, Hashable, Sendable {
-  /// The cluster does not allow the format in which limits are stored.
-  case formatLevelTooLow(needed: FormatLevel)
-  /// The cluster has ``Quota/countMax`` limits already.
-  case tooMany
-}
-
-extension QuotaError: StatusConvertible {
-  package var status: GoogleRPCStatus {
-    switch self {
-    case .formatLevelTooLow(let needed):
-      .init(
-        .failedPrecondition, "Limits on space need format level \(needed.rawValue) of the cluster.",
-        reason: "UNSUPPORTED_VERSION", ["format_level": "\(needed.rawValue)"])
-    case .tooMany: SectorError.limitReached("limits on space", limit: Quota.countMax).status
-    }
   }
 }
 

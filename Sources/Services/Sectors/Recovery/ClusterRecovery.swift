@@ -121,7 +121,7 @@ extension RecoveryError: StatusConvertible {
       .init(.invalidArgument, "The warrant is malformed.", reason: "INVALID_REQUEST", ["field": "warrant"])
     case .badSignature:
       .init(
-        .unauthenticated, "The root principal of this domain did not sign the warrant.", reason: "BAD_SIGNATURE",
+        .unauthenticated, "The root key of this domain did not sign the warrant.", reason: "BAD_SIGNATURE",
         ["field": "warrant"])
     case .wrongGeneration(let generation): SectorError.wrongGeneration(Generation(generation)).status
     case .refused(let cause):

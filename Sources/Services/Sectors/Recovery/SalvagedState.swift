@@ -49,9 +49,7 @@ package struct SalvagedState: Sendable {
   }
 
   /// The certificates and facts in the order of a snapshot.
-  ///
-  /// - Parameter level: the format level that the store's header states.
-  package func items(after losses: StoreSalvage.Losses, level: FormatLevel?) -> [SnapshotItem] {
+  package func items(after losses: StoreSalvage.Losses) -> [SnapshotItem] {
     var derived: [Change.Fact] = [Change.Fact(ClusterLog.inodeCountFactKey, number: self.recordCount)]
     if losses.mayLackFacts || losses.completeUntil != nil {
       let next: UInt64 = max(self.number(ClusterLog.nextInodeFactKey), self.inodeMax + 1)
@@ -60,7 +58,6 @@ package struct SalvagedState: Sendable {
     if losses.mayLackFacts {
       let next: UInt64 = max(self.number(GenerationRegistry.nextGenerationFactKey), self.generationMax &+ 1)
       derived += self.shareFacts + [Change.Fact(GenerationRegistry.nextGenerationFactKey, number: next)]
-      if self.facts[FormatLevel.factKey] == nil, let level, level > .first { derived.append(level.fact) }
     }
     let facts: [String: [UInt8]] = self.facts.merging(derived.map { ($0.key, $0.value) }) { _, new in new }
     let items: [SnapshotItem] =

@@ -11,10 +11,6 @@ package struct ChildCluster: Hashable, Sendable {
   package let path: TreePath
   package let directory: FileID
 
-  package static func all(below cluster: SectorCluster) async throws(SectorError) -> [ChildCluster] {
-    try await self.all(cluster.log, cluster.credentials)
-  }
-
   /// The child clusters that a filesystem service may know of.
   static func all(in cluster: SectorCluster, below service: VerifiedCredential) async throws(SectorError)
     -> [ChildCluster]
@@ -23,7 +19,8 @@ package struct ChildCluster: Hashable, Sendable {
   }
 
   /// The clusters of the directories that a cluster stores, sorted by path.
-  static func all(_ log: ClusterLog, _ credentials: CredentialIndex) async throws(SectorError) -> [ChildCluster] {
+  package static func all(below cluster: SectorCluster) async throws(SectorError) -> [ChildCluster] {
+    let (log, credentials): (ClusterLog, CredentialIndex) = (cluster.log, cluster.credentials)
     var children: [ChildCluster] = []
     for path in credentials.sectorHostDirectories.sorted() where path != log.home.path {
       guard let directory = credentials.processes(in: path).first?.directory, directory.generation == log.generation,

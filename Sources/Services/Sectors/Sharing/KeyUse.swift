@@ -38,8 +38,8 @@ package struct KeyUse: Sendable {
     }
   }
 
-  /// Whether the facts cover all former readcaps that still matter. Earlier releases wrote none, so this needs a
-  /// new domain, or ``noteCompleteRekey(in:)``.
+  /// Whether the facts cover all former readcaps that still matter. A store can have readcaps that were
+  /// removed without a fact, so this needs a new domain, or ``noteCompleteRekey(in:)``.
   package static func isComplete(in cluster: SectorCluster) -> Bool {
     (try? cluster.log.fact(Self.completeFact.key)) != nil
   }

@@ -7,18 +7,6 @@ internal import SwiftProtobuf
 internal import Trust
 
 extension SectorServiceHandler {
-  package func prepareSharing(
-    request: Blocktree_V1_PrepareSharingRequest, context: ServerContext
-  ) async throws -> Blocktree_V1_PrepareSharingResponse {
-    let (caller, home) = (try self.cluster.roles.caller(context), self.cluster.home.path)
-    guard self.cluster.roles.hostsSectorsAnywhere(caller),
-      request.step == .enable ? home.isAncestor(of: caller.directory) : caller.directory.isAncestor(of: home)
-    else { throw SectorError.permissionDenied }
-    try await self.cluster.sharing.perform(
-      request.step, within: min(.milliseconds(request.timeoutMs), SharingGate.timeout))
-    return Blocktree_V1_PrepareSharingResponse()
-  }
-
   package func findShares(
     request: Blocktree_V1_FindSharesRequest, context: ServerContext
   ) async throws -> Blocktree_V1_FindSharesResponse {

@@ -47,7 +47,7 @@ package struct ShareIndex: Sendable {
     return facts
   }
 
-  /// The folders with `Share.isHandingOver`. Their records decide, because earlier releases leave these facts behind.
+  /// The folders with `Share.isHandingOver`. Their records decide, because a store can have stale facts.
   package func handovers() throws(SectorError) -> [FileID] {
     try self.cluster.log.facts(prefix: Self.handoverPrefix).keys
       .compactMap { UInt64($0.dropFirst(Self.handoverPrefix.count)) }.sorted()

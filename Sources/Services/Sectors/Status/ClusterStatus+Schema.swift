@@ -35,8 +35,6 @@ extension Blocktree_V1_ClusterServiceGetStatusResponse {
     self.transferTarget = replica.transferTarget?.rawValue ?? 0
     self.incarnation = status.incarnation.number.rawValue
     self.lastLogTerm = replica.last.term.rawValue
-    self.formatLevel = status.formatLevel.rawValue
-    self.supportedFormatLevel = FormatLevel.newest.rawValue
     if let nearer = status.nearerMember {
       self.nearerMember = .with {
         ($0.member, $0.isLeaderHeld) = (nearer.member.rawValue, nearer.isLeaderHeld)

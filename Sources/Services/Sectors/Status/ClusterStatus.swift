@@ -54,8 +54,6 @@ package struct ClusterStatus: Sendable {
   package let leader: Member?
   /// Sorted by path, then by id.
   package let members: [Member]
-  /// The format level that this member has applied.
-  package let formatLevel: FormatLevel
   /// The disk of this member.
   package let disk: SectorStatus
   /// Why this member's store refuses every call; nil if it does not.
@@ -101,7 +99,7 @@ extension ClusterStatus {
         if let left = left.process, let right = right.process, left != right { return left < right }
         if (left.process == nil) != (right.process == nil) { return right.process == nil }
         return left.id < right.id
-      }, formatLevel: cluster.formatLevel, disk: cluster.status(), failure: cluster.store.status().failure,
+      }, disk: cluster.status(), failure: cluster.store.status().failure,
       nearerMember: cluster.replica.nearerMember)
   }
 

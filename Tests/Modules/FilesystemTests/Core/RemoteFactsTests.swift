@@ -155,14 +155,12 @@ struct RemoteFactsTests: TeamSuite {
 
   /// Limits a user to the space in use.
   private static func fill(_ cluster: SectorCluster, for user: String) async throws {
-    try await cluster.formatLevels.raiseAsOnlyMember(to: .quotas)
     try await cluster.quotas.setQuota(ofOwner: path(user), limit: 1 << 40)
     try await cluster.countAll()
     try await cluster.quotas.setQuota(ofOwner: path(user), limit: #require(try await cluster.quotas.all().first).used)
   }
 
   private static func limit(_ directory: FileID, to sectorCount: UInt64, in cluster: SectorCluster) async throws {
-    try await cluster.formatLevels.raiseAsOnlyMember(to: .quotas)
     try await cluster.quotas.setQuota(below: directory, path: path("/site"), limit: sectorCount * 4_096)
     while cluster.store.hasUncountedQuotas { try await cluster.quotas.countNextInodesForQuotas() }
   }

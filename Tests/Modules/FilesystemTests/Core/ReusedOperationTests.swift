@@ -110,13 +110,14 @@ struct ReusedOperationTests {
     }
   }
 
-  @Test("Below format level 3 a result has no digest, and still answers its retry afterwards")
-  func earlierLevel() async throws {
-    try await RequestSender.with(level: .largeDirectories) { _, one, other in
-      try await one.send("make_directory { path: '/1' ID }")
-      let id = OperationID(session: one.session, sequence: 1)
-      #expect(try await one.filesystem.sectors.result(of: id, by: path("/owner"))?.count == 16)
-      _ = try await one.filesystem.member?.formatLevels.raiseFormatLevel(to: .requestDigests) { _, _ in .newest }
+  @Test("A result that was stored without a digest still answers its retry")
+  func withoutDigest() async throws {
+    try await RequestSender.with { _, one, other in
+      var request = one.filesystem.asOwner
+      request.operation = OperationID(session: one.session, sequence: 1)
+      _ = try await one.filesystem.makeDirectory(path("/1"), mode: Mode(truncating: 0o755), parents: false, request)
+      let bytes = try await one.filesystem.sectors.result(of: try #require(request.operation), by: path("/owner"))
+      #expect(StoredResult(bytes: try #require(bytes)).requestDigest.isEmpty)
       try await other.send("make_directory { path: '/1' ID }")
       try await other.send("make_directory { path: '/2' ID }", id: 2)
       await #expect(throws: Self.reused) { try await one.send("remove { path: '/2' ID }", id: 2) }

@@ -23,7 +23,6 @@ struct SpaceLimitTests {
   private static func withDomain(_ body: (SectorCluster, Filesystem) async throws -> Void) async throws {
     try await InProcessDomain.with { domain in
       try await domain.withGroup { group in
-        try await group.allowLargeDirectories()
         try await body(group, domain.filesystem(group))
       }
     }
@@ -41,15 +40,12 @@ struct SpaceLimitTests {
     }
   }
 
-  @Test("A limit needs its format level, and a directory of this cluster")
+  @Test("A limit needs a directory of this cluster")
   func conditions() async throws {
     try await InProcessDomain.with { domain in
       try await domain.withGroup { group in
-        let needed = QuotaError.formatLevelTooLow(needed: .quotas)
-        await #expect(throws: needed) { try await group.quotas.setQuota(ofOwner: path("/ann"), limit: 1) }
         // Removing a limit that does not exist succeeds.
         try await group.quotas.setQuota(ofOwner: path("/ann"), limit: nil)
-        try await group.allowLargeDirectories()
         let missing = FileID(generation: .root, inode: 999)
         await #expect(throws: SectorError.notFound(missing)) {
           try await group.quotas.setQuota(below: missing, path: path("/missing"), limit: 1)
@@ -208,7 +204,6 @@ struct SpaceLimitTests {
   func trashAfterElection() async throws {
     try await InProcessDomain.with { domain in
       try await domain.withGroup { group in
-        try await group.allowLargeDirectories()
         let filesystem = try await domain.filesystem(group)
         let home = try await filesystem.makeDirectory("/home")
         var change = AttributeChange()

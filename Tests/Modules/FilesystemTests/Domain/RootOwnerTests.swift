@@ -25,7 +25,6 @@ struct RootOwnerTests {
         _ = try await filesystem.setAttributes(TreePath.root, follow: true, change, filesystem.asOwner)
       }
       let owner = try await filesystem.knownOwners().rootOwner
-      _ = try await filesystem.group.formatLevels.raiseFormatLevel(to: .newest) { _, _ in .newest }
       let bob = try domain.principal(.user, "/bob")
       for principal in [bob, try domain.device("pc", of: bob), try domain.principal(.process, "/program")] {
         try await filesystem.add(principal)

@@ -16,12 +16,9 @@ struct TravellingSettingsTests {
 
   /// Runs `body` with a site that stores five sectors: a directory, a file and a credential.
   private func withSite(
-    parentAllowsLimits: Bool = true, _ body: (DelegatedSite, _ directory: FileID) async throws -> Void
+    _ body: (DelegatedSite, _ directory: FileID) async throws -> Void
   ) async throws {
     try await DelegatedSite.with { site in
-      for cluster in parentAllowsLimits ? [site.site, site.root] : [site.site] {
-        _ = try await cluster.formatLevels.raiseFormatLevel(to: .quotas) { _, _ in .newest }
-      }
       let directory = try await site.siteFilesystem.makeDirectory("/site/d")
       try await site.siteFilesystem.put("/site/d/f", pattern(1, 3 * 4_096))
       try await site.siteFilesystem.add(site.domain.principal(.user, "/site/d/ann"))
@@ -103,9 +100,9 @@ struct TravellingSettingsTests {
     }
   }
 
-  @Test("A drain takes over limits, and names those that end", arguments: [(true, true), (true, false), (false, true)])
-  func limitsTravel(parentAllowsLimits: Bool, isByOwner: Bool) async throws {
-    try await self.withSite(parentAllowsLimits: parentAllowsLimits) { site, directory in
+  @Test("A drain takes over limits, and names those that end", arguments: [true, false])
+  func limitsTravel(isByOwner: Bool) async throws {
+    try await self.withSite { site, directory in
       try await site.site.quotas.setQuota(below: directory, path: path("/site/d"), limit: 2 * Self.sector)
       try await site.site.quotas.setQuota(below: site.directory, path: DelegatedSite.path, limit: 9 * Self.sector)
       try await site.site.quotas.setQuota(ofOwner: path("/bob"), limit: Self.sector)
@@ -114,7 +111,7 @@ struct TravellingSettingsTests {
         ? try await site.rootFilesystem.beginDrain(DelegatedSite.path, for: InProcessDomain.owner)
         : try await site.progress()
       _ = try await site.rootFilesystem.drain(DelegatedSite.path, task.record.file, from: nil, task)
-      let kept = parentAllowsLimits ? ["/site 6/9", "/site/d 4/2"] + (isByOwner ? ["/bob 0/1"] : []) : []
+      let kept = ["/site 6/9", "/site/d 4/2"] + (isByOwner ? ["/bob 0/1"] : [])
       #expect(try await self.limits(site.root) == kept)
       #expect(task.figures.notes.count { $0.contains(" ends") } == 3 - kept.count)
     }
@@ -127,7 +124,6 @@ struct TravellingSettingsTests {
     } _: { site in
       let (filesystem, cluster) = siteOnlyStores ? (site.rootFilesystem, site.root) : (site.siteFilesystem, site.site)
       try await filesystem.makeDirectory("/site/new")
-      _ = try await cluster.formatLevels.raiseFormatLevel(to: .quotas) { _, _ in .newest }
       try await cluster.quotas.setQuota(ofOwner: try #require(InProcessDomain.owner.path), limit: 99 * Self.sector)
       for (name, isOwn) in [("/site/old", siteOnlyStores), ("/site/new", !siteOnlyStores), ("/site", !siteOnlyStores)] {
         let limits = try await filesystem.statFilesystem(path(name), for: InProcessDomain.owner).limits
@@ -142,7 +138,7 @@ struct TravellingSettingsTests {
       try await site.root.quotas.setQuota(below: .rootDirectory, path: .root, limit: 1 << 30)
       try await site.root.quotas.setQuota(ofOwner: path("/bob"), limit: Self.sector)
       try await self.limit(site, sectors: 9)
-      try await site.site.quotas.inheritQuotas(site.root.quotaSettings(for: site.siteFilesystem.identity) ?? [])
+      try await site.site.quotas.inheritQuotas(site.root.quotaSettings(for: site.siteFilesystem.identity))
       #expect(try await site.site.quotas.all().map(\.scope) == [.store, .owner(path("/bob").bytes)])
       let user = try site.domain.principal(.user, "/eve")
       try await site.rootFilesystem.add(user)

@@ -151,7 +151,7 @@ struct ReplacedFileTests {
     }
   }
 
-  @Test("A token is refused in requests that an earlier release would perform without any condition")
+  @Test("A token needs a conditional mode, but no id")
   func tokenInHeader() throws {
     var header = Blocktree_V1_WriteHeader()
     (header.writeMode, header.replacedToken) = (.replace, "a1")
@@ -159,7 +159,7 @@ struct ReplacedFileTests {
     header.writeMode = .replaceUnchanged
     #expect(try header.expectedFile == ExpectedFile.any.requiring(token: "a1"))
     header.replaced = .init()
-    #expect(throws: FilesystemError.invalid(field: "replaced")) { _ = try header.expectedFile }
+    #expect(try header.expectedFile == ExpectedFile.any.requiring(token: "a1"))
   }
 
   @Test("A request with a missing or unsuitable condition is refused")

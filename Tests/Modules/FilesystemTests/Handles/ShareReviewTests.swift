@@ -18,7 +18,6 @@ struct ShareReviewTests {
   private static let asAnn: OperationContext = OperationContext(caller: ann)
 
   private static func prepare(_ domain: InProcessDomain, _ filesystem: Filesystem) async throws {
-    try await filesystem.member?.formatLevels.raiseAsOnlyMember(to: .shares)
     try await filesystem.add(domain.principal(.user, "/ann"))
   }
 

@@ -16,7 +16,6 @@ import Trust
 struct DeviceCredentialsTests {
   private func withAnn(_ body: (InProcessDomain, Filesystem, TestPrincipal) async throws -> Void) async throws {
     try await InProcessDomain.withFilesystem { domain, filesystem in
-      _ = try await filesystem.group.formatLevels.raiseFormatLevel(to: .newest) { _, _ in .newest }
       let ann = try domain.principal(.user, "/ann")
       try await filesystem.add(ann)
       try await body(domain, filesystem, ann)

@@ -45,16 +45,15 @@ struct LargeDirectoryTests {
     }
   }
 
-  @Test("A directory gets the new format when it is large and the format level allows it, and loses it when empty")
+  @Test("A directory gets the new format when it is large, and loses it when empty")
   func formats() async throws {
     try await Self.withFilesystem { domain, group, filesystem in
       try await filesystem.makeDirectory("/d")
-      try await Self.fill("/d", 0..<40, filesystem)
+      try await Self.fill("/d", 0..<40, domain.filesystem(group))
       #expect(try await Self.format(of: "/d", filesystem) == DirectoryList.format)
       // A listing that begins before the conversion continues after it, and misses nothing.
       let first = try await filesystem.list(
         path("/d"), after: [], count: 10, withInfo: false, for: InProcessDomain.owner)
-      try await group.allowLargeDirectories()
       #expect(try await Self.format(of: "/d", filesystem) == DirectoryList.format)
       try await filesystem.remove("/d/file-0")
       #expect(try await Self.format(of: "/d", filesystem) == DirectoryTree.format)
@@ -84,10 +83,10 @@ struct LargeDirectoryTests {
     try await Self.withFilesystem { domain, group, filesystem in
       try await filesystem.makeDirectory("/d")
       // With long names, one step does not convert the whole directory.
+      let filler = try await domain.filesystem(group, format1NameCountMax: .max)
       for start in stride(from: 0, to: 2_400, by: 300) {
-        try await Self.fill("/d", start..<start + 300, filesystem, ending: String(repeating: "x", count: 220))
+        try await Self.fill("/d", start..<start + 300, filler, ending: String(repeating: "x", count: 220))
       }
-      try await group.allowLargeDirectories()
       let place = try await filesystem.resolvedPath(of: path("/d"), for: InProcessDomain.owner, follow: true)
       let state = try #require(place.found?.state)
       let entries = try #require(await filesystem.newestEntries(in: state)).sorted { $0.name < $1.name }
@@ -103,7 +102,6 @@ struct LargeDirectoryTests {
   @Test("Names are added, replaced, linked, moved and kept in the trash as in small directories")
   func changes() async throws {
     try await Self.withFilesystem { domain, group, filesystem in
-      try await group.allowLargeDirectories()
       for name in ["/d", "/e"] {
         try await filesystem.makeDirectory(name)
         try await Self.fill(name, 0..<300, filesystem)
@@ -147,8 +145,8 @@ struct LargeDirectoryTests {
   @Test(
     "A service counts the directory sectors that it reads", arguments: [DirectoryList.format, DirectoryTree.format])
   func sectorsRead(format: UInt32) async throws {
-    try await Self.withFilesystem { domain, group, filesystem in
-      if format == DirectoryTree.format { try await group.allowLargeDirectories() }
+    try await Self.withFilesystem { domain, group, converter in
+      let filesystem = format == DirectoryTree.format ? converter : try await domain.filesystem(group)
       try await filesystem.makeDirectory("/d")
       try await Self.fill("/d", 0..<300, filesystem)
       let content = [UInt8](repeating: 7, count: 20_000)
@@ -173,7 +171,6 @@ struct LargeDirectoryTests {
   @Test("A listing contains unchanged names exactly once while another service adds and removes names")
   func stableListing() async throws {
     try await Self.withFilesystem { domain, group, filesystem in
-      try await group.allowLargeDirectories()
       try await filesystem.makeDirectory("/d")
       // With long names, a sector holds few of them, so the changes split sectors.
       let ending = String(repeating: "x", count: 220)
@@ -203,7 +200,6 @@ struct LargeDirectoryTests {
   @Test("Two services change one directory at the same time, and lose nothing")
   func concurrency() async throws {
     try await Self.withFilesystem { domain, group, filesystem in
-      try await group.allowLargeDirectories()
       let other = try await domain.filesystem(group, format1NameCountMax: Self.format1NameCountMax)
       try await filesystem.makeDirectory("/d")
       try await withThrowingTaskGroup(of: Void.self) { tasks in
@@ -229,7 +225,7 @@ struct LargeDirectoryTests {
     }
   }
 
-  @Test("A directory of two clusters gets the new format when both have the format level, and can be taken back")
+  @Test("A directory of two clusters gets the new format, and can be taken back")
   func twoClusters() async throws {
     try await DelegatedSite.with(format1NameCountMax: 3) { site in
       let filesystem = site.siteFilesystem
@@ -242,10 +238,7 @@ struct LargeDirectoryTests {
         try await filesystem.put("/site/below/\(number)", [UInt8(number)])
       }
       // The root directory's cluster stores the names in /site, and the site's own cluster those below.
-      try await site.site.allowLargeDirectories()
       try await filesystem.remove("/site/file-0")
-      #expect(try await format() == DirectoryList.format)
-      try await site.root.allowLargeDirectories()
       try await filesystem.remove("/site/file-1")
       try await filesystem.remove("/site/below/1")
       #expect(try await format() == DirectoryTree.format)

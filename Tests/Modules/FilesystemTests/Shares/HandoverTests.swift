@@ -237,7 +237,6 @@ struct HandoverTests: TeamSuite {
 
   /// Ann shares `/site/p/team` with Bob.
   private static func team(at site: DelegatedSite) async throws -> (ann: Person, bob: Person) {
-    for cluster in [site.root, site.site] { try await cluster.formatLevels.raiseAsOnlyMember(to: .shares) }
     for name in ["/ann", "/bob"] { try await site.rootFilesystem.add(site.domain.principal(.user, name)) }
     let ann: Person = Person("/ann", site.rootFilesystem)
     try await Person("/owner", site.rootFilesystem).mkdir("/site/p")

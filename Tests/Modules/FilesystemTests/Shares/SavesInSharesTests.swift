@@ -29,7 +29,6 @@ struct SavesInSharesTests {
 
     static func with(size: Int = 2, _ body: (Team) async throws -> Void) async throws {
       try await InProcessDomain.withFilesystem { domain, filesystem in
-        try await filesystem.member?.formatLevels.raiseAsOnlyMember(to: .shares)
         for name in ["/ann", "/bob", "/cy"] { try await filesystem.add(domain.principal(.user, name)) }
         let team = Team(filesystem: filesystem, domain: domain)
         try await filesystem.makeDirectory("/p", mode: 0o777)

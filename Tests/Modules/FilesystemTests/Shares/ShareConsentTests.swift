@@ -308,7 +308,6 @@ struct ShareConsentTests: TeamSuite {
   @Test("Shares apply in a delegated directory, and survive its drain")
   func drain() async throws {
     try await DelegatedSite.with { site in
-      for cluster in [site.root, site.site] { try await cluster.formatLevels.raiseAsOnlyMember(to: .shares) }
       try await site.rootFilesystem.add(site.domain.principal(.user, "/ann"))
       try await Person("/owner", site.rootFilesystem).share("/site", "/ann")
       let (ann, owner) = (Person("/ann", site.siteFilesystem), Person("/owner", site.siteFilesystem))

@@ -143,7 +143,7 @@ final class Gate: Sendable {
   /// Whether reads of inodes that do not exist are refused, as the sector service does for a process from below.
   let hidesMissingInodes = Mutex(false)
 
-  /// Whether questions about quotas and open files are refused, as by a cluster of an earlier release.
+  /// Whether questions about quotas and open files are refused.
   let hidesFacts = Mutex(false)
 
   /// Runs `body` once, just before the request that follows `count` others.
@@ -328,26 +328,26 @@ struct GatedVolume: Volume {
     return try await self.base.use(of: key, for: self.caller)
   }
 
-  func report(_ removal: ReportedRemoval, by process: VerifiedCredential) async throws(SectorError) -> Bool {
+  func report(_ removal: ReportedRemoval, by process: VerifiedCredential) async throws(SectorError) {
     try self.gate.reach()
     return try await self.base.report(removal, by: self.caller)
   }
 
   func quotas(covering file: FileID, owner: TreePath?, for process: VerifiedCredential) async throws(SectorError)
-    -> [Quota]?
+    -> [Quota]
   {
     try self.gate.reach()
     if self.gate.hidesFacts.withLock({ $0 }) { throw .permissionDenied }
     return try await self.base.quotas(covering: file, owner: owner, for: process)
   }
   func space(below directory: FileID, owners: [TreePath], for process: VerifiedCredential) async throws(SectorError)
-    -> UsableSpace?
+    -> UsableSpace
   {
     try self.gate.reach()
     return try await self.base.space(below: directory, owners: owners, for: self.caller)
   }
 
-  func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]? {
+  func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting] {
     try self.gate.reach()
     return try await self.base.quotaSettings(for: self.caller)
   }
@@ -357,10 +357,6 @@ struct GatedVolume: Volume {
   func topLevelInodes() async throws(SectorError) -> [UInt64] { try await self.base.topLevelInodes() }
   func incarnationNumber() async throws(SectorError) -> UInt64 { try await self.base.incarnationNumber() }
 
-  func appliedFormatLevel() async throws(SectorError) -> FormatLevel {
-    try self.gate.reach()
-    return try await self.base.appliedFormatLevel()
-  }
   func changeLock(_ request: LockRequest, on file: FileID) async throws(SectorError) -> SuccessfulLockChange {
     try self.gate.reach()
     guard try await self.base.mayLock(file, for: self.caller) else { throw .permissionDenied }

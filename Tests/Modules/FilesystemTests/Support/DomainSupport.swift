@@ -44,13 +44,6 @@ extension InProcessDomain {
   }
 }
 
-extension SectorCluster {
-  /// Raises the format level, so that large directories get format 2.
-  func allowLargeDirectories() async throws {
-    _ = try await self.formatLevels.raiseFormatLevel(to: .largeDirectories) { _, _ in .largeDirectories }
-  }
-}
-
 /// Shorter forms of common operations, performed as the owner of the root directory.
 extension Filesystem {
   var asOwner: OperationContext { OperationContext(caller: InProcessDomain.owner) }

@@ -30,10 +30,9 @@ struct RequestSender {
 
   /// Runs `body` with senders for two services of one cluster, which share a session.
   static func with(
-    level: FormatLevel = .newest, _ body: (InProcessDomain, RequestSender, RequestSender) async throws -> Void
+    _ body: (InProcessDomain, RequestSender, RequestSender) async throws -> Void
   ) async throws {
     try await InProcessDomain.withTwoFilesystems { domain, one, other in
-      _ = try await one.member?.formatLevels.raiseFormatLevel(to: level) { _, _ in .newest }
       let session = try await one.openSession(owner: path("/owner"))
       let senders = [one, other].map { RequestSender(process: .init($0), session: session) }
       var failure: (any Error)?

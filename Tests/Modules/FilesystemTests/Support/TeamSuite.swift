@@ -18,7 +18,6 @@ extension TeamSuite {
     _ body: (_ ann: Person, _ bob: Person, _ owner: Person, InProcessDomain) async throws -> Void
   ) async throws {
     try await InProcessDomain.withFilesystem { domain, filesystem in
-      try await filesystem.member?.formatLevels.raiseAsOnlyMember(to: .shares)
       for name in ["/ann", "/bob", "/cy"] { try await filesystem.add(domain.principal(.user, name)) }
       let (ann, owner) = (Person("/ann", filesystem), Person("/owner", filesystem))
       try await owner.mkdir("/p")

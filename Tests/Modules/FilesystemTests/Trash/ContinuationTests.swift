@@ -29,7 +29,6 @@ struct ContinuationTests {
   func saves(steps: String, expected: Continuation) async throws {
     try await InProcessDomain.withFilesystem { domain, first in
       let (member, clock) = (try #require(first.member), TestClock())
-      try await member.formatLevels.raiseAsOnlyMember(to: .shares)
       for user in ["/ann", "/bob"] { try await first.add(domain.principal(.user, user)) }
       let files = try await FilesystemParts(
         sectors: member, identity: domain.process.credential, keys: domain.process.keys, pool: domain.pool,

@@ -152,7 +152,6 @@ struct EmptyingTests: TeamSuite {
     try await DelegatedSite.with(before: prepare) { site in
       let (filesystem, content) = (site.siteFilesystem, Self.bytes(sectors: 4))
       let (ann, bob) = (Person("/ann", filesystem), Person("/bob", filesystem))
-      _ = try await site.site.formatLevels.raiseFormatLevel(to: .quotas) { _, _ in .newest }
       try await ann.mkdir("/site/d")
       try await filesystem.put("\(directory)/f", content, mode: 0o666, as: bob.request)
       try await self.fillQuotaOfBob(in: site.site, spare: spare)

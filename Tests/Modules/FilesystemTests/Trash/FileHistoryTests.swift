@@ -100,7 +100,6 @@ struct FileHistoryTests {
   private func with(isLarge: Bool = false, _ body: (User, User) async throws -> Void) async throws {
     try await InProcessDomain.with { domain in
       try await domain.withGroup { group in
-        if isLarge { try await group.allowLargeDirectories() }
         let filesystem = try await domain.filesystem(group, format1NameCountMax: isLarge ? 0 : 1_000)
         try await filesystem.add(domain.principal(.user, "/bob"))
         for directory in ["/d", "/e"] {

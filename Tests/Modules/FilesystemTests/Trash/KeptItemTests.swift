@@ -90,6 +90,7 @@ private struct Keeper: Sendable {
     try await KeptWalk(ledger: self.filesystem.parts.trashLedger).visit(place) { batch throws(FilesystemError) in
       count += batch.items.count
       try await batch.change(batch.items) { entry, edit throws(FilesystemError) in
+        try await edit.setFrozen(false, of: entry.fileID)
         try await edit.setExtendedAttributes(ExtendedAttributes(), of: entry)
       }
     }
@@ -113,11 +114,8 @@ private func denied(sourceLocation: SourceLocation = #_sourceLocation, _ body: (
 @Suite("Closed and frozen items in the trash")
 struct KeptItemTests {
   /// All people may write `/p`.
-  private func with(
-    level: FormatLevel = .shares, _ body: (_ ann: Keeper, _ bob: Keeper, _ owner: Keeper) async throws -> Void
-  ) async throws {
+  private func with(_ body: (_ ann: Keeper, _ bob: Keeper, _ owner: Keeper) async throws -> Void) async throws {
     try await InProcessDomain.withFilesystem { domain, filesystem in
-      try await filesystem.member?.formatLevels.raiseAsOnlyMember(to: level)
       for name in ["/ann", "/bob", "/cy"] { try await filesystem.add(domain.principal(.user, name)) }
       let owner = Keeper("/owner", filesystem)
       try await owner.mkdir("/p", mode: 0o777)
@@ -128,12 +126,11 @@ struct KeptItemTests {
 
   @Test("A later share opens no history, and its members cannot delete it", arguments: [0o700, 0o777] as [UInt32])
   func laterShare(mode: UInt32) async throws {
-    try await self.with(level: .first) { ann, bob, _ in
+    try await self.with { ann, bob, _ in
       try await ann.mkdir("/p/d", mode: mode)
       try await ann.mkdir("/p/d/sub")
       for file in ["/p/d/diary", "/p/d/sub/f", "/p/d/plan", "/p/d/plan"] { try await ann.save(file, 1) }
       let (diary, sub) = (try await ann.remove("/p/d/diary"), try await ann.remove("/p/d/sub"))
-      try await ann.filesystem.member?.formatLevels.raiseAsOnlyMember(to: .shares)
       try await ann.share("/p/d", "/bob")
       #expect(try await bob.trash("/p/d") == [])
       for item in try await ann.trash("/p/d") + ["\(sub)/f", "\(sub)/missing"] { await bob.expectClosed(item) }
@@ -171,7 +168,7 @@ struct KeptItemTests {
 
   @Test("Only a person to whom an item is open shortens its time", arguments: [false, true], [false, true])
   func keepsTime(movesFirst: Bool, movesFile: Bool) async throws {
-    try await self.with(level: .frozenItems) { ann, bob, _ in
+    try await self.with { ann, bob, _ in
       for directory in ["/p/team", "/p/team/d"] { try await ann.mkdir(directory) }
       try await ann.share("/p/team", "/cy")
       try await ann.save("/p/team/d/f", 1, 2)
@@ -259,7 +256,7 @@ struct KeptItemTests {
 
   @Test("Restoring one of several names needs the right to link", arguments: ["/p/own/d/log", "/p/own/d"])
   func links(removed: String) async throws {
-    try await self.with(level: .frozenItems) { ann, _, owner in
+    try await self.with { ann, _, owner in
       for directory in ["/p/team", "/p/own", "/p/own/d"] { try await ann.mkdir(directory) }
       try await ann.save("/p/team/log", 1)
       try await ann.link("/p/team/log", "/p/own/d/log")
@@ -278,14 +275,14 @@ struct KeptItemTests {
     }
   }
 
-  @Test("Items are frozen from level 4, also earlier ones, until they get a name again")
+  @Test("Items are frozen, also those that were stored without the mark, until they get a name again")
   func frozen() async throws {
     try await self.with { ann, _, _ in
       try await ann.mkdir("/p/d")
       for file in ["/p/early", "/p/d/f"] { try await ann.save(file, 1) }
       let early = try await ann.remove("/p/early")
+      try await ann.dropNotes(below: "/p")
       #expect(try await !ann.isFrozen(early))
-      try await ann.filesystem.member?.formatLevels.raiseAsOnlyMember(to: .frozenItems)
       _ = try await ann.filesystem.trashKeeper.scan(elapsed: 0)
       try await ann.save("/p/g", 1, 2)
       let directory = try await ann.remove("/p/d")
@@ -300,11 +297,9 @@ struct KeptItemTests {
     }
   }
 
-  @Test("Marks survive a drain", arguments: [FormatLevel.shares, .frozenItems])
-  func drain(parentLevel: FormatLevel) async throws {
+  @Test("Marks survive a drain")
+  func drain() async throws {
     try await DelegatedSite.with { site in
-      try await site.root.formatLevels.raiseAsOnlyMember(to: parentLevel)
-      try await site.site.formatLevels.raiseAsOnlyMember(to: .frozenItems)
       try await site.rootFilesystem.add(site.domain.principal(.user, "/ann"))
       let (owner, later) = (Keeper("/owner", site.siteFilesystem), Keeper("/owner", site.rootFilesystem))
       try await owner.keepTrash(in: "/site")
@@ -319,7 +314,7 @@ struct KeptItemTests {
       try await site.drain()
       try await later.share("/site", "/ann")
       for item in items {
-        #expect(try await later.isFrozen(item) == (parentLevel == .frozenItems))
+        #expect(try await later.isFrozen(item))
         await Keeper("/ann", site.rootFilesystem).expectClosed(item)
       }
     }

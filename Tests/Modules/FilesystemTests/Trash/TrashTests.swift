@@ -577,7 +577,6 @@ extension InProcessDomain {
   static func withClock(isLarge: Bool = false, _ body: (TestClock, Filesystem) async throws -> Void) async throws {
     try await Self.with { domain in
       try await domain.withGroup { group in
-        if isLarge { try await group.allowLargeDirectories() }
         let clock = TestClock()
         let filesystem = try await FilesystemParts(
           sectors: group, identity: domain.process.credential, keys: domain.process.keys, pool: domain.pool,

@@ -23,7 +23,6 @@ struct MakingRoomTests {
     static func with(limit: UInt64, _ body: (Home) async throws -> Void) async throws {
       try await InProcessDomain.with { domain in
         try await domain.withGroup { group in
-          try await group.allowLargeDirectories()
           let filesystem = try await domain.filesystem(group)
           let directory = try await filesystem.makeDirectory("/home", mode: 0o777)
           var change = AttributeChange()

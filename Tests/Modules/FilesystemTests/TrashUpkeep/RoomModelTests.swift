@@ -129,7 +129,6 @@ private struct RoomWorld {
   init(seed: UInt64, _ group: SectorCluster, _ domain: InProcessDomain) async throws {
     let (clock, process) = (TestClock(), domain.process)
     (self.random, self.group, self.clock) = (SeededRandom(seed: seed), group, clock)
-    try await group.allowLargeDirectories()
     let member = try await FilesystemParts(
       sectors: group, identity: process.credential, keys: process.keys, pool: domain.pool, now: { clock.now }
     ).core

@@ -59,7 +59,6 @@ struct LargeWriteTests {
       try await former.append(data)
       let file: FileID = try await former.finish(modified: nil).fileID
       if hasQuota {
-        _ = try await site.site.formatLevels.raiseFormatLevel(to: .quotas) { _, _ in .newest }
         try await site.site.quotas.setQuota(ofOwner: path("/owner"), limit: 1_100 << 10)
         while site.site.store.hasUncountedQuotas { try await site.site.quotas.countNextInodesForQuotas() }
       }
@@ -193,7 +192,6 @@ struct LargeWriteTests {
   @Test("A size that exceeds a storage-only site's quota is refused before any commit")
   func announcedAtSite() async throws {
     try await DelegatedSite.with(services: [.sector]) { site in
-      _ = try await site.site.formatLevels.raiseFormatLevel(to: .quotas) { _, _ in .newest }
       try await site.site.quotas.setQuota(ofOwner: path("/owner"), limit: 8 << 20)
       while site.site.store.hasUncountedQuotas { try await site.site.quotas.countNextInodesForQuotas() }
       func put(_ name: String) async throws {

@@ -9,7 +9,7 @@ import Testing
 struct UploadEndTests {
   @Test("The file changes only after a last message with the right size", arguments: ["REPLACE", "COPY", "AT_OFFSET"])
   func lastMessage(mode: String) async throws {
-    try await RequestSender.with(level: .first) { _, sender, _ in
+    try await RequestSender.with { _, sender, _ in
       try await sender.filesystem.put("/f", [1])
       let first = "header { path: '/f' write_mode: WRITE_MODE_\(mode) ends_explicitly: true } data: 'ab'"
       for end in ["", "total_byte_count: 0", "total_byte_count: 3"] {

@@ -48,7 +48,6 @@ struct WebLinksTests {
   func changingRights(seed: UInt64) async throws {
     var random = SeededRandom(seed: seed)
     try await InProcessDomain.withFilesystem { domain, filesystem in
-      try await filesystem.member?.formatLevels.raiseAsOnlyMember(to: .shares)
       let ann = try domain.principal(.user, "/ann")
       try await filesystem.add(ann)
       let folders: [String] = ["/a", "/a/b", "/a/b/c"]
@@ -153,7 +152,6 @@ struct WebLinksTests {
   func saves(hasTrash: Bool, isFromEarlierRelease: Bool) async throws {
     try await InProcessDomain.withFilesystem { domain, first in
       let (member, clock) = (try #require(first.member), TestClock())
-      try await member.formatLevels.raiseAsOnlyMember(to: .shares)
       try await first.add(domain.principal(.user, "/ann"))
       let files = try await FilesystemParts(
         sectors: member, identity: domain.process.credential, keys: domain.process.keys, pool: domain.pool,

@@ -27,7 +27,7 @@ package struct OperationContext: Sendable {
   /// Files that were created less than this many seconds ago are deleted instead of moved to the trash. 0 unless the
   /// request comes from a program that does not know about the trash.
   package var minimumAgeForTrash: UInt32 = 0
-  /// Nil unless the request comes through a mount or WebDAV. Mounts of earlier releases send none.
+  /// Nil unless the request comes through a mount or WebDAV.
   var origin: RequestOrigin?
   /// Whether a removal deletes a file that the trash cannot take, instead of failing.
   package var prefersTrash: Bool = false

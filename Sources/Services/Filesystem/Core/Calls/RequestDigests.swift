@@ -13,16 +13,11 @@ internal import Trust
 struct RequestDigests: Sendable {
   let filesystem: Filesystem
 
-  /// The digest to store with a result; empty if the cluster stores none.
+  /// The digest to store with a result; empty if the operation has no request.
   ///
   /// - Parameter files: the directories and the file that the operation changes.
   func digest(of operation: IdentifiedOperation, changing files: [FileID]) async throws(FilesystemError) -> [UInt8] {
     guard let request = operation.request else { return [] }
-    if let member = self.filesystem.member, member.formatLevel < .requestDigests,
-      files.allSatisfy({ $0.generation == member.generation })
-    {
-      return []
-    }
     let (directory, key) = try await self.nearestReadcapKey(above: files)
     return OperationResults.encode(directory) + RequestKey(key).digest(of: request, with: operation.id)
   }
@@ -38,13 +33,6 @@ struct RequestDigests: Sendable {
       let key = try await self.key(for: digest, of: directory)
     else { return }
     guard key.digest(of: request, with: operation.id) == digest else { throw .sector(.operationReused) }
-  }
-
-  /// Whether an inode that gets a new key must keep the request key of the old one.
-  func keepsEarlierKeys(_ attributes: AttributesPart) async throws(FilesystemError) -> Bool {
-    guard attributes.type == .directory, !attributes.readcaps.isEmpty else { return false }
-    let volume: any Volume = try await self.filesystem.volumes.volume(of: attributes.fileID)
-    do { return try await volume.appliedFormatLevel() >= .requestDigests } catch { throw .sector(error) }
   }
 
   private func nearestReadcapKey(above files: [FileID]) async throws(FilesystemError) -> (FileID, FileKey) {

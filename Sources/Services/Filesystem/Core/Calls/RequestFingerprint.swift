@@ -8,7 +8,7 @@ internal import SwiftProtobuf
 
 /// The parts of a request that all of its attempts share. It contains names, so only its keyed digest is stored.
 ///
-/// Members of different releases compare these bytes: a change needs a new format level.
+/// Stored results have a digest of these bytes, so a change needs a new `StoreVersion`.
 struct RequestFingerprint: Hashable, Sendable {
   private(set) var bytes: [UInt8]
 

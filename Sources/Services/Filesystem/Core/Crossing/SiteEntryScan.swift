@@ -28,7 +28,7 @@ package struct SiteEntryScan: Sendable {
     let problem: String?
   }
 
-  /// Earlier releases drop copies without notice.
+  /// A stored copy can be missing without any trace of that.
   private static let pause: Duration = .seconds(3_600)
   /// Another process may be able to open the copies.
   private static let pauseAfterProblem: Duration = .seconds(30)

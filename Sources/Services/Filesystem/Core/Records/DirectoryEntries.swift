@@ -8,9 +8,9 @@ internal import Trust
 
 /// The entries of a directory. In format 2, only those that an operation needed are in memory.
 enum DirectoryEntries: Sendable {
-  /// Format 1, with all entries. Every release can read it.
+  /// Format 1, with all entries.
   case list(DirectoryList)
-  /// Format 2, for large directories. Needs the format level ``FormatLevel/largeDirectories``.
+  /// Format 2, for large directories.
   case tree(DirectoryTree)
 
   /// The number of the format in the directory's content part.
@@ -253,12 +253,11 @@ extension Filesystem {
     var tree: DirectoryTree
     switch directory.entries {
     case .list(let list):
-      guard list.count > self.format1NameCountMax, await self.allowsTree(for: directory.state.fileID) else { return }
+      guard list.count > self.format1NameCountMax else { return }
       tree = DirectoryTree(
         converting: list.entriesBySector, changed: list.changedSectors, sectorSize: list.sectorSize)
     case .tree(let present):
       guard !present.isEmpty else {
-        // Every release can read the directory again.
         directory.entries = .list(DirectoryList(sectorSize: directory.known.record.content.part.sectorSize))
         return
       }
@@ -272,19 +271,6 @@ extension Filesystem {
       }
     }
     directory.entries = .tree(tree)
-  }
-
-  /// Whether a directory may have format 2. The format level of the cluster that stores it and of the cluster that
-  /// serves it must allow that.
-  private func allowsTree(for directory: FileID) async -> Bool {
-    do {
-      guard try await self.sectors.appliedFormatLevel() >= .largeDirectories else { return false }
-      guard directory.generation != self.sectors.generation else { return true }
-      return try await self.volumes.volume(of: directory).appliedFormatLevel() >= .largeDirectories
-    } catch {
-      // The directory can be converted later.
-      return false
-    }
   }
 
   // MARK: Single entries

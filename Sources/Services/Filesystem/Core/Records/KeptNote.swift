@@ -53,7 +53,7 @@ struct KeptNote: Hashable, Sendable {
     if share != nil { self.rights = self.rights.filter { !$0.value.isEmpty } }
   }
 
-  /// The note for one name of an inode; nil if an earlier release has kept the item.
+  /// The note for one name of an inode; nil if the item was stored without one.
   ///
   /// - Parameter values: the inode's extended attributes; nil if they cannot be decrypted.
   init?(of name: TrashName, _ item: AttributesPart, _ values: ExtendedAttributes?) {

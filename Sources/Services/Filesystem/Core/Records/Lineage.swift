@@ -13,7 +13,7 @@ struct Lineage: Hashable, Sendable {
     self.rawValue = max(time, offset + 1) - offset
   }
 
-  /// The lineage of a file. If an earlier release has stored none, it begins with this inode.
+  /// The lineage of a file. If its record has none, it begins with this inode.
   init(_ links: LinksPart, _ attributes: AttributesPart, _ content: ContentPart) {
     self.rawValue = links.lineage != 0 ? links.lineage : -Lineage(at: attributes.created, content).rawValue
   }
@@ -22,10 +22,10 @@ struct Lineage: Hashable, Sendable {
 
   /// Whether this can be the file that had its name at an earlier time.
   ///
-  /// - Parameter former: the raw value at that time; 0 if an earlier release has not noted it.
+  /// - Parameter former: the raw value at that time; 0 if it was not noted.
   func continues(_ former: Int64, at time: Int64) -> Bool {
     guard former != 0 else { return self.rawValue <= time }
-    // Each later inode of an earlier release may be a save.
+    // Each later inode without a lineage may be a save.
     return self.rawValue == former || self.rawValue < 0 && self.rawValue.magnitude > time
   }
 }

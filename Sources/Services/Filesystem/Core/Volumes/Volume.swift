@@ -81,26 +81,22 @@ package protocol Volume: Sendable {
   func filesNotOpen(among files: [FileID]) async throws(SectorError) -> [FileID]?
   /// The disk usage of the member that answers.
   func usage() async throws(SectorError) -> VolumeUsage
-  /// The format level of the cluster, as far as the answering member has applied its log. It never falls.
-  func appliedFormatLevel() async throws(SectorError) -> FormatLevel
-  /// The number of the cluster's incarnation, which grows with each recovery and restore; 0 if it is unknown.
+  /// The number of the cluster's incarnation, which grows with each recovery and restore.
   func incarnationNumber() async throws(SectorError) -> UInt64
-  /// The term of the last log entry that the answering member has applied. Each restore changes it. 0 if it is unknown.
+  /// The term of the last log entry that the answering member has applied. Each restore changes it.
   func appliedTerm() async throws(SectorError) -> UInt64
   /// The inodes without a directory in this generation. The cluster reads all its records for this.
   func topLevelInodes() async throws(SectorError) -> [UInt64]
-  /// The limits on space that this process takes over; see ``SectorCluster/quotaSettings(for:)``. Nil if the cluster
-  /// may have limits, but runs a release that does not list them.
-  func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]?
-  /// The quotas that cover a file and an owner, innermost directory first. Nil if the cluster runs a release that
-  /// cannot tell.
+  /// The limits on space that this process takes over; see ``SectorCluster/quotaSettings(for:)``.
+  func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]
+  /// The quotas that cover a file and an owner, innermost directory first.
   ///
   /// - Throws: `permissionDenied` unless the process serves all names of the file.
   func quotas(covering file: FileID, owner: TreePath?, for process: VerifiedCredential) async throws(SectorError)
-    -> [Quota]?
-  /// The space for a new file; nil if the cluster runs a release that cannot tell.
+    -> [Quota]
+  /// The space for a new file.
   func space(below directory: FileID, owners: [TreePath], for process: VerifiedCredential) async throws(SectorError)
-    -> UsableSpace?
+    -> UsableSpace
   /// The shared folders of a person, or all; see `ShareIndex.find(of:onlyHandovers:for:)`.
   func shares(of person: TreePath?, onlyHandovers: Bool, for process: VerifiedCredential) async throws(SectorError)
     -> ShareIndex.Found
@@ -108,8 +104,8 @@ package protocol Volume: Sendable {
   ///
   /// - Parameter key: nil to get only the child clusters.
   func use(of key: Digest32?, for process: VerifiedCredential) async throws(SectorError) -> KeyUse
-  /// Tells a cluster above about a removed credential. Returns false if it runs a release that cannot be told.
-  func report(_ removal: ReportedRemoval, by process: VerifiedCredential) async throws(SectorError) -> Bool
+  /// Tells a cluster above about a removed credential.
+  func report(_ removal: ReportedRemoval, by process: VerifiedCredential) async throws(SectorError)
   /// Whether the generation accepts commits, as far as the answering member has applied its log.
   func freezeState() async throws(SectorError) -> FreezeState
   /// Sets whether the generation accepts commits. Only filesystem services of the parent cluster may do that. The new
@@ -120,8 +116,6 @@ package protocol Volume: Sendable {
   func setFreeze(_ state: FreezeState, by process: VerifiedCredential) async throws(SectorError)
   /// Stores a task for the leader's filesystem service, or removes one; see ``SectorCluster/setTask(_:_:)``.
   /// Idempotent.
-  ///
-  /// - Throws: `notLeader` when the leader runs a release that accepts no tasks from other processes.
   func setTask(_ id: String, _ value: [UInt8]) async throws(SectorError)
 }
 
@@ -194,18 +188,18 @@ extension SectorCluster: Volume {
   }
 
   package func quotas(covering file: FileID, owner: TreePath?, for process: VerifiedCredential)
-    async throws(SectorError) -> [Quota]?
+    async throws(SectorError) -> [Quota]
   {
     try await self.quotas.possiblyStaleQuotas(covering: file, owner: owner)
   }
 
   package func space(below directory: FileID, owners: [TreePath], for process: VerifiedCredential)
-    async throws(SectorError) -> UsableSpace?
+    async throws(SectorError) -> UsableSpace
   {
     try await UsableSpace(below: directory, owners: owners, for: process, in: self)
   }
 
-  package func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]? {
+  package func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting] {
     try await self.quotas.quotaSettings(for: process)
   }
 
@@ -222,9 +216,8 @@ extension SectorCluster: Volume {
     }
   }
 
-  package func report(_ removal: ReportedRemoval, by process: VerifiedCredential) async throws(SectorError) -> Bool {
+  package func report(_ removal: ReportedRemoval, by process: VerifiedCredential) async throws(SectorError) {
     try await removal.store(in: self, by: process)
-    return true
   }
 
   package func setTask(_ id: String, _ value: [UInt8]) async throws(SectorError) {
@@ -232,8 +225,6 @@ extension SectorCluster: Volume {
   }
 
   package func usage() async throws(SectorError) -> VolumeUsage { VolumeUsage(self.status()) }
-
-  package func appliedFormatLevel() async throws(SectorError) -> FormatLevel { self.formatLevel }
 
   package func appliedTerm() async throws(SectorError) -> UInt64 { self.store.status().appliedTerm }
 

@@ -191,18 +191,11 @@ struct WriteForwardingVolume: Volume {
   }
 
   func setTask(_ id: String, _ value: [UInt8]) async throws(SectorError) {
-    let refusal: SectorError
-    do throws(SectorError) { return try await self.own.setTask(id, value) } catch {
+    do throws(SectorError) { try await self.own.setTask(id, value) } catch {
       switch error {
-      case .notLeader, .leadershipLost: refusal = error
+      case .notLeader, .leadershipLost: try await self.leader().setTask(id, value)
       default: throw error
       }
-    }
-    do throws(SectorError) { try await self.leader().setTask(id, value) } catch {
-      // The leader runs a release that accepts no tasks from other members. Throw this member's error, which contains
-      // the leader's addresses.
-      if case .notLeader = error { throw refusal }
-      throw error
     }
   }
 
@@ -247,23 +240,22 @@ struct WriteForwardingVolume: Volume {
   func use(of key: Digest32?, for process: VerifiedCredential) async throws(SectorError) -> KeyUse {
     try await self.own.use(of: key, for: process)
   }
-  func report(_ removal: ReportedRemoval, by process: VerifiedCredential) async throws(SectorError) -> Bool {
+  func report(_ removal: ReportedRemoval, by process: VerifiedCredential) async throws(SectorError) {
     try await self.own.report(removal, by: process)
   }
   func quotas(covering file: FileID, owner: TreePath?, for process: VerifiedCredential) async throws(SectorError)
-    -> [Quota]?
+    -> [Quota]
   {
     try await self.own.quotas(covering: file, owner: owner, for: process)
   }
   func space(below directory: FileID, owners: [TreePath], for process: VerifiedCredential) async throws(SectorError)
-    -> UsableSpace?
+    -> UsableSpace
   {
     try await self.own.space(below: directory, owners: owners, for: process)
   }
-  func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting]? {
+  func quotaSettings(for process: VerifiedCredential) async throws(SectorError) -> [QuotaSetting] {
     try await self.own.quotaSettings(for: process)
   }
-  func appliedFormatLevel() async throws(SectorError) -> FormatLevel { try await self.own.appliedFormatLevel() }
   func appliedTerm() async throws(SectorError) -> UInt64 { try await self.own.appliedTerm() }
   func topLevelInodes() async throws(SectorError) -> [UInt64] { try await self.own.topLevelInodes() }
   func incarnationNumber() async throws(SectorError) -> UInt64 { try await self.own.incarnationNumber() }

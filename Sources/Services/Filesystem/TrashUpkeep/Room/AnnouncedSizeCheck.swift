@@ -38,7 +38,7 @@ struct AnnouncedSizeCheck: Sendable {
     let replaced: InodeRecord? = try await self.upload.replacedFile(in: self.core)
     let former: TreePath? = replaced?.attributes.part.rules.owner
     let heir: TreePath? = self.upload.inheritsOwner && former != self.owner ? former : nil
-    guard let space = try await self.space(owners: [self.owner, heir].compactMap(\.self)) else { return nil }
+    let space: UsableSpace = try await self.space(owners: [self.owner, heir].compactMap(\.self))
     let shortage: Shortage = self.shortage(in: space, freeDiskByteCount: free, replacing: replaced, heir: heir)
     if shortage.isEmpty { return nil }
     if let quota = space.limits.map(\.quota).first(where: { shortage.missing[.quota($0.scope)] != nil }) {
@@ -65,7 +65,7 @@ struct AnnouncedSizeCheck: Sendable {
     return shortage
   }
 
-  private func space(owners: [TreePath]) async throws -> UsableSpace? {
+  private func space(owners: [TreePath]) async throws -> UsableSpace {
     let directory: FileID = self.upload.directory.fileID
     guard let member = self.maker.member else {
       return try await self.volume.space(below: directory, owners: owners, for: self.core.identity)

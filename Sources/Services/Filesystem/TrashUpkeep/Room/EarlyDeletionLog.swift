@@ -43,7 +43,7 @@ package struct EarlyDeletion: Hashable, Sendable {
   package var refusal: String?
 }
 
-/// A cluster's recent early deletions. The record is among the tasks, where earlier releases ignore it.
+/// A cluster's recent early deletions. The record is stored among the tasks.
 struct EarlyDeletionRecord: Hashable, Sendable {
   let itemCount: UInt64
   /// In nanoseconds since 1970 UTC.

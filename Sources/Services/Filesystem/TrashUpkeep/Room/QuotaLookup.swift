@@ -63,10 +63,8 @@ struct QuotaLookup: Sendable {
   }
 
   private func read(_ place: Place) async throws(FilesystemError) -> [Quota] {
-    let quotas: [Quota]? = try await self.maker.ask { volume throws(SectorError) in
+    try await self.maker.ask { volume throws(SectorError) in
       try await volume.quotas(covering: place.directory, owner: place.owner, for: self.maker.filesystem.identity)
     }
-    guard let quotas else { throw .permissionDenied }
-    return quotas
   }
 }

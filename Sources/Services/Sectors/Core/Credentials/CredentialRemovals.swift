@@ -53,17 +53,17 @@ package struct CredentialRemovals: Sendable {
     }
   }
 
-  // MARK: Clusters of earlier releases
+  // MARK: Stores without a record of removals
 
   /// If this fact is set, the cluster has recorded all removals of credentials since its beginning, or has a minimum
   /// serial for the time before.
   static let removalsAreRecordedFact = Change.Fact(key: "credential-former", value: [1])
 
-  /// Whether the cluster records removals of credentials, by what this member has applied. Earlier releases did not
-  /// record them.
+  /// Whether the cluster records removals of credentials, by what this member has applied. A store that lacks the
+  /// fact may have forgotten some.
   package var recordsCredentialRemovals: Bool { (try? self.log.store.fact(Self.removalsAreRecordedFact.key)) != nil }
 
-  /// Makes a cluster of an earlier release record removals of credentials from now on. No credential issued before now
+  /// Makes such a cluster record removals of credentials from now on. No credential issued before now
   /// can be added any more; those in the tree stay valid. Durable on return. This member must lead.
   package func beginRecordingCredentialRemovals() async throws(SectorError) {
     try await self.log.requireLeadingTerm()
