@@ -212,7 +212,7 @@ extension BlocktreeError {
     if self.followsLostAnswer { return false }
     return switch self.reason {
     case .busy, .notLeader, .staleIncarnation, .redirected, .parentUnreachable, .generationFrozen, .callNotBegun: true
-    case .notServing: self.metadata["cause"] == "REMOVED"
+    case .notServing: self.metadata["cause"] == "REMOVED" || self.isOlderRelease
     default: false
     }
   }
@@ -231,6 +231,9 @@ extension BlocktreeError {
 
   /// Whether the node does not host the service, as a storage-only node or one without a store. Nothing was done.
   package var isUnknownCall: Bool { self.code == .unimplemented && self.reason == nil }
+
+  /// Whether a node has an older protocol than this client. The metadata `process` names it. Nothing was done.
+  package var isOlderRelease: Bool { self.reason == .notServing && self.metadata["cause"] == "RELEASE" }
 
   /// A file changed between two reads that must belong together.
   static func changedDuringRead(_ path: String) -> BlocktreeError {

@@ -16,12 +16,8 @@ enum ListingGaps {
   }
 
   /// Reports the items of a trash whose descriptions could not be read.
-  static func check(_ files: [TrashedFile], _ client: Client) async {
-    var withheld: WithheldEntries = WithheldEntries(client)
-    for file in files {
-      let path: String = file.currentPath.description
-      self.check(await withheld.marked(file.entry, at: path), at: path)
-    }
+  static func check(_ files: [TrashedFile]) {
+    for file in files { self.check(file.entry, at: file.currentPath.description) }
   }
 
   /// Reports an error, unless it means that the file is absent or closed to the caller.

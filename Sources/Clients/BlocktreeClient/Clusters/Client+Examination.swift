@@ -39,7 +39,7 @@ package struct ProcessExamination: Sendable {
   package var certificateEnd: Timestamp
   /// When to start warning that the certificate expires.
   package var certificateWarningStart: Timestamp
-  /// Nil if the process does not report its time, as in earlier releases.
+  /// Nil if the process has reported no status.
   package var clock: ClockOffset?
   /// The process's status as a member of its cluster, or an error: `UNIMPLEMENTED` from a process without a store.
   package var status: Result<Blocktree_V1_ClusterServiceGetStatusResponse, BlocktreeError>
@@ -125,7 +125,8 @@ extension Client {
     }
   }
 
-  /// Connects with the help of other processes; nil if that fails for another reason than a full relay.
+  /// Connects with the help of other processes; nil if that fails for another reason than a full relay or an
+  /// outdated node.
   private func examineOverAssistedConnection(_ path: TreePath, _ addresses: [String], _ limit: Duration) async
     -> ExaminationResult?
   {
@@ -133,7 +134,8 @@ extension Client {
       let process = FoundProcess(path: path.description, services: [], addresses: addresses)
       let connection: NodeConnection
       do { connection = try await self.connect(to: path, published: addresses) } catch {
-        return (error as? ConnectionError).map(ConnectionFault.init) == .relayFull ? .failure(.relayFull) : nil
+        let fault: ConnectionFault? = (error as? ConnectionError).map(ConnectionFault.init)
+        return fault.flatMap { [.relayFull, .olderRelease(process.path)].contains($0) ? .failure($0) : nil }
       }
       let link = await self.ownConnections().first { $0.peer == process.path }
       let way: ProcessExamination.ConnectionRoute =

@@ -56,8 +56,8 @@ public struct RecoverySurvey: Sendable {
     return objections
   }
 
-  /// The processes that may be running, but have not reported their logs: they hang, are busy, or refuse the caller.
-  /// Like ``objections``, they speak against the recovery.
+  /// The processes that may be running, but have not reported their logs: they hang, are busy, refuse the caller,
+  /// or need an upgrade. Like ``objections``, they speak against the recovery.
   public var processesWithUnknownLogs: [String] {
     self.members.compactMap { member in
       guard case .failure(let error) = member.own else { return nil }

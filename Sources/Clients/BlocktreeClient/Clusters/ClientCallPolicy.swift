@@ -28,8 +28,8 @@ struct ClientCallPolicy: CallPolicy {
   private var relayRefusal: BlocktreeError?
   /// The last error that did not refuse the caller's credential.
   private var lastNonRefusalError: BlocktreeError?
-  /// Processes that do not know the call: how often each said so, and its last error.
-  private var unknownCallErrors: [TreePath: (count: Int, error: BlocktreeError)] = [:]
+  /// The last refusal of a node with an older protocol.
+  private var releaseRefusal: BlocktreeError?
   /// The failure of the last request that was sent since the last pause.
   private var lastAnswer: BlocktreeError?
   /// When the last route check ended.
@@ -68,21 +68,16 @@ struct ClientCallPolicy: CallPolicy {
     if let asked = call.attempt.connection {
       // A transfer has no time limit of its own, but the client has given up this connection.
       if call.schedule.deadline == nil, asked.wasUnresponsive { throw self.cluster.timeoutErrorWithAddress }
-      if error.isUnknownCall {
-        let count: Int = (self.unknownCallErrors[asked.peer.path]?.count ?? 0) + 1
-        self.unknownCallErrors[asked.peer.path] = (count, error)
-        // The call has come back to this node, so the others are down or do not know it either.
-        if count > 1, self.state.hasFallback, !self.state.mayHaveTakenEffect { throw error }
-      }
     }
-    // The leader runs an earlier release that does not know the call. The leader must say so twice, because other
-    // processes may still redirect to a former leader.
-    if let leader = KnownProcess(leaderIn: error), let unknown = self.unknownCallErrors[leader.path], unknown.count > 1
-    {
-      throw unknown.error
-    }
+    if error.isOlderRelease { self.releaseRefusal = error }
     if call.attempt.endpoint != nil, error.reason != .credentialRefused { self.lastNonRefusalError = error }
     return error
+  }
+
+  /// The error for the caller. During an upgrade, the nodes that this client accepts can lack a quorum, or be down.
+  func finalError(_ last: BlocktreeError) -> BlocktreeError {
+    let lacksNodes: Bool = [.notLeader, .peerUnreachable].contains(last.reason) || last.isUnknownCall
+    return lacksNodes && !self.state.mayHaveTakenEffect ? self.releaseRefusal ?? last : last
   }
 
   private mutating func noteDialFailure(_ error: any Error, of attempt: CallProgress.Attempt) {

@@ -123,13 +123,17 @@ final class ClusterCaller: Sendable {
       clusterCallState = policy.state
       clusterCallState.isUnreachable = call.isUnreachable
     }
-    return try await self.processes.call(&call, &policy, isRepeatable: isRepeatable, isReplayable: isReplayable) {
-      connection, options in
-      let wait = AwaitedTransferProgress.beginWaitingIfMeasured(connection)
-      defer { wait?.end() }
-      return try await self.pendingCalls.counting {
-        try await connection.onEventLoop { try await body(connection, options) }
+    do {
+      return try await self.processes.call(&call, &policy, isRepeatable: isRepeatable, isReplayable: isReplayable) {
+        connection, options in
+        let wait = AwaitedTransferProgress.beginWaitingIfMeasured(connection)
+        defer { wait?.end() }
+        return try await self.pendingCalls.counting {
+          try await connection.onEventLoop { try await body(connection, options) }
+        }
       }
+    } catch let error as BlocktreeError {
+      throw policy.finalError(error)
     }
   }
 
@@ -197,8 +201,8 @@ final class ClusterCaller: Sendable {
       return try await self.call(timeout: timeout ?? self.configuration.timeout) { connection, options in
         try await connection.filesystem.cancelOperation(.with { $0.cancelled = id }, options: options).wasApplied
       }
-    } catch let error as BlocktreeError where error.isRefusal || error.isUnknownCall {
-      // Earlier releases cannot cancel. Neither can a caller that has lost its session or its credential.
+    } catch let error as BlocktreeError where error.isRefusal {
+      // The caller has lost its session or its credential.
       return nil
     }
   }
@@ -227,8 +231,6 @@ struct ClusterCallState {
   var sendsEarly: Bool = false
   /// Whether the call continues a transfer that has lost its process, which may be restarting.
   var resumesTransfer: Bool = false
-  /// Whether the caller has another way for earlier releases. Then the call does not wait for a node that may know it.
-  var hasFallback: Bool = false
   /// Whether the caller has another way if all nodes answer `NOT_SERVING`. Then the call does not wait for them.
   var endsIfNotServing: Bool = false
   /// Runs when all nodes have declined the call; nil if the call cannot go to a cluster above.

@@ -25,6 +25,8 @@ package enum ConnectionFault: Error, Hashable, Sendable {
   case notInDomain
   /// The process needs a relay, which is at one of its limits.
   case relayFull
+  /// The node with this path has an older protocol.
+  case olderRelease(String)
   /// No address is known.
   case noAddress
   /// Any other problem, as a text for people.
@@ -46,6 +48,7 @@ package enum ConnectionFault: Error, Hashable, Sendable {
     case .untrustedPeer(.notYetValid): self = .notYetValid
     case .untrustedPeer: self = .notInDomain
     case .unexpectedPeer(_, let found): self = .otherProcess("\(found)")
+    case .olderRelease(let node): self = .olderRelease("\(node)")
     case .handshakeFailed(let reason): self = .other(reason)
     default: self = .other("\(error)")
     }
@@ -63,12 +66,12 @@ package enum ConnectionFault: Error, Hashable, Sendable {
       }
   }
 
-  /// Whether a connection may succeed with the help of other processes. False only if a certificate was refused,
-  /// because their help does not change that.
+  /// Whether a connection may succeed with the help of other processes. False only if a certificate or a release was
+  /// refused, because their help does not change that.
   package var mayBeReachableByOthers: Bool {
     switch self {
     case .refused, .timedOut, .noRoute, .unknownHost, .noAddress, .other, .notInDomain, .otherProcess, .relayFull: true
-    case .expired, .notYetValid, .callerRefused: false
+    case .expired, .notYetValid, .callerRefused, .olderRelease: false
     }
   }
 }

@@ -101,7 +101,7 @@ package final class ProcessCaller: Sendable {
       }
       let wasSent = call.attempt.wasSent
       if !wasSent { hasFailedToConnect = true }
-      // If a named leader does not know the call, callers need that error to fall back on an older call.
+      // A node that names a leader has met no obstacle.
       if KnownProcess(leaderIn: failure) != nil {
         obstacle = nil
       } else if wasSent, failure.isTransient, failure.reason != nil {
@@ -128,7 +128,7 @@ package final class ProcessCaller: Sendable {
           call.isUnreachable = isUnserved && !call.search.anyDeclined && failure.code != .deadlineExceeded
           if failure.isUnknownCall, let obstacle { throw obstacle.error }
           guard failure.isUnknownCall, hasFailedToConnect else { throw failure }
-          // The directory tells error texts that the node's release is not the cause.
+          // The directory tells error texts that the nodes with the service could not be reached.
           throw BlocktreeError(
             code: failure.code, message: failure.message, metadata: ["directory": "\(self.home)"], retry: failure.retry)
         }

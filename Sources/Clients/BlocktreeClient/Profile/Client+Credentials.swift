@@ -113,14 +113,14 @@ extension Client {
   /// The request goes to the processes above the credential's directory, because a process that has just lost its own
   /// credential could not answer.
   public func removeCredential(_ path: String) async throws {
-    _ = try await self.removeCredential(path, keysOnly: false)
+    try await self.removeCredential(path, keysOnly: false)
   }
 
-  /// Removes a credential file, and returns whether the cluster has accepted `keysOnly`.
+  /// Removes a credential file.
   ///
   /// - Parameter keysOnly: for a process: whether to replace its keys without encrypting existing data again.
-  package func removeCredential(_ path: String, keysOnly: Bool) async throws -> Bool {
-    try await self.callWithOperationID(path, levels: 2) { path, id, service, options in
+  package func removeCredential(_ path: String, keysOnly: Bool) async throws {
+    _ = try await self.callWithOperationID(path, levels: 2) { path, id, service, options in
       try await service.remove(
         .with {
           $0.path = path
@@ -128,7 +128,7 @@ extension Client {
           $0.keysOnly = keysOnly
           if let id { $0.operation = id }
         }, options: options)
-    }.keysOnly
+    }
   }
 
   /// Throws the errors of ``issueCredential(_:at:request:lifetime:replaces:refusesFormerPath:)`` that concern the

@@ -18,6 +18,7 @@ extension Diagnosis {
     var groups: [FaultGroup: [DomainFacts.Process]] = [:]
     let explained: [String] =
       facts.staleAddresses.filter { $0.source == .profile }.map(\.process) + facts.splits.flatMap(\.former)
+      + facts.nodesToUpgrade
     for process in facts.processes where !explained.contains(process.name) {
       guard let fault = self.fault(of: process, facts) else { continue }
       // If one process refuses the caller, all processes do. Report this only once.
@@ -134,6 +135,7 @@ extension Diagnosis {
       return Finding(
         .warning, names, "\(self.list(names)) cannot be reached, because the relay has too many connections",
         "see the relay's log, and raise its setting limits.connections", "btrpc links")
+    case .olderRelease(let node): return finding("\(node) is at \(address)", "upgrade \(node)")
     case .noAddress: return finding("no address is known", "start \(it) on its machine", "btnode run --dir DIR")
     case .other(let why) where facts.processes.count == 1:
       // Without a store, a process cannot check callers, and refuses them.
@@ -149,6 +151,18 @@ extension Diagnosis {
         "see the log of \(isOne ? "the node" : "each"); if you have given up a restore of the parent cluster, restart \(it)"
       )
     case .other(let why): return finding(why, "see the log of \(isOne ? "the node" : "each")")
+    }
+  }
+
+  /// One finding for each directory, which names all its outdated nodes.
+  static func outdatedNodes(_ facts: DomainFacts) -> [Finding] {
+    Dictionary(grouping: facts.nodesToUpgrade, by: DomainFacts.Process.directory).sorted { $0.key < $1.key }.map {
+      let (nodes, isOne): ([String], Bool) = ($0.value, $0.value.count == 1)
+      return Finding(
+        .critical, nodes,
+        "\(nodes.joined(separator: ", ")) \(isOne ? "runs" : "run") an older release, and \(isOne ? "needs" : "need") "
+          + "an upgrade",
+        "install this release there, and restart \(isOne ? "the node" : "each node")")
     }
   }
 

@@ -8,10 +8,18 @@ package import BlocktreeSchema
 extension Diagnosis {
   // MARK: Clusters
 
-  static func leaderless(_ clusters: [DomainFacts.Cluster]) -> [Finding] {
+  static func leaderless(_ facts: DomainFacts, _ clusters: [DomainFacts.Cluster]) -> [Finding] {
     clusters.filter { !$0.hasLeader }.map { cluster in
       let count = "\(cluster.reachableVoters.count) of its \(cluster.voters.count) nodes"
       let scope = self.pathOption(cluster.directory)
+      if cluster.spareCount < 0, cluster.voters.map(\.process).contains(where: facts.nodesToUpgrade.contains) {
+        var finding: Finding = Finding(
+          .critical, [cluster.directory],
+          "\(cluster.directory) has no quorum of upgraded nodes: \(count) answer, and it needs \(cluster.majority)",
+          "upgrade the others")
+        finding.manual = "docs/upgrades.md#upgrade-the-nodes"
+        return finding
+      }
       if cluster.spareCount < 0 {
         return Finding(
           .critical, [cluster.directory],

@@ -87,13 +87,14 @@ package struct Diagnosis: Sendable {
     _ facts: DomainFacts, _ clusters: [DomainFacts.Cluster]
   ) -> [(page: String, [Finding])] {
     [
+      ("upgrades.md#upgrade-the-nodes", self.outdatedNodes(facts)),
       (
         "firewalls.md#when-an-address-changes",
         facts.staleAddresses.map { $0.finding(profileDirectory: facts.profileDirectory) }
       ),
       ("recovery.md#one-node-is-bad", self.formerIncarnations(facts, clusters)),
       ("recovery.md#one-node-is-bad", self.outdatedMemberships(facts, clusters)),
-      ("recovery.md#most-nodes-are-lost", self.leaderless(clusters)),
+      ("recovery.md#most-nodes-are-lost", self.leaderless(facts, clusters)),
       ("clusters.md#node-failure", self.unresponsive(facts, clusters)),
       ("recovery.md#restore", self.silentDomain(facts)),
       ("recovery.md#one-node-is-bad", self.failedStores(facts)),

@@ -114,6 +114,14 @@ package struct DomainFacts: Sendable {
     self.processes = processes
   }
 
+  /// The nodes with an older protocol than this program, sorted. Members also report those that cannot be reached.
+  var nodesToUpgrade: [String] {
+    var nodes: Set<String> = Set(self.processes.compactMap(\.status).flatMap(\.nodesToUpgrade))
+    nodes.subtract(self.processes.compactMap(\.examination?.process))
+    for case .failure(.olderRelease(let node)) in self.processes.map(\.answer) { nodes.insert(node) }
+    return nodes.sorted()
+  }
+
   /// The clusters of the processes that have reported their status, sorted by directory.
   var clusters: [Cluster] {
     // Compare bytes: different encodings of an accent are different directories.

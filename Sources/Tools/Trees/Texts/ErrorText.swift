@@ -169,6 +169,7 @@ package enum ErrorText {
       "the nodes that store this cannot be reached; see 'btrpc doctor'"
     case .peerUnreachable: "\(error.message); is the node running there, and is the address right?"
     case .peerNotTrusted: "\(error.message); does the address belong to a node of this domain?"
+    case .notServing where error.isOlderRelease: error.message
     case .notLeader: "the cluster has no leader at the moment; check that most of its nodes run, and try again"
     case .staleIncarnation:
       "\(error.metadata["process"] ?? "the node") has the data from before a recovery or restore of "
@@ -278,11 +279,14 @@ package enum ErrorText {
     return ([error.reason?.rawValue].compactMap { $0 } + pairs).joined(separator: ", ")
   }
 
+  package static let olderReleaseText: String = "it runs an older release; upgrade it"
+
   /// Why a member did not report its state.
   package static func missingStatusText(for error: BlocktreeError) -> String {
     switch error.code {
     case .deadlineExceeded: "it does not answer"
     case .unimplemented: "it has no store yet"
+    case _ where error.isOlderRelease: Self.olderReleaseText
     default: error.message.hasSuffix(".") ? String(error.message.dropLast()) : error.message
     }
   }

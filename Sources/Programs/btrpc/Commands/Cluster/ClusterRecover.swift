@@ -133,7 +133,13 @@ struct RecoveryTable {
     }
     self.objections =
       survey.objections.map(Self.sentence)
-      + survey.processesWithUnknownLogs.map { "\($0) may be running, and its log is unknown" }
+      + survey.processesWithUnknownLogs.map { process in
+        let own = survey.members.first { $0.member.process == process }?.own
+        guard case .failure(let error)? = own, error.isOlderRelease else {
+          return "\(process) may be running, and its log is unknown"
+        }
+        return "\(process) is not lost, but runs an older release; upgrade it"
+      }
   }
 
   private static func sentence(_ objection: RecoverySurvey.Objection) -> String {

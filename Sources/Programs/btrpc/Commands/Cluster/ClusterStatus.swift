@@ -141,6 +141,8 @@ struct ClusterReport: Encodable {
   var membershipIsChanging: Bool
   var transferTarget: String?
   var members: [Member]
+  /// The outdated members, and the outdated nodes of other kinds that a member has refused; nil for none.
+  var nodesToUpgrade: [String]?
 
   init(_ overview: ClusterOverview) {
     let view = overview.view
@@ -155,6 +157,12 @@ struct ClusterReport: Encodable {
     self.membershipIsChanging = view.membershipIsChanging
     self.transferTarget = view.members.first { $0.member == view.transferTarget }?.process
     self.members = overview.members.map(Member.init)
+    var outdated: Set<String> = Set(overview.members.flatMap { (try? $0.own.get())?.nodesToUpgrade ?? [] })
+    outdated.subtract(view.members.map(\.process))
+    for member in overview.members {
+      if case .failure(let error) = member.own, error.isOlderRelease { outdated.insert(member.member.process) }
+    }
+    self.nodesToUpgrade = outdated.isEmpty ? nil : outdated.sorted()
   }
 
   /// Empty in the first incarnation.
@@ -179,8 +187,10 @@ struct ClusterReport: Encodable {
     lines.append("")
     lines += Format.table([header] + self.members.map(\.memberRow), right: [2, 3, 4, 5, 6, 7, 8])
     let problems = self.members.filter { $0.problem != nil }
-    if !problems.isEmpty { lines.append("") }
+    let others: [String] = (self.nodesToUpgrade ?? []).filter { !self.members.map(\.process).contains($0) }
+    if !problems.isEmpty || !others.isEmpty { lines.append("") }
     for member in problems { lines.append(Terminal.escaped("\(member.name): \(member.problem ?? "")")) }
+    lines += others.map { Terminal.escaped("\($0): \(ErrorText.olderReleaseText)") }
     let remarks = self.members.flatMap { member in member.remarks.map { "\(member.name): \($0)" } }
     if !remarks.isEmpty { lines.append("") }
     lines += remarks.map(Terminal.escaped)

@@ -187,7 +187,7 @@ struct Get: ClientCommand {
       var arrival = LocalWriteOptions(keepsAttributes: self.preserve || selection.skipsUnchanged, written: written)
       do {
         if selection.exclusions.contains(remote.pathInDomain, depth: 0, isDirectory: false) { continue }
-        selection.exclusions.noteIncluded(remote.pathInDomain, depth: 0, isDirectory: false, results)
+        selection.exclusions.noteIncludedFile()
         if selection.skipsUnchanged {
           let signed: FileInfo = try await withErrorPath(remote.text) { try await client.openSealed(remote.text).info }
           let (isUnchanged, compared): (Bool, ComparedLocalFile) = try await LocalFile.onThread {

@@ -129,10 +129,9 @@ struct Ls: ClientCommand {
         throw BlocktreeError(code: .failedPrecondition, reason: .notDirectory, message: "")
       }
       let listing = client.list(path.text, includesInfo: self.needsInfo) { isStale.set() }
-      var withheld: WithheldEntries = WithheldEntries(client)
       for try await entry in listing {
         let place: String = path.appending(entry.name).text
-        rows.append(Row(path: place, entry: self.needsInfo ? await withheld.marked(entry, at: place) : entry))
+        rows.append(Row(path: place, entry: entry))
       }
     } catch let error as BlocktreeError where error.reason == .notDirectory {
       let info = try await client.stat(path.text, followsLink: !self.long)

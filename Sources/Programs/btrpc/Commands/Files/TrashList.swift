@@ -78,7 +78,7 @@ struct TrashList: ClientCommand {
       for (place, error) in findings.unsearched.sorted(by: { $0.key < $1.key }) {
         ListingGaps.check(error, at: path.inSameForm(place).text)
       }
-      await ListingGaps.check(findings.files, client)
+      ListingGaps.check(findings.files)
       hiddenDirectory = hiddenDirectory ?? findings.hiddenDirectory
     }
     if self.options.json { return try JSONOutput.print(found.map { Item($0.file, foundAt: $0.argument) }) }

@@ -93,10 +93,8 @@ struct TreeCommand: ClientCommand {
     let isStale: LatchingFlag = LatchingFlag()
     do {
       let listing: DirectoryListing<Client> = client.list(item.path.text, includesInfo: needsInfo) { isStale.set() }
-      var withheld: WithheldEntries = WithheldEntries(client)
       for try await entry in listing where !self.directoriesOnly || entry.type == .directory {
         let place: String = item.path.appending(entry.name).text
-        let entry: DirectoryEntry = needsInfo ? await withheld.marked(entry, at: place) : entry
         if needsInfo { ListingGaps.check(entry, at: place) }
         entries.append(entry)
       }

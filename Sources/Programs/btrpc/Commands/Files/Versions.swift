@@ -107,7 +107,7 @@ struct Versions: ClientCommand {
     }
     if let restore { return try await self.restoreVersion(try self.version(restore, among: found), client) }
     if let show { return try await self.showVersion(try self.version(show, among: found), client) }
-    await ListingGaps.check(found.versions, client)
+    ListingGaps.check(found.versions)
     if self.options.json { return try JSONOutput.print(found.versions.map { Version($0, foundAt: self.file) }) }
     try Self.printTable(found)
     for version in found.versions where version.item.isChanged {

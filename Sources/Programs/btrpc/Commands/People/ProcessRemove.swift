@@ -99,12 +99,11 @@ struct ProcessRemove: ClientCommand {
       let used: UInt64? = try? await withTimeout(.seconds(2)) {
         try await client.statFilesystem(directory).usedByteCount
       }
-      var keysOnly: Bool = false
       func removeCredential() async throws {
-        keysOnly = try await client.removeCredential(self.path.text, keysOnly: self.keysOnly)
+        try await client.removeCredential(self.path.text, keysOnly: self.keysOnly)
       }
       if let atSite { try await atSite.run(removeCredential: removeCredential) } else { try await removeCredential() }
-      return Removed(path: path, keysOnly: keysOnly, rewriteBytes: keysOnly ? 0 : used)
+      return Removed(path: path, keysOnly: self.keysOnly, rewriteBytes: self.keysOnly ? 0 : used)
     }
     await self.options.updateProfile { try Profile.removeUnlessOnlyProcess(at: path, in: $0) }
     for member in outdated ?? [] {
