@@ -114,14 +114,15 @@ public nonisolated struct Blocktree_V1_BackupHeader: Sendable {
   /// The path of the node that made the backup.
   public var process: String = String()
 
-  /// Whether the node could not catch up with a leader, so that the backup may lack acknowledged commits. Earlier
-  /// releases never set it.
+  /// Whether the node could not catch up with a leader, so that the backup may lack acknowledged commits.
   public var mayBeStale: Bool = false
 
-  /// The format level of the cluster. Set only if the member compares ranges in this call.
+  /// The version of the store's format. Set only if the member compares ranges in this call, so a value other than 0
+  /// also tells the caller that ranges follow.
   public var formatLevel: UInt32 = 0
 
-  /// The address at which the node listens, as "host:port", for a restore on a new machine. Empty from earlier releases.
+  /// The address at which the node listens, as "host:port", for a restore on a new machine. Empty if the backup does not
+  /// record it.
   public var listen: String = String()
 
   /// The addresses that its operator has chosen for other machines to dial, at most 16. Empty if the node detects its
@@ -205,16 +206,15 @@ public nonisolated struct Blocktree_V1_BackupPiecesRequest: Sendable {
   /// first request.
   public var wanted: [Bool] = []
 
-  /// In the first request: whether to send ranges before offers. Earlier releases ignore this, and offer all pieces.
+  /// In the first request: whether to send ranges before offers.
   public var comparesRanges: Bool = false
 
   /// In the first request: whether the member may send an offer before the data of the previous one, which saves a round
-  /// trip for each offer. Answers and data keep the order of the offers. Earlier releases ignore this.
+  /// trip for each offer. Answers and data keep the order of the offers.
   public var acceptsEarlyOffers: Bool = false
 
   /// In the first request, with `compares_ranges`: whether the trailer may have `outline_sha256` instead of `sha256`
-  /// even if the caller wants all ranges. From format level 3 on, the member then hashes the data only once, for the
-  /// digests of the pieces. Earlier releases ignore this.
+  /// even if the caller wants all ranges. The member then hashes the data only once, for the digests of the pieces.
   public var acceptsOutlineDigest: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()

@@ -87,19 +87,6 @@ public enum Blocktree_V1_ClusterService: Sendable {
                 type: .unary
             )
         }
-        /// Namespace for "RaiseFormatLevel" metadata.
-        public enum RaiseFormatLevel: Sendable {
-            /// Request type for "RaiseFormatLevel".
-            public typealias Input = Blocktree_V1_RaiseFormatLevelRequest
-            /// Response type for "RaiseFormatLevel".
-            public typealias Output = Blocktree_V1_RaiseFormatLevelResponse
-            /// Descriptor for "RaiseFormatLevel".
-            public static let descriptor = GRPCCore.MethodDescriptor(
-                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.ClusterService"),
-                method: "RaiseFormatLevel",
-                type: .unary
-            )
-        }
         /// Namespace for "SetQuota" metadata.
         public enum SetQuota: Sendable {
             /// Request type for "SetQuota".
@@ -133,7 +120,6 @@ public enum Blocktree_V1_ClusterService: Sendable {
             RemoveMember.descriptor,
             Scrub.descriptor,
             Recover.descriptor,
-            RaiseFormatLevel.descriptor,
             SetQuota.descriptor,
             ListQuotas.descriptor
         ]
@@ -314,35 +300,6 @@ extension Blocktree_V1_ClusterService {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_RecoverResponse>
 
-        /// Handle the "RaiseFormatLevel" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Raises the format level of the cluster. The new level is durable when the leader answers. From then on, the cluster
-        /// > may store data in formats that earlier releases cannot read, and earlier releases refuse to open its stores. The
-        /// > level can never be lowered. All members must be reachable, and support the new level. Only the leader accepts this
-        /// > call. Only the owner of the directory that the cluster serves and the owner of the root directory may make it.
-        /// > Retries are safe: if the cluster already has the level, nothing changes.
-        /// > 
-        /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; FORMAT_LEVEL_REFUSED with the metadata "cause":
-        /// > - TOO_OLD: the nodes in "processes" do not support the level.
-        /// > - UNREACHABLE: the nodes in "processes" do not answer, so the leader does not know which levels they support.
-        /// > - CHANGING: the membership is changing.
-        /// > 
-        /// > For operators; changes state.
-        ///
-        /// - Parameters:
-        ///   - request: A streaming request of `Blocktree_V1_RaiseFormatLevelRequest` messages.
-        ///   - context: Context providing information about the RPC.
-        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
-        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
-        ///     to an internal error.
-        /// - Returns: A streaming response of `Blocktree_V1_RaiseFormatLevelResponse` messages.
-        func raiseFormatLevel(
-            request: GRPCCore.StreamingServerRequest<Blocktree_V1_RaiseFormatLevelRequest>,
-            context: GRPCCore.ServerContext
-        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_RaiseFormatLevelResponse>
-
         /// Handle the "SetQuota" method.
         ///
         /// > Source IDL Documentation:
@@ -353,8 +310,7 @@ extension Blocktree_V1_ClusterService {
         /// > owner of the root directory may make it. Retries are safe.
         /// > 
         /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; LIMIT_REACHED for more than 1,024 limits; NOT_FOUND and
-        /// > WRONG_GENERATION if the cluster does not store the directory; UNSUPPORTED_VERSION with the metadata "format_level"
-        /// > if the cluster needs that format level.
+        /// > WRONG_GENERATION if the cluster does not store the directory.
         /// > 
         /// > For operators; changes state.
         ///
@@ -553,35 +509,6 @@ extension Blocktree_V1_ClusterService {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_RecoverResponse>
 
-        /// Handle the "RaiseFormatLevel" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Raises the format level of the cluster. The new level is durable when the leader answers. From then on, the cluster
-        /// > may store data in formats that earlier releases cannot read, and earlier releases refuse to open its stores. The
-        /// > level can never be lowered. All members must be reachable, and support the new level. Only the leader accepts this
-        /// > call. Only the owner of the directory that the cluster serves and the owner of the root directory may make it.
-        /// > Retries are safe: if the cluster already has the level, nothing changes.
-        /// > 
-        /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; FORMAT_LEVEL_REFUSED with the metadata "cause":
-        /// > - TOO_OLD: the nodes in "processes" do not support the level.
-        /// > - UNREACHABLE: the nodes in "processes" do not answer, so the leader does not know which levels they support.
-        /// > - CHANGING: the membership is changing.
-        /// > 
-        /// > For operators; changes state.
-        ///
-        /// - Parameters:
-        ///   - request: A request containing a single `Blocktree_V1_RaiseFormatLevelRequest` message.
-        ///   - context: Context providing information about the RPC.
-        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
-        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
-        ///     to an internal error.
-        /// - Returns: A response containing a single `Blocktree_V1_RaiseFormatLevelResponse` message.
-        func raiseFormatLevel(
-            request: GRPCCore.ServerRequest<Blocktree_V1_RaiseFormatLevelRequest>,
-            context: GRPCCore.ServerContext
-        ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_RaiseFormatLevelResponse>
-
         /// Handle the "SetQuota" method.
         ///
         /// > Source IDL Documentation:
@@ -592,8 +519,7 @@ extension Blocktree_V1_ClusterService {
         /// > owner of the root directory may make it. Retries are safe.
         /// > 
         /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; LIMIT_REACHED for more than 1,024 limits; NOT_FOUND and
-        /// > WRONG_GENERATION if the cluster does not store the directory; UNSUPPORTED_VERSION with the metadata "format_level"
-        /// > if the cluster needs that format level.
+        /// > WRONG_GENERATION if the cluster does not store the directory.
         /// > 
         /// > For operators; changes state.
         ///
@@ -790,35 +716,6 @@ extension Blocktree_V1_ClusterService {
             context: GRPCCore.ServerContext
         ) async throws -> Blocktree_V1_RecoverResponse
 
-        /// Handle the "RaiseFormatLevel" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Raises the format level of the cluster. The new level is durable when the leader answers. From then on, the cluster
-        /// > may store data in formats that earlier releases cannot read, and earlier releases refuse to open its stores. The
-        /// > level can never be lowered. All members must be reachable, and support the new level. Only the leader accepts this
-        /// > call. Only the owner of the directory that the cluster serves and the owner of the root directory may make it.
-        /// > Retries are safe: if the cluster already has the level, nothing changes.
-        /// > 
-        /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; FORMAT_LEVEL_REFUSED with the metadata "cause":
-        /// > - TOO_OLD: the nodes in "processes" do not support the level.
-        /// > - UNREACHABLE: the nodes in "processes" do not answer, so the leader does not know which levels they support.
-        /// > - CHANGING: the membership is changing.
-        /// > 
-        /// > For operators; changes state.
-        ///
-        /// - Parameters:
-        ///   - request: A `Blocktree_V1_RaiseFormatLevelRequest` message.
-        ///   - context: Context providing information about the RPC.
-        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
-        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
-        ///     to an internal error.
-        /// - Returns: A `Blocktree_V1_RaiseFormatLevelResponse` to respond with.
-        func raiseFormatLevel(
-            request: Blocktree_V1_RaiseFormatLevelRequest,
-            context: GRPCCore.ServerContext
-        ) async throws -> Blocktree_V1_RaiseFormatLevelResponse
-
         /// Handle the "SetQuota" method.
         ///
         /// > Source IDL Documentation:
@@ -829,8 +726,7 @@ extension Blocktree_V1_ClusterService {
         /// > owner of the root directory may make it. Retries are safe.
         /// > 
         /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; LIMIT_REACHED for more than 1,024 limits; NOT_FOUND and
-        /// > WRONG_GENERATION if the cluster does not store the directory; UNSUPPORTED_VERSION with the metadata "format_level"
-        /// > if the cluster needs that format level.
+        /// > WRONG_GENERATION if the cluster does not store the directory.
         /// > 
         /// > For operators; changes state.
         ///
@@ -930,17 +826,6 @@ extension Blocktree_V1_ClusterService.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
-            forMethod: Blocktree_V1_ClusterService.Method.RaiseFormatLevel.descriptor,
-            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_RaiseFormatLevelRequest>(),
-            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_RaiseFormatLevelResponse>(),
-            handler: { request, context in
-                try await self.raiseFormatLevel(
-                    request: request,
-                    context: context
-                )
-            }
-        )
-        router.registerHandler(
             forMethod: Blocktree_V1_ClusterService.Method.SetQuota.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_SetQuotaRequest>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_SetQuotaResponse>(),
@@ -1017,17 +902,6 @@ extension Blocktree_V1_ClusterService.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_RecoverResponse> {
         let response = try await self.recover(
-            request: GRPCCore.ServerRequest(stream: request),
-            context: context
-        )
-        return GRPCCore.StreamingServerResponse(single: response)
-    }
-
-    public func raiseFormatLevel(
-        request: GRPCCore.StreamingServerRequest<Blocktree_V1_RaiseFormatLevelRequest>,
-        context: GRPCCore.ServerContext
-    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_RaiseFormatLevelResponse> {
-        let response = try await self.raiseFormatLevel(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -1118,19 +992,6 @@ extension Blocktree_V1_ClusterService.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_RecoverResponse> {
         return GRPCCore.ServerResponse<Blocktree_V1_RecoverResponse>(
             message: try await self.recover(
-                request: request.message,
-                context: context
-            ),
-            metadata: [:]
-        )
-    }
-
-    public func raiseFormatLevel(
-        request: GRPCCore.ServerRequest<Blocktree_V1_RaiseFormatLevelRequest>,
-        context: GRPCCore.ServerContext
-    ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_RaiseFormatLevelResponse> {
-        return GRPCCore.ServerResponse<Blocktree_V1_RaiseFormatLevelResponse>(
-            message: try await self.raiseFormatLevel(
                 request: request.message,
                 context: context
             ),
@@ -1351,40 +1212,6 @@ extension Blocktree_V1_ClusterService {
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_RecoverResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
-        /// Call the "RaiseFormatLevel" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Raises the format level of the cluster. The new level is durable when the leader answers. From then on, the cluster
-        /// > may store data in formats that earlier releases cannot read, and earlier releases refuse to open its stores. The
-        /// > level can never be lowered. All members must be reachable, and support the new level. Only the leader accepts this
-        /// > call. Only the owner of the directory that the cluster serves and the owner of the root directory may make it.
-        /// > Retries are safe: if the cluster already has the level, nothing changes.
-        /// > 
-        /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; FORMAT_LEVEL_REFUSED with the metadata "cause":
-        /// > - TOO_OLD: the nodes in "processes" do not support the level.
-        /// > - UNREACHABLE: the nodes in "processes" do not answer, so the leader does not know which levels they support.
-        /// > - CHANGING: the membership is changing.
-        /// > 
-        /// > For operators; changes state.
-        ///
-        /// - Parameters:
-        ///   - request: A request containing a single `Blocktree_V1_RaiseFormatLevelRequest` message.
-        ///   - serializer: A serializer for `Blocktree_V1_RaiseFormatLevelRequest` messages.
-        ///   - deserializer: A deserializer for `Blocktree_V1_RaiseFormatLevelResponse` messages.
-        ///   - options: Options to apply to this RPC.
-        ///   - handleResponse: A closure which handles the response and returns its result to
-        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-        ///       already finished.
-        /// - Returns: The result of `handleResponse`.
-        func raiseFormatLevel<Result>(
-            request: GRPCCore.ClientRequest<Blocktree_V1_RaiseFormatLevelRequest>,
-            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_RaiseFormatLevelRequest>,
-            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_RaiseFormatLevelResponse>,
-            options: GRPCCore.CallOptions,
-            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_RaiseFormatLevelResponse>) async throws -> Result
-        ) async throws -> Result where Result: Sendable
-
         /// Call the "SetQuota" method.
         ///
         /// > Source IDL Documentation:
@@ -1395,8 +1222,7 @@ extension Blocktree_V1_ClusterService {
         /// > owner of the root directory may make it. Retries are safe.
         /// > 
         /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; LIMIT_REACHED for more than 1,024 limits; NOT_FOUND and
-        /// > WRONG_GENERATION if the cluster does not store the directory; UNSUPPORTED_VERSION with the metadata "format_level"
-        /// > if the cluster needs that format level.
+        /// > WRONG_GENERATION if the cluster does not store the directory.
         /// > 
         /// > For operators; changes state.
         ///
@@ -1693,51 +1519,6 @@ extension Blocktree_V1_ClusterService {
             )
         }
 
-        /// Call the "RaiseFormatLevel" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Raises the format level of the cluster. The new level is durable when the leader answers. From then on, the cluster
-        /// > may store data in formats that earlier releases cannot read, and earlier releases refuse to open its stores. The
-        /// > level can never be lowered. All members must be reachable, and support the new level. Only the leader accepts this
-        /// > call. Only the owner of the directory that the cluster serves and the owner of the root directory may make it.
-        /// > Retries are safe: if the cluster already has the level, nothing changes.
-        /// > 
-        /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; FORMAT_LEVEL_REFUSED with the metadata "cause":
-        /// > - TOO_OLD: the nodes in "processes" do not support the level.
-        /// > - UNREACHABLE: the nodes in "processes" do not answer, so the leader does not know which levels they support.
-        /// > - CHANGING: the membership is changing.
-        /// > 
-        /// > For operators; changes state.
-        ///
-        /// - Parameters:
-        ///   - request: A request containing a single `Blocktree_V1_RaiseFormatLevelRequest` message.
-        ///   - serializer: A serializer for `Blocktree_V1_RaiseFormatLevelRequest` messages.
-        ///   - deserializer: A deserializer for `Blocktree_V1_RaiseFormatLevelResponse` messages.
-        ///   - options: Options to apply to this RPC.
-        ///   - handleResponse: A closure which handles the response and returns its result to
-        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-        ///       already finished.
-        /// - Returns: The result of `handleResponse`.
-        public func raiseFormatLevel<Result>(
-            request: GRPCCore.ClientRequest<Blocktree_V1_RaiseFormatLevelRequest>,
-            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_RaiseFormatLevelRequest>,
-            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_RaiseFormatLevelResponse>,
-            options: GRPCCore.CallOptions = .defaults,
-            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_RaiseFormatLevelResponse>) async throws -> Result = { response in
-                try response.message
-            }
-        ) async throws -> Result where Result: Sendable {
-            try await self.client.unary(
-                request: request,
-                descriptor: Blocktree_V1_ClusterService.Method.RaiseFormatLevel.descriptor,
-                serializer: serializer,
-                deserializer: deserializer,
-                options: options,
-                onResponse: handleResponse
-            )
-        }
-
         /// Call the "SetQuota" method.
         ///
         /// > Source IDL Documentation:
@@ -1748,8 +1529,7 @@ extension Blocktree_V1_ClusterService {
         /// > owner of the root directory may make it. Retries are safe.
         /// > 
         /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; LIMIT_REACHED for more than 1,024 limits; NOT_FOUND and
-        /// > WRONG_GENERATION if the cluster does not store the directory; UNSUPPORTED_VERSION with the metadata "format_level"
-        /// > if the cluster needs that format level.
+        /// > WRONG_GENERATION if the cluster does not store the directory.
         /// > 
         /// > For operators; changes state.
         ///
@@ -2017,46 +1797,6 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
         )
     }
 
-    /// Call the "RaiseFormatLevel" method.
-    ///
-    /// > Source IDL Documentation:
-    /// >
-    /// > Raises the format level of the cluster. The new level is durable when the leader answers. From then on, the cluster
-    /// > may store data in formats that earlier releases cannot read, and earlier releases refuse to open its stores. The
-    /// > level can never be lowered. All members must be reachable, and support the new level. Only the leader accepts this
-    /// > call. Only the owner of the directory that the cluster serves and the owner of the root directory may make it.
-    /// > Retries are safe: if the cluster already has the level, nothing changes.
-    /// > 
-    /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; FORMAT_LEVEL_REFUSED with the metadata "cause":
-    /// > - TOO_OLD: the nodes in "processes" do not support the level.
-    /// > - UNREACHABLE: the nodes in "processes" do not answer, so the leader does not know which levels they support.
-    /// > - CHANGING: the membership is changing.
-    /// > 
-    /// > For operators; changes state.
-    ///
-    /// - Parameters:
-    ///   - request: A request containing a single `Blocktree_V1_RaiseFormatLevelRequest` message.
-    ///   - options: Options to apply to this RPC.
-    ///   - handleResponse: A closure which handles the response and returns its result to
-    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-    ///       already finished.
-    /// - Returns: The result of `handleResponse`.
-    public func raiseFormatLevel<Result>(
-        request: GRPCCore.ClientRequest<Blocktree_V1_RaiseFormatLevelRequest>,
-        options: GRPCCore.CallOptions = .defaults,
-        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_RaiseFormatLevelResponse>) async throws -> Result = { response in
-            try response.message
-        }
-    ) async throws -> Result where Result: Sendable {
-        try await self.raiseFormatLevel(
-            request: request,
-            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_RaiseFormatLevelRequest>(),
-            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_RaiseFormatLevelResponse>(),
-            options: options,
-            onResponse: handleResponse
-        )
-    }
-
     /// Call the "SetQuota" method.
     ///
     /// > Source IDL Documentation:
@@ -2067,8 +1807,7 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
     /// > owner of the root directory may make it. Retries are safe.
     /// > 
     /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; LIMIT_REACHED for more than 1,024 limits; NOT_FOUND and
-    /// > WRONG_GENERATION if the cluster does not store the directory; UNSUPPORTED_VERSION with the metadata "format_level"
-    /// > if the cluster needs that format level.
+    /// > WRONG_GENERATION if the cluster does not store the directory.
     /// > 
     /// > For operators; changes state.
     ///
@@ -2345,50 +2084,6 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
         )
     }
 
-    /// Call the "RaiseFormatLevel" method.
-    ///
-    /// > Source IDL Documentation:
-    /// >
-    /// > Raises the format level of the cluster. The new level is durable when the leader answers. From then on, the cluster
-    /// > may store data in formats that earlier releases cannot read, and earlier releases refuse to open its stores. The
-    /// > level can never be lowered. All members must be reachable, and support the new level. Only the leader accepts this
-    /// > call. Only the owner of the directory that the cluster serves and the owner of the root directory may make it.
-    /// > Retries are safe: if the cluster already has the level, nothing changes.
-    /// > 
-    /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; FORMAT_LEVEL_REFUSED with the metadata "cause":
-    /// > - TOO_OLD: the nodes in "processes" do not support the level.
-    /// > - UNREACHABLE: the nodes in "processes" do not answer, so the leader does not know which levels they support.
-    /// > - CHANGING: the membership is changing.
-    /// > 
-    /// > For operators; changes state.
-    ///
-    /// - Parameters:
-    ///   - message: request message to send.
-    ///   - metadata: Additional metadata to send, defaults to empty.
-    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
-    ///   - handleResponse: A closure which handles the response and returns its result to
-    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-    ///       already finished.
-    /// - Returns: The result of `handleResponse`.
-    public func raiseFormatLevel<Result>(
-        _ message: Blocktree_V1_RaiseFormatLevelRequest,
-        metadata: GRPCCore.Metadata = [:],
-        options: GRPCCore.CallOptions = .defaults,
-        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_RaiseFormatLevelResponse>) async throws -> Result = { response in
-            try response.message
-        }
-    ) async throws -> Result where Result: Sendable {
-        let request = GRPCCore.ClientRequest<Blocktree_V1_RaiseFormatLevelRequest>(
-            message: message,
-            metadata: metadata
-        )
-        return try await self.raiseFormatLevel(
-            request: request,
-            options: options,
-            onResponse: handleResponse
-        )
-    }
-
     /// Call the "SetQuota" method.
     ///
     /// > Source IDL Documentation:
@@ -2399,8 +2094,7 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
     /// > owner of the root directory may make it. Retries are safe.
     /// > 
     /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; LIMIT_REACHED for more than 1,024 limits; NOT_FOUND and
-    /// > WRONG_GENERATION if the cluster does not store the directory; UNSUPPORTED_VERSION with the metadata "format_level"
-    /// > if the cluster needs that format level.
+    /// > WRONG_GENERATION if the cluster does not store the directory.
     /// > 
     /// > For operators; changes state.
     ///

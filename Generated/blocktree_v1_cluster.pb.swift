@@ -407,42 +407,21 @@ public nonisolated struct Blocktree_V1_ClusterServiceGetStatusResponse: @uncheck
     set {_uniqueStorage()._storesSetAside = newValue}
   }
 
-  /// The clock of the answering member, in milliseconds since 1970 UTC. 0 from earlier releases.
+  /// The clock of the answering member, in milliseconds since 1970 UTC.
   public var clockMs: Int64 {
     get {_storage._clockMs}
     set {_uniqueStorage()._clockMs = newValue}
   }
 
   /// The release of the answering member, such as "1.1.0", in at most 64 bytes. Packaged programs append "+" and their
-  /// commit. Empty from earlier releases.
+  /// commit.
   public var release: String {
     get {_storage._release}
     set {_uniqueStorage()._release = newValue}
   }
 
-  /// The format level of the cluster, which says which formats it may store. A member that is behind may answer with an
-  /// earlier level. 0 from earlier releases, which know only level 1.
-  public var formatLevel: UInt32 {
-    get {_storage._formatLevel}
-    set {_uniqueStorage()._formatLevel = newValue}
-  }
-
-  /// The highest format level that the answering member supports. 0 from earlier releases, which support only level 1.
-  public var supportedFormatLevel: UInt32 {
-    get {_storage._supportedFormatLevel}
-    set {_uniqueStorage()._supportedFormatLevel = newValue}
-  }
-
-  /// The capabilities of the answering member, as bits. Bit 0: Write has the mode REPLACE_UNCHANGED. Ignore unknown
-  /// bits. Each node also announces this value when a connection opens, in the HTTP/2 setting 0xF0B7. 0 from earlier
-  /// releases, which may have a capability without announcing it.
-  public var capabilities: UInt32 {
-    get {_storage._capabilities}
-    set {_uniqueStorage()._capabilities = newValue}
-  }
-
-  /// Present if the answering member leads, and another one reaches a majority in half the time, and 10 ms sooner.
-  /// It stays for ten minutes after the answering member has handed over for that reason. Absent from earlier releases.
+  /// Present if the answering member leads, and another one reaches a majority in half the time, and 10 ms sooner. It
+  /// stays for ten minutes after the answering member has handed over for that reason.
   public var nearerMember: Blocktree_V1_ClusterNearerMember {
     get {_storage._nearerMember ?? Blocktree_V1_ClusterNearerMember()}
     set {_uniqueStorage()._nearerMember = newValue}
@@ -452,24 +431,30 @@ public nonisolated struct Blocktree_V1_ClusterServiceGetStatusResponse: @uncheck
   /// Clears the value of `nearerMember`. Subsequent reads from it will return its default value.
   public mutating func clearNearerMember() {_uniqueStorage()._nearerMember = nil}
 
-  /// The background jobs of the answering member that keep failing, sorted by name. At most 32. Empty from earlier
-  /// releases.
+  /// The background jobs of the answering member that keep failing, sorted by name. At most 32.
   public var failingJobs: [Blocktree_V1_ClusterFailingJob] {
     get {_storage._failingJobs}
     set {_uniqueStorage()._failingJobs = newValue}
   }
 
   /// From the leader: the key holders without a valid credential that it has found after a restore, a recovery or a
-  /// change of the owner's keys, and has not locked out. At most 64. Only for owners; empty from earlier releases.
+  /// change of the owner's keys, and has not locked out. At most 64. Only for owners.
   public var strayKeys: [Blocktree_V1_ClusterStrayKey] {
     get {_storage._strayKeys}
     set {_uniqueStorage()._strayKeys = newValue}
   }
 
-  /// Whether the answering member has `root-key.pem` in its directory. Only for owners; false from earlier releases.
+  /// Whether the answering member has `root-key.pem` in its directory. Only for owners.
   public var hasRootKey_p: Bool {
     get {_storage._hasRootKey_p}
     set {_uniqueStorage()._hasRootKey_p = newValue}
+  }
+
+  /// The paths of the nodes that the answering member has refused in the last 90 seconds, because their protocol number
+  /// is lower than its own. At most 64. Owners get nodes of all kinds, and other callers only members.
+  public var nodesToUpgrade: [String] {
+    get {_storage._nodesToUpgrade}
+    set {_uniqueStorage()._nodesToUpgrade = newValue}
   }
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -635,7 +620,7 @@ public nonisolated struct Blocktree_V1_ClusterProgress: Sendable {
   /// Whether the member can write to its disk, according to its last message.
   public var isWritable: Bool = false
 
-  /// Present while the member receives a snapshot, or has no room for it. Absent from earlier releases.
+  /// Present while the member receives a snapshot, or has no room for it.
   public var catchUp: Blocktree_V1_ClusterCatchUp {
     get {_catchUp ?? Blocktree_V1_ClusterCatchUp()}
     set {_catchUp = newValue}
@@ -658,7 +643,7 @@ public nonisolated struct Blocktree_V1_ClusterCatchUp: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// Whether only differences are sent. False for a member of an earlier release, and until the member has answered.
+  /// Whether only differences are sent. False until the member has answered.
   public var byDifferences: Bool = false
 
   /// Bytes of sectors and tree nodes that the leader had in use when the transfer began.
@@ -701,11 +686,11 @@ public nonisolated struct Blocktree_V1_ClusterDisk: Sendable {
 
   /// Identifies the filesystem that holds the store, until the machine restarts: the first 16 bytes of the SHA-256 of
   /// Linux's boot id, followed by the device number in decimal, or on btrfs by the 16 bytes of its UUID. Empty if
-  /// unknown, and from earlier releases.
+  /// unknown.
   public var filesystemID: Data = Data()
 
   /// Whether the store is on btrfs with redundant data, such as a mirror, but has copy-on-write turned off. btrfs then
-  /// has no checksums, and cannot repair one copy from another. False from earlier releases.
+  /// has no checksums, and cannot repair one copy from another.
   public var disablesMirrorRepair: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -746,8 +731,7 @@ public nonisolated struct Blocktree_V1_TransferLeadershipResponse: Sendable {
   /// The term of the new leader.
   public var term: UInt64 = 0
 
-  /// Whether the new leader is a storage-only node, which will hand leadership to a voter that has keys. False from
-  /// earlier releases.
+  /// Whether the new leader is a storage-only node, which will hand leadership to a voter that has keys.
   public var willHandBack: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -805,34 +789,6 @@ public nonisolated struct Blocktree_V1_RecoverResponse: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
-}
-
-/// Raises the format level of a cluster.
-public nonisolated struct Blocktree_V1_RaiseFormatLevelRequest: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// The new level; 0 for the highest one that the leader supports.
-  public var level: UInt32 = 0
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
-}
-
-/// Answers RaiseFormatLevel.
-public nonisolated struct Blocktree_V1_RaiseFormatLevelResponse: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// The format level of the cluster now: the requested one, or a higher one that it had before.
-  public var level: UInt32 = 0
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -1105,7 +1061,7 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusRequest: SwiftProtobuf
 
 nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ClusterServiceGetStatusResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}member\0\u{1}process\0\u{1}role\0\u{1}term\0\u{1}leader\0\u{3}commit_index\0\u{3}applied_index\0\u{3}last_log_index\0\u{3}persisted_index\0\u{1}members\0\u{3}membership_index\0\u{3}membership_is_changing\0\u{1}disk\0\u{3}is_writable\0\u{3}store_failure\0\u{3}transfer_target\0\u{1}incarnation\0\u{3}last_log_term\0\u{1}scrub\0\u{3}stores_set_aside\0\u{3}clock_ms\0\u{1}release\0\u{3}format_level\0\u{3}supported_format_level\0\u{1}capabilities\0\u{3}nearer_member\0\u{3}failing_jobs\0\u{3}stray_keys\0\u{3}has_root_key\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}member\0\u{1}process\0\u{1}role\0\u{1}term\0\u{1}leader\0\u{3}commit_index\0\u{3}applied_index\0\u{3}last_log_index\0\u{3}persisted_index\0\u{1}members\0\u{3}membership_index\0\u{3}membership_is_changing\0\u{1}disk\0\u{3}is_writable\0\u{3}store_failure\0\u{3}transfer_target\0\u{1}incarnation\0\u{3}last_log_term\0\u{1}scrub\0\u{3}stores_set_aside\0\u{3}clock_ms\0\u{1}release\0\u{4}\u{4}nearer_member\0\u{3}failing_jobs\0\u{3}stray_keys\0\u{3}has_root_key\0\u{3}nodes_to_upgrade\0\u{b}format_level\0\u{b}supported_format_level\0\u{b}capabilities\0\u{c}\u{18}\u{3}")
 
   fileprivate class _StorageClass {
     var _generation: UInt64 = 0
@@ -1131,13 +1087,11 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
     var _storesSetAside: [String] = []
     var _clockMs: Int64 = 0
     var _release: String = String()
-    var _formatLevel: UInt32 = 0
-    var _supportedFormatLevel: UInt32 = 0
-    var _capabilities: UInt32 = 0
     var _nearerMember: Blocktree_V1_ClusterNearerMember? = nil
     var _failingJobs: [Blocktree_V1_ClusterFailingJob] = []
     var _strayKeys: [Blocktree_V1_ClusterStrayKey] = []
     var _hasRootKey_p: Bool = false
+    var _nodesToUpgrade: [String] = []
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -1171,13 +1125,11 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
       _storesSetAside = source._storesSetAside
       _clockMs = source._clockMs
       _release = source._release
-      _formatLevel = source._formatLevel
-      _supportedFormatLevel = source._supportedFormatLevel
-      _capabilities = source._capabilities
       _nearerMember = source._nearerMember
       _failingJobs = source._failingJobs
       _strayKeys = source._strayKeys
       _hasRootKey_p = source._hasRootKey_p
+      _nodesToUpgrade = source._nodesToUpgrade
     }
   }
 
@@ -1219,13 +1171,11 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
         case 21: try { try decoder.decodeRepeatedStringField(value: &_storage._storesSetAside) }()
         case 22: try { try decoder.decodeSingularInt64Field(value: &_storage._clockMs) }()
         case 23: try { try decoder.decodeSingularStringField(value: &_storage._release) }()
-        case 24: try { try decoder.decodeSingularUInt32Field(value: &_storage._formatLevel) }()
-        case 25: try { try decoder.decodeSingularUInt32Field(value: &_storage._supportedFormatLevel) }()
-        case 26: try { try decoder.decodeSingularUInt32Field(value: &_storage._capabilities) }()
         case 27: try { try decoder.decodeSingularMessageField(value: &_storage._nearerMember) }()
         case 28: try { try decoder.decodeRepeatedMessageField(value: &_storage._failingJobs) }()
         case 29: try { try decoder.decodeRepeatedMessageField(value: &_storage._strayKeys) }()
         case 30: try { try decoder.decodeSingularBoolField(value: &_storage._hasRootKey_p) }()
+        case 31: try { try decoder.decodeRepeatedStringField(value: &_storage._nodesToUpgrade) }()
         default: break
         }
       }
@@ -1307,15 +1257,6 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
       if !_storage._release.isEmpty {
         try visitor.visitSingularStringField(value: _storage._release, fieldNumber: 23)
       }
-      if _storage._formatLevel != 0 {
-        try visitor.visitSingularUInt32Field(value: _storage._formatLevel, fieldNumber: 24)
-      }
-      if _storage._supportedFormatLevel != 0 {
-        try visitor.visitSingularUInt32Field(value: _storage._supportedFormatLevel, fieldNumber: 25)
-      }
-      if _storage._capabilities != 0 {
-        try visitor.visitSingularUInt32Field(value: _storage._capabilities, fieldNumber: 26)
-      }
       try { if let v = _storage._nearerMember {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 27)
       } }()
@@ -1327,6 +1268,9 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
       }
       if _storage._hasRootKey_p != false {
         try visitor.visitSingularBoolField(value: _storage._hasRootKey_p, fieldNumber: 30)
+      }
+      if !_storage._nodesToUpgrade.isEmpty {
+        try visitor.visitRepeatedStringField(value: _storage._nodesToUpgrade, fieldNumber: 31)
       }
     }
     try unknownFields.traverse(visitor: &visitor)
@@ -1360,13 +1304,11 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
         if _storage._storesSetAside != rhs_storage._storesSetAside {return false}
         if _storage._clockMs != rhs_storage._clockMs {return false}
         if _storage._release != rhs_storage._release {return false}
-        if _storage._formatLevel != rhs_storage._formatLevel {return false}
-        if _storage._supportedFormatLevel != rhs_storage._supportedFormatLevel {return false}
-        if _storage._capabilities != rhs_storage._capabilities {return false}
         if _storage._nearerMember != rhs_storage._nearerMember {return false}
         if _storage._failingJobs != rhs_storage._failingJobs {return false}
         if _storage._strayKeys != rhs_storage._strayKeys {return false}
         if _storage._hasRootKey_p != rhs_storage._hasRootKey_p {return false}
+        if _storage._nodesToUpgrade != rhs_storage._nodesToUpgrade {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -1956,66 +1898,6 @@ nonisolated extension Blocktree_V1_RecoverResponse: SwiftProtobuf.Message, Swift
   }
 
   public static func ==(lhs: Blocktree_V1_RecoverResponse, rhs: Blocktree_V1_RecoverResponse) -> Bool {
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Blocktree_V1_RaiseFormatLevelRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".RaiseFormatLevelRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}level\0")
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularUInt32Field(value: &self.level) }()
-      default: break
-      }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    if self.level != 0 {
-      try visitor.visitSingularUInt32Field(value: self.level, fieldNumber: 1)
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_RaiseFormatLevelRequest, rhs: Blocktree_V1_RaiseFormatLevelRequest) -> Bool {
-    if lhs.level != rhs.level {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Blocktree_V1_RaiseFormatLevelResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".RaiseFormatLevelResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}level\0")
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularUInt32Field(value: &self.level) }()
-      default: break
-      }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    if self.level != 0 {
-      try visitor.visitSingularUInt32Field(value: self.level, fieldNumber: 1)
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_RaiseFormatLevelResponse, rhs: Blocktree_V1_RaiseFormatLevelResponse) -> Bool {
-    if lhs.level != rhs.level {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -61,8 +61,8 @@ public nonisolated struct Blocktree_V1_JoinPackage: Sendable {
   /// The domain's DNS name, by which to find nodes of the root directory. Empty for none.
   public var dns: String = String()
 
-  /// The generation that stores new files in that directory. A node that stored another one there forgets it. 0 from
-  /// nodes of earlier releases: then the new node keeps the generation that it knows.
+  /// The generation that stores new files in that directory. A node that stored another one there forgets it. If this is
+  /// 0, the new node keeps the generation that it knows.
   public var generation: UInt64 = 0
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()

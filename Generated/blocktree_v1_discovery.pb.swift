@@ -302,16 +302,16 @@ public nonisolated struct Blocktree_V1_CredentialAnswer: Sendable {
   public mutating func clearFileID() {self._fileID = nil}
 
   /// Whether the path certainly has no credential. An expired or damaged one also leaves `credential` empty, but does
-  /// not set this field. Always false from earlier releases.
+  /// not set this field.
   public var isAbsenceConfirmed: Bool = false
 
   /// Whether the cluster has recorded that a user or device at this path was removed, or got other keys. Only for
-  /// callers that are processes; false from earlier releases and from gateways.
+  /// callers that are processes; false from gateways.
   public var hasFormerUser_p: Bool = false
 
   /// For an owner's credential: SHA-256 of each key-agreement key that the owner or the root key has replaced by this
   /// credential's key, directly or through others. Oldest first, and at most 64. Only for callers that are processes;
-  /// empty from earlier releases and from gateways.
+  /// empty from gateways.
   public var formerKeyIds: [Data] = []
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()

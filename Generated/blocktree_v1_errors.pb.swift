@@ -104,7 +104,8 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
   case busy // = 22
 
   /// UNAVAILABLE: the node is starting or stopping, its disk has failed, or it has just stopped leading. Retry later, or
-  /// at another node. With the metadata "cause" REMOVED, the node was removed from the domain, and has done nothing.
+  /// at another node. With the metadata "cause", nothing was done: REMOVED means that the node was removed from the
+  /// domain, and RELEASE that the caller is a node with another protocol number.
   case notServing // = 23
 
   /// UNAVAILABLE: another member leads the cluster, or none does. Nothing was done. Metadata, if known: "leader" (its
@@ -287,10 +288,6 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
   /// Nothing was done. Read it again.
   case fileChanged // = 68
 
-  /// FAILED_PRECONDITION: the format level of the cluster was not raised. Metadata: "cause", see RaiseFormatLevel;
-  /// "processes", at most 16 paths, separated by commas.
-  case formatLevelRefused // = 69
-
   /// FAILED_PRECONDITION: another request was applied with this operation id. This one was not applied. See OperationId.
   case operationReused // = 70
 
@@ -320,11 +317,6 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
   /// - ROOT: the root directory cannot be shared.
   /// - GRANT: a grant without a key has no effect on a directory in a share.
   case shareRefused // = 74
-
-  /// FAILED_PRECONDITION: the domain cannot have shared folders or devices yet, because an earlier release could serve
-  /// them. Metadata: "cause", which is FORMAT_LEVEL, TOO_OLD or UNREACHABLE; "processes", at most 16 paths, separated by
-  /// commas; "directory", the directory of these nodes.
-  case sharingRefused // = 80
 
   /// FAILED_PRECONDITION: the token cannot continue an upload. The pieces have expired, were cancelled, or were deleted
   /// to make room; the directory or the credential has another key; the cluster was restored; or the data differs from
@@ -415,13 +407,11 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
     case 66: self = .noSuchAttribute
     case 67: self = .outOfOrder
     case 68: self = .fileChanged
-    case 69: self = .formatLevelRefused
     case 70: self = .operationReused
     case 71: self = .uploadIncomplete
     case 72: self = .notExposed
     case 73: self = .exposedCallBroken
     case 74: self = .shareRefused
-    case 80: self = .sharingRefused
     case 81: self = .uploadGone
     case 90: self = .lastOwner
     case 91: self = .leaderWithoutKeys
@@ -500,13 +490,11 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
     case .noSuchAttribute: return 66
     case .outOfOrder: return 67
     case .fileChanged: return 68
-    case .formatLevelRefused: return 69
     case .operationReused: return 70
     case .uploadIncomplete: return 71
     case .notExposed: return 72
     case .exposedCallBroken: return 73
     case .shareRefused: return 74
-    case .sharingRefused: return 80
     case .uploadGone: return 81
     case .lastOwner: return 90
     case .leaderWithoutKeys: return 91
@@ -585,13 +573,11 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
     .noSuchAttribute,
     .outOfOrder,
     .fileChanged,
-    .formatLevelRefused,
     .operationReused,
     .uploadIncomplete,
     .notExposed,
     .exposedCallBroken,
     .shareRefused,
-    .sharingRefused,
     .uploadGone,
     .lastOwner,
     .leaderWithoutKeys,
@@ -602,5 +588,5 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
 
 nonisolated extension Blocktree_V1_Reason: SwiftProtobuf._ProtoNameProviding {
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0REASON_UNSPECIFIED\0\u{1}REASON_INVALID_REQUEST\0\u{1}REASON_INVALID_PATH\0\u{1}REASON_TOO_LARGE\0\u{1}REASON_INTEGRITY_MISMATCH\0\u{1}REASON_BAD_SIGNATURE\0\u{1}REASON_PERMISSION_DENIED\0\u{1}REASON_NOT_FOUND\0\u{1}REASON_ALREADY_EXISTS\0\u{1}REASON_NOT_DIRECTORY\0\u{1}REASON_IS_DIRECTORY\0\u{1}REASON_NOT_EMPTY\0\u{1}REASON_LOOP\0\u{1}REASON_CROSS_GENERATION\0\u{1}REASON_WRONG_TYPE\0\u{1}REASON_WRONG_GENERATION\0\u{1}REASON_CONFLICT\0\u{1}REASON_OPERATION_TOO_OLD\0\u{1}REASON_SESSION_UNKNOWN\0\u{1}REASON_VERSION_GONE\0\u{1}REASON_DATA_LOSS\0\u{1}REASON_NO_SPACE\0\u{1}REASON_BUSY\0\u{1}REASON_NOT_SERVING\0\u{1}REASON_NOT_LEADER\0\u{1}REASON_FENCED\0\u{1}REASON_UNSUPPORTED_VERSION\0\u{1}REASON_INTERNAL\0\u{1}REASON_LIMIT_REACHED\0\u{1}REASON_OUT_OF_RANGE\0\u{1}REASON_PEER_UNREACHABLE\0\u{1}REASON_PEER_HANDSHAKE_FAILED\0\u{1}REASON_PEER_NOT_TRUSTED\0\u{1}REASON_TOO_MANY_CONNECTIONS\0\u{1}REASON_SHUTTING_DOWN\0\u{1}REASON_MESSAGE_TOO_LARGE\0\u{1}REASON_TOO_MUCH_AT_ONCE\0\u{1}REASON_WRONG_MEMBER\0\u{1}REASON_NOT_NEEDED\0\u{1}REASON_TRANSFER_FAILED\0\u{1}REASON_STALE_INCARNATION\0\u{1}REASON_RECOVERY_REFUSED\0\u{1}REASON_LAST_PROCESS\0\u{1}REASON_RELEASE_REFUSED\0\u{1}REASON_PROCESS_NEEDED\0\u{1}REASON_REDIRECTED\0\u{1}REASON_PARENT_UNREACHABLE\0\u{1}REASON_DELEGATED\0\u{1}REASON_GENERATION_UNKNOWN\0\u{1}REASON_NO_KEY\0\u{1}REASON_GENERATION_FROZEN\0\u{1}REASON_DRAIN_REFUSED\0\u{1}REASON_NO_SUCH_SERVICE\0\u{1}REASON_MAILBOX_FULL\0\u{1}REASON_MESSAGE_EXPIRED\0\u{1}REASON_ACTOR_STOPPED\0\u{1}REASON_MESSAGE_REFUSED\0\u{1}REASON_OFFER_REFUSED\0\u{1}REASON_PROCESS_NOT_CONNECTED\0\u{1}REASON_CONNECTION_NOT_MADE\0\u{1}REASON_NO_SUCH_ACTOR\0\u{1}REASON_LOCKED\0\u{1}REASON_MORE_READERS\0\u{1}REASON_FORMER_PRINCIPAL\0\u{1}REASON_MEMBER_RUNS_TWICE\0\u{1}REASON_FILE_OPEN\0\u{1}REASON_NO_SUCH_ATTRIBUTE\0\u{1}REASON_OUT_OF_ORDER\0\u{1}REASON_FILE_CHANGED\0\u{1}REASON_FORMAT_LEVEL_REFUSED\0\u{1}REASON_OPERATION_REUSED\0\u{1}REASON_UPLOAD_INCOMPLETE\0\u{1}REASON_NOT_EXPOSED\0\u{1}REASON_EXPOSED_CALL_BROKEN\0\u{1}REASON_SHARE_REFUSED\0\u{2}\u{6}REASON_SHARING_REFUSED\0\u{1}REASON_UPLOAD_GONE\0\u{2}\u{9}REASON_LAST_OWNER\0\u{1}REASON_LEADER_WITHOUT_KEYS\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0REASON_UNSPECIFIED\0\u{1}REASON_INVALID_REQUEST\0\u{1}REASON_INVALID_PATH\0\u{1}REASON_TOO_LARGE\0\u{1}REASON_INTEGRITY_MISMATCH\0\u{1}REASON_BAD_SIGNATURE\0\u{1}REASON_PERMISSION_DENIED\0\u{1}REASON_NOT_FOUND\0\u{1}REASON_ALREADY_EXISTS\0\u{1}REASON_NOT_DIRECTORY\0\u{1}REASON_IS_DIRECTORY\0\u{1}REASON_NOT_EMPTY\0\u{1}REASON_LOOP\0\u{1}REASON_CROSS_GENERATION\0\u{1}REASON_WRONG_TYPE\0\u{1}REASON_WRONG_GENERATION\0\u{1}REASON_CONFLICT\0\u{1}REASON_OPERATION_TOO_OLD\0\u{1}REASON_SESSION_UNKNOWN\0\u{1}REASON_VERSION_GONE\0\u{1}REASON_DATA_LOSS\0\u{1}REASON_NO_SPACE\0\u{1}REASON_BUSY\0\u{1}REASON_NOT_SERVING\0\u{1}REASON_NOT_LEADER\0\u{1}REASON_FENCED\0\u{1}REASON_UNSUPPORTED_VERSION\0\u{1}REASON_INTERNAL\0\u{1}REASON_LIMIT_REACHED\0\u{1}REASON_OUT_OF_RANGE\0\u{1}REASON_PEER_UNREACHABLE\0\u{1}REASON_PEER_HANDSHAKE_FAILED\0\u{1}REASON_PEER_NOT_TRUSTED\0\u{1}REASON_TOO_MANY_CONNECTIONS\0\u{1}REASON_SHUTTING_DOWN\0\u{1}REASON_MESSAGE_TOO_LARGE\0\u{1}REASON_TOO_MUCH_AT_ONCE\0\u{1}REASON_WRONG_MEMBER\0\u{1}REASON_NOT_NEEDED\0\u{1}REASON_TRANSFER_FAILED\0\u{1}REASON_STALE_INCARNATION\0\u{1}REASON_RECOVERY_REFUSED\0\u{1}REASON_LAST_PROCESS\0\u{1}REASON_RELEASE_REFUSED\0\u{1}REASON_PROCESS_NEEDED\0\u{1}REASON_REDIRECTED\0\u{1}REASON_PARENT_UNREACHABLE\0\u{1}REASON_DELEGATED\0\u{1}REASON_GENERATION_UNKNOWN\0\u{1}REASON_NO_KEY\0\u{1}REASON_GENERATION_FROZEN\0\u{1}REASON_DRAIN_REFUSED\0\u{1}REASON_NO_SUCH_SERVICE\0\u{1}REASON_MAILBOX_FULL\0\u{1}REASON_MESSAGE_EXPIRED\0\u{1}REASON_ACTOR_STOPPED\0\u{1}REASON_MESSAGE_REFUSED\0\u{1}REASON_OFFER_REFUSED\0\u{1}REASON_PROCESS_NOT_CONNECTED\0\u{1}REASON_CONNECTION_NOT_MADE\0\u{1}REASON_NO_SUCH_ACTOR\0\u{1}REASON_LOCKED\0\u{1}REASON_MORE_READERS\0\u{1}REASON_FORMER_PRINCIPAL\0\u{1}REASON_MEMBER_RUNS_TWICE\0\u{1}REASON_FILE_OPEN\0\u{1}REASON_NO_SUCH_ATTRIBUTE\0\u{1}REASON_OUT_OF_ORDER\0\u{1}REASON_FILE_CHANGED\0\u{2}\u{2}REASON_OPERATION_REUSED\0\u{1}REASON_UPLOAD_INCOMPLETE\0\u{1}REASON_NOT_EXPOSED\0\u{1}REASON_EXPOSED_CALL_BROKEN\0\u{1}REASON_SHARE_REFUSED\0\u{2}\u{7}REASON_UPLOAD_GONE\0\u{2}\u{9}REASON_LAST_OWNER\0\u{1}REASON_LEADER_WITHOUT_KEYS\0")
 }

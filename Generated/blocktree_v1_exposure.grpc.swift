@@ -95,7 +95,7 @@ extension Blocktree_V1_ExposureService {
     /// > The node removes all other metadata that begins with `blocktree-`, from requests and answers. It also removes a
     /// > server's status details if they have an ErrorInfo of the domain "blocktree". So a reason of this schema always comes
     /// > from the node. The first metadata of each answer has `blocktree-proxy`, so a client can tell answers from errors of
-    /// > its own library. Earlier releases omit it.
+    /// > its own library.
     /// > 
     /// > Of the programs that allow the caller and are not paused, the one with the fewest running calls gets the call. Late
     /// > ones get it only if all are late. A call is sent again only on proof that no server has begun it. A program has at
@@ -196,7 +196,7 @@ extension Blocktree_V1_ExposureService {
     /// > The node removes all other metadata that begins with `blocktree-`, from requests and answers. It also removes a
     /// > server's status details if they have an ErrorInfo of the domain "blocktree". So a reason of this schema always comes
     /// > from the node. The first metadata of each answer has `blocktree-proxy`, so a client can tell answers from errors of
-    /// > its own library. Earlier releases omit it.
+    /// > its own library.
     /// > 
     /// > Of the programs that allow the caller and are not paused, the one with the fewest running calls gets the call. Late
     /// > ones get it only if all are late. A call is sent again only on proof that no server has begun it. A program has at
@@ -295,7 +295,7 @@ extension Blocktree_V1_ExposureService {
     /// > The node removes all other metadata that begins with `blocktree-`, from requests and answers. It also removes a
     /// > server's status details if they have an ErrorInfo of the domain "blocktree". So a reason of this schema always comes
     /// > from the node. The first metadata of each answer has `blocktree-proxy`, so a client can tell answers from errors of
-    /// > its own library. Earlier releases omit it.
+    /// > its own library.
     /// > 
     /// > Of the programs that allow the caller and are not paused, the one with the fewest running calls gets the call. Late
     /// > ones get it only if all are late. A call is sent again only on proof that no server has begun it. A program has at
@@ -477,7 +477,7 @@ extension Blocktree_V1_ExposureService {
     /// > The node removes all other metadata that begins with `blocktree-`, from requests and answers. It also removes a
     /// > server's status details if they have an ErrorInfo of the domain "blocktree". So a reason of this schema always comes
     /// > from the node. The first metadata of each answer has `blocktree-proxy`, so a client can tell answers from errors of
-    /// > its own library. Earlier releases omit it.
+    /// > its own library.
     /// > 
     /// > Of the programs that allow the caller and are not paused, the one with the fewest running calls gets the call. Late
     /// > ones get it only if all are late. A call is sent again only on proof that no server has begun it. A program has at
@@ -586,7 +586,7 @@ extension Blocktree_V1_ExposureService {
     /// > The node removes all other metadata that begins with `blocktree-`, from requests and answers. It also removes a
     /// > server's status details if they have an ErrorInfo of the domain "blocktree". So a reason of this schema always comes
     /// > from the node. The first metadata of each answer has `blocktree-proxy`, so a client can tell answers from errors of
-    /// > its own library. Earlier releases omit it.
+    /// > its own library.
     /// > 
     /// > Of the programs that allow the caller and are not paused, the one with the fewest running calls gets the call. Late
     /// > ones get it only if all are late. A call is sent again only on proof that no server has begun it. A program has at

@@ -609,8 +609,8 @@ extension Blocktree_V1_FilesystemService {
     /// > Without this metadata, only these calls get NOT_LEADER:
     /// > - Session, Drain and ListTasks at a node that is not the leader;
     /// > - every call after three seconds without a leader;
-    /// > - calls about keys, credentials or the trash, if the node is a gateway or the leader runs an earlier release; and
-    /// >   calls about credentials in a key-isolated site (a directory with its own cluster).
+    /// > - calls about keys, credentials or the trash, if the node is a gateway; and calls about credentials in a key-isolated
+    /// >   site (a directory with its own cluster).
     /// > 
     /// > NOT_LEADER never names a storage-only node. While such a node leads, the other nodes ignore `blocktree-leader`, and
     /// > accept changes in a Session. A call that needs the leader itself waits about two seconds for it to hand over, and
@@ -806,7 +806,7 @@ extension Blocktree_V1_FilesystemService {
         /// > deleted before any trash. Permissions and conditions are checked by each call, and by the commit that gives the
         /// > file its name. If its answer is lost, a new call with the same operation id returns the result.
         /// > 
-        /// > A client that gives up calls CancelUpload. Earlier releases answer UNIMPLEMENTED: use Write then.
+        /// > A client that gives up calls CancelUpload.
         /// > 
         /// > Errors: those of Write; UPLOAD_GONE; BUSY if another call has taken over the upload.
         /// > 
@@ -853,7 +853,7 @@ extension Blocktree_V1_FilesystemService {
         /// > the permissions of Read for the source, and those of Write for the copy. All bytes come from one version of the
         /// > source. The copy gets its name in one atomic step, and its attributes from the header. Holes stay holes.
         /// > 
-        /// > Earlier releases answer UNIMPLEMENTED. Use Read and Write then, and after CROSS_GENERATION.
+        /// > After CROSS_GENERATION, use Read and Write instead.
         /// > 
         /// > Errors: those of Read and Write; CROSS_GENERATION if the source and the copy belong to different clusters;
         /// > FILE_CHANGED if the source does not have `source_token`.
@@ -1171,8 +1171,7 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > A position also records what the path led to. If it leads elsewhere when the caller continues, the watch of a file
         /// > reports CHANGED, REMOVED or CREATED. If the path led or leads to a directory, the watch reports CHANGES_LOST. A
-        /// > missing directory is NOT_FOUND, and so is a missing file without a position. Nodes up to release 1.4 do not record
-        /// > the path's target, and report CHANGES_LOST for a position that does.
+        /// > missing directory is NOT_FOUND, and so is a missing file without a position.
         /// > 
         /// > Every member of a cluster accepts this call. The leader reports changes some milliseconds earlier than the others.
         /// > A gateway answers NOT_LEADER, and names a member to call instead.
@@ -1263,8 +1262,7 @@ extension Blocktree_V1_FilesystemService {
         /// > The call covers only changes that this cluster stores. It can miss an attempt that changes files or names in
         /// > another cluster, such as the names directly in a delegated directory.
         /// > 
-        /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
-        /// > "records" while the leader runs an earlier release.
+        /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers.
         /// > 
         /// > For applications; changes state. Local endpoint: one node.
         ///
@@ -1574,8 +1572,8 @@ extension Blocktree_V1_FilesystemService {
     /// > Without this metadata, only these calls get NOT_LEADER:
     /// > - Session, Drain and ListTasks at a node that is not the leader;
     /// > - every call after three seconds without a leader;
-    /// > - calls about keys, credentials or the trash, if the node is a gateway or the leader runs an earlier release; and
-    /// >   calls about credentials in a key-isolated site (a directory with its own cluster).
+    /// > - calls about keys, credentials or the trash, if the node is a gateway; and calls about credentials in a key-isolated
+    /// >   site (a directory with its own cluster).
     /// > 
     /// > NOT_LEADER never names a storage-only node. While such a node leads, the other nodes ignore `blocktree-leader`, and
     /// > accept changes in a Session. A call that needs the leader itself waits about two seconds for it to hand over, and
@@ -1771,7 +1769,7 @@ extension Blocktree_V1_FilesystemService {
         /// > deleted before any trash. Permissions and conditions are checked by each call, and by the commit that gives the
         /// > file its name. If its answer is lost, a new call with the same operation id returns the result.
         /// > 
-        /// > A client that gives up calls CancelUpload. Earlier releases answer UNIMPLEMENTED: use Write then.
+        /// > A client that gives up calls CancelUpload.
         /// > 
         /// > Errors: those of Write; UPLOAD_GONE; BUSY if another call has taken over the upload.
         /// > 
@@ -1818,7 +1816,7 @@ extension Blocktree_V1_FilesystemService {
         /// > the permissions of Read for the source, and those of Write for the copy. All bytes come from one version of the
         /// > source. The copy gets its name in one atomic step, and its attributes from the header. Holes stay holes.
         /// > 
-        /// > Earlier releases answer UNIMPLEMENTED. Use Read and Write then, and after CROSS_GENERATION.
+        /// > After CROSS_GENERATION, use Read and Write instead.
         /// > 
         /// > Errors: those of Read and Write; CROSS_GENERATION if the source and the copy belong to different clusters;
         /// > FILE_CHANGED if the source does not have `source_token`.
@@ -2136,8 +2134,7 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > A position also records what the path led to. If it leads elsewhere when the caller continues, the watch of a file
         /// > reports CHANGED, REMOVED or CREATED. If the path led or leads to a directory, the watch reports CHANGES_LOST. A
-        /// > missing directory is NOT_FOUND, and so is a missing file without a position. Nodes up to release 1.4 do not record
-        /// > the path's target, and report CHANGES_LOST for a position that does.
+        /// > missing directory is NOT_FOUND, and so is a missing file without a position.
         /// > 
         /// > Every member of a cluster accepts this call. The leader reports changes some milliseconds earlier than the others.
         /// > A gateway answers NOT_LEADER, and names a member to call instead.
@@ -2228,8 +2225,7 @@ extension Blocktree_V1_FilesystemService {
         /// > The call covers only changes that this cluster stores. It can miss an attempt that changes files or names in
         /// > another cluster, such as the names directly in a delegated directory.
         /// > 
-        /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
-        /// > "records" while the leader runs an earlier release.
+        /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers.
         /// > 
         /// > For applications; changes state. Local endpoint: one node.
         ///
@@ -2537,8 +2533,8 @@ extension Blocktree_V1_FilesystemService {
     /// > Without this metadata, only these calls get NOT_LEADER:
     /// > - Session, Drain and ListTasks at a node that is not the leader;
     /// > - every call after three seconds without a leader;
-    /// > - calls about keys, credentials or the trash, if the node is a gateway or the leader runs an earlier release; and
-    /// >   calls about credentials in a key-isolated site (a directory with its own cluster).
+    /// > - calls about keys, credentials or the trash, if the node is a gateway; and calls about credentials in a key-isolated
+    /// >   site (a directory with its own cluster).
     /// > 
     /// > NOT_LEADER never names a storage-only node. While such a node leads, the other nodes ignore `blocktree-leader`, and
     /// > accept changes in a Session. A call that needs the leader itself waits about two seconds for it to hand over, and
@@ -2735,7 +2731,7 @@ extension Blocktree_V1_FilesystemService {
         /// > deleted before any trash. Permissions and conditions are checked by each call, and by the commit that gives the
         /// > file its name. If its answer is lost, a new call with the same operation id returns the result.
         /// > 
-        /// > A client that gives up calls CancelUpload. Earlier releases answer UNIMPLEMENTED: use Write then.
+        /// > A client that gives up calls CancelUpload.
         /// > 
         /// > Errors: those of Write; UPLOAD_GONE; BUSY if another call has taken over the upload.
         /// > 
@@ -2783,7 +2779,7 @@ extension Blocktree_V1_FilesystemService {
         /// > the permissions of Read for the source, and those of Write for the copy. All bytes come from one version of the
         /// > source. The copy gets its name in one atomic step, and its attributes from the header. Holes stay holes.
         /// > 
-        /// > Earlier releases answer UNIMPLEMENTED. Use Read and Write then, and after CROSS_GENERATION.
+        /// > After CROSS_GENERATION, use Read and Write instead.
         /// > 
         /// > Errors: those of Read and Write; CROSS_GENERATION if the source and the copy belong to different clusters;
         /// > FILE_CHANGED if the source does not have `source_token`.
@@ -3102,8 +3098,7 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > A position also records what the path led to. If it leads elsewhere when the caller continues, the watch of a file
         /// > reports CHANGED, REMOVED or CREATED. If the path led or leads to a directory, the watch reports CHANGES_LOST. A
-        /// > missing directory is NOT_FOUND, and so is a missing file without a position. Nodes up to release 1.4 do not record
-        /// > the path's target, and report CHANGES_LOST for a position that does.
+        /// > missing directory is NOT_FOUND, and so is a missing file without a position.
         /// > 
         /// > Every member of a cluster accepts this call. The leader reports changes some milliseconds earlier than the others.
         /// > A gateway answers NOT_LEADER, and names a member to call instead.
@@ -3196,8 +3191,7 @@ extension Blocktree_V1_FilesystemService {
         /// > The call covers only changes that this cluster stores. It can miss an attempt that changes files or names in
         /// > another cluster, such as the names directly in a delegated directory.
         /// > 
-        /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
-        /// > "records" while the leader runs an earlier release.
+        /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers.
         /// > 
         /// > For applications; changes state. Local endpoint: one node.
         ///
@@ -4846,8 +4840,8 @@ extension Blocktree_V1_FilesystemService {
     /// > Without this metadata, only these calls get NOT_LEADER:
     /// > - Session, Drain and ListTasks at a node that is not the leader;
     /// > - every call after three seconds without a leader;
-    /// > - calls about keys, credentials or the trash, if the node is a gateway or the leader runs an earlier release; and
-    /// >   calls about credentials in a key-isolated site (a directory with its own cluster).
+    /// > - calls about keys, credentials or the trash, if the node is a gateway; and calls about credentials in a key-isolated
+    /// >   site (a directory with its own cluster).
     /// > 
     /// > NOT_LEADER never names a storage-only node. While such a node leads, the other nodes ignore `blocktree-leader`, and
     /// > accept changes in a Session. A call that needs the leader itself waits about two seconds for it to hand over, and
@@ -5083,7 +5077,7 @@ extension Blocktree_V1_FilesystemService {
         /// > deleted before any trash. Permissions and conditions are checked by each call, and by the commit that gives the
         /// > file its name. If its answer is lost, a new call with the same operation id returns the result.
         /// > 
-        /// > A client that gives up calls CancelUpload. Earlier releases answer UNIMPLEMENTED: use Write then.
+        /// > A client that gives up calls CancelUpload.
         /// > 
         /// > Errors: those of Write; UPLOAD_GONE; BUSY if another call has taken over the upload.
         /// > 
@@ -5140,7 +5134,7 @@ extension Blocktree_V1_FilesystemService {
         /// > the permissions of Read for the source, and those of Write for the copy. All bytes come from one version of the
         /// > source. The copy gets its name in one atomic step, and its attributes from the header. Holes stay holes.
         /// > 
-        /// > Earlier releases answer UNIMPLEMENTED. Use Read and Write then, and after CROSS_GENERATION.
+        /// > After CROSS_GENERATION, use Read and Write instead.
         /// > 
         /// > Errors: those of Read and Write; CROSS_GENERATION if the source and the copy belong to different clusters;
         /// > FILE_CHANGED if the source does not have `source_token`.
@@ -5523,8 +5517,7 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > A position also records what the path led to. If it leads elsewhere when the caller continues, the watch of a file
         /// > reports CHANGED, REMOVED or CREATED. If the path led or leads to a directory, the watch reports CHANGES_LOST. A
-        /// > missing directory is NOT_FOUND, and so is a missing file without a position. Nodes up to release 1.4 do not record
-        /// > the path's target, and report CHANGES_LOST for a position that does.
+        /// > missing directory is NOT_FOUND, and so is a missing file without a position.
         /// > 
         /// > Every member of a cluster accepts this call. The leader reports changes some milliseconds earlier than the others.
         /// > A gateway answers NOT_LEADER, and names a member to call instead.
@@ -5630,8 +5623,7 @@ extension Blocktree_V1_FilesystemService {
         /// > The call covers only changes that this cluster stores. It can miss an attempt that changes files or names in
         /// > another cluster, such as the names directly in a delegated directory.
         /// > 
-        /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
-        /// > "records" while the leader runs an earlier release.
+        /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers.
         /// > 
         /// > For applications; changes state. Local endpoint: one node.
         ///
@@ -5999,8 +5991,8 @@ extension Blocktree_V1_FilesystemService {
     /// > Without this metadata, only these calls get NOT_LEADER:
     /// > - Session, Drain and ListTasks at a node that is not the leader;
     /// > - every call after three seconds without a leader;
-    /// > - calls about keys, credentials or the trash, if the node is a gateway or the leader runs an earlier release; and
-    /// >   calls about credentials in a key-isolated site (a directory with its own cluster).
+    /// > - calls about keys, credentials or the trash, if the node is a gateway; and calls about credentials in a key-isolated
+    /// >   site (a directory with its own cluster).
     /// > 
     /// > NOT_LEADER never names a storage-only node. While such a node leads, the other nodes ignore `blocktree-leader`, and
     /// > accept changes in a Session. A call that needs the leader itself waits about two seconds for it to hand over, and
@@ -6332,7 +6324,7 @@ extension Blocktree_V1_FilesystemService {
         /// > deleted before any trash. Permissions and conditions are checked by each call, and by the commit that gives the
         /// > file its name. If its answer is lost, a new call with the same operation id returns the result.
         /// > 
-        /// > A client that gives up calls CancelUpload. Earlier releases answer UNIMPLEMENTED: use Write then.
+        /// > A client that gives up calls CancelUpload.
         /// > 
         /// > Errors: those of Write; UPLOAD_GONE; BUSY if another call has taken over the upload.
         /// > 
@@ -6409,7 +6401,7 @@ extension Blocktree_V1_FilesystemService {
         /// > the permissions of Read for the source, and those of Write for the copy. All bytes come from one version of the
         /// > source. The copy gets its name in one atomic step, and its attributes from the header. Holes stay holes.
         /// > 
-        /// > Earlier releases answer UNIMPLEMENTED. Use Read and Write then, and after CROSS_GENERATION.
+        /// > After CROSS_GENERATION, use Read and Write instead.
         /// > 
         /// > Errors: those of Read and Write; CROSS_GENERATION if the source and the copy belong to different clusters;
         /// > FILE_CHANGED if the source does not have `source_token`.
@@ -6933,8 +6925,7 @@ extension Blocktree_V1_FilesystemService {
         /// > 
         /// > A position also records what the path led to. If it leads elsewhere when the caller continues, the watch of a file
         /// > reports CHANGED, REMOVED or CREATED. If the path led or leads to a directory, the watch reports CHANGES_LOST. A
-        /// > missing directory is NOT_FOUND, and so is a missing file without a position. Nodes up to release 1.4 do not record
-        /// > the path's target, and report CHANGES_LOST for a position that does.
+        /// > missing directory is NOT_FOUND, and so is a missing file without a position.
         /// > 
         /// > Every member of a cluster accepts this call. The leader reports changes some milliseconds earlier than the others.
         /// > A gateway answers NOT_LEADER, and names a member to call instead.
@@ -7069,8 +7060,7 @@ extension Blocktree_V1_FilesystemService {
         /// > The call covers only changes that this cluster stores. It can miss an attempt that changes files or names in
         /// > another cluster, such as the names directly in a delegated directory.
         /// > 
-        /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
-        /// > "records" while the leader runs an earlier release.
+        /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers.
         /// > 
         /// > For applications; changes state. Local endpoint: one node.
         ///
@@ -7815,7 +7805,7 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > deleted before any trash. Permissions and conditions are checked by each call, and by the commit that gives the
     /// > file its name. If its answer is lost, a new call with the same operation id returns the result.
     /// > 
-    /// > A client that gives up calls CancelUpload. Earlier releases answer UNIMPLEMENTED: use Write then.
+    /// > A client that gives up calls CancelUpload.
     /// > 
     /// > Errors: those of Write; UPLOAD_GONE; BUSY if another call has taken over the upload.
     /// > 
@@ -7882,7 +7872,7 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > the permissions of Read for the source, and those of Write for the copy. All bytes come from one version of the
     /// > source. The copy gets its name in one atomic step, and its attributes from the header. Holes stay holes.
     /// > 
-    /// > Earlier releases answer UNIMPLEMENTED. Use Read and Write then, and after CROSS_GENERATION.
+    /// > After CROSS_GENERATION, use Read and Write instead.
     /// > 
     /// > Errors: those of Read and Write; CROSS_GENERATION if the source and the copy belong to different clusters;
     /// > FILE_CHANGED if the source does not have `source_token`.
@@ -8341,8 +8331,7 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > 
     /// > A position also records what the path led to. If it leads elsewhere when the caller continues, the watch of a file
     /// > reports CHANGED, REMOVED or CREATED. If the path led or leads to a directory, the watch reports CHANGES_LOST. A
-    /// > missing directory is NOT_FOUND, and so is a missing file without a position. Nodes up to release 1.4 do not record
-    /// > the path's target, and report CHANGES_LOST for a position that does.
+    /// > missing directory is NOT_FOUND, and so is a missing file without a position.
     /// > 
     /// > Every member of a cluster accepts this call. The leader reports changes some milliseconds earlier than the others.
     /// > A gateway answers NOT_LEADER, and names a member to call instead.
@@ -8462,8 +8451,7 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > The call covers only changes that this cluster stores. It can miss an attempt that changes files or names in
     /// > another cluster, such as the names directly in a delegated directory.
     /// > 
-    /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
-    /// > "records" while the leader runs an earlier release.
+    /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers.
     /// > 
     /// > For applications; changes state. Local endpoint: one node.
     ///
@@ -9180,7 +9168,7 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > deleted before any trash. Permissions and conditions are checked by each call, and by the commit that gives the
     /// > file its name. If its answer is lost, a new call with the same operation id returns the result.
     /// > 
-    /// > A client that gives up calls CancelUpload. Earlier releases answer UNIMPLEMENTED: use Write then.
+    /// > A client that gives up calls CancelUpload.
     /// > 
     /// > Errors: those of Write; UPLOAD_GONE; BUSY if another call has taken over the upload.
     /// > 
@@ -9256,7 +9244,7 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > the permissions of Read for the source, and those of Write for the copy. All bytes come from one version of the
     /// > source. The copy gets its name in one atomic step, and its attributes from the header. Holes stay holes.
     /// > 
-    /// > Earlier releases answer UNIMPLEMENTED. Use Read and Write then, and after CROSS_GENERATION.
+    /// > After CROSS_GENERATION, use Read and Write instead.
     /// > 
     /// > Errors: those of Read and Write; CROSS_GENERATION if the source and the copy belong to different clusters;
     /// > FILE_CHANGED if the source does not have `source_token`.
@@ -9767,8 +9755,7 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > 
     /// > A position also records what the path led to. If it leads elsewhere when the caller continues, the watch of a file
     /// > reports CHANGED, REMOVED or CREATED. If the path led or leads to a directory, the watch reports CHANGES_LOST. A
-    /// > missing directory is NOT_FOUND, and so is a missing file without a position. Nodes up to release 1.4 do not record
-    /// > the path's target, and report CHANGES_LOST for a position that does.
+    /// > missing directory is NOT_FOUND, and so is a missing file without a position.
     /// > 
     /// > Every member of a cluster accepts this call. The leader reports changes some milliseconds earlier than the others.
     /// > A gateway answers NOT_LEADER, and names a member to call instead.
@@ -9901,8 +9888,7 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > The call covers only changes that this cluster stores. It can miss an attempt that changes files or names in
     /// > another cluster, such as the names directly in a delegated directory.
     /// > 
-    /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
-    /// > "records" while the leader runs an earlier release.
+    /// > Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers.
     /// > 
     /// > For applications; changes state. Local endpoint: one node.
     ///

@@ -31,7 +31,7 @@ fileprivate nonisolated struct _GeneratedWithProtocGenSwiftVersion: SwiftProtobu
 public nonisolated enum Blocktree_V1_TrashItemKind: SwiftProtobuf.Enum, Swift.CaseIterable {
   public typealias RawValue = Int
 
-  /// Unknown, because an earlier release has stored or listed the item. It may be a version of the file with its name.
+  /// The item was stored without a kind. It may be a version of the file with its name.
   case unspecified // = 0
 
   /// The file or directory was removed, or an unrelated one has taken its name.
@@ -81,8 +81,8 @@ public nonisolated enum Blocktree_V1_WriteMode: SwiftProtobuf.Enum, Swift.CaseIt
 
   /// Replaces the whole content, atomically at the end of the stream. If the stream breaks, the file stays as it was.
   /// Creates the file if it does not exist. The name then belongs to a new file with the owner, group, mode, access list
-  /// and extended attributes of the old one. Other names of the old file keep the old content. Earlier releases do not
-  /// keep extended attributes. In a shared folder, a member who replaces or empties a file becomes its owner.
+  /// and extended attributes of the old one. Other names of the old file keep the old content. In a shared folder, a
+  /// member who replaces or empties a file becomes its owner.
   case replace // = 1
 
   /// Like REPLACE, but fails if the file exists.
@@ -95,17 +95,16 @@ public nonisolated enum Blocktree_V1_WriteMode: SwiftProtobuf.Enum, Swift.CaseIt
   /// Writes at the end of the file, in atomic steps of at most 1 MiB. Creates the file if it does not exist.
   case append // = 4
 
-  /// Like REPLACE, for copies of files from elsewhere: accepts `zeros` and `takes_name`. Earlier releases refuse this
-  /// mode with INVALID_REQUEST about "write_mode".
+  /// Like REPLACE, for copies of files from elsewhere: accepts `zeros` and `takes_name`.
   case copy // = 5
 
   /// Like REPLACE, but only if the file still matches `replaced` and `replaced_token`; set one or both. Otherwise
   /// nothing is written, and the error is FILE_CHANGED. If several clients have read the same version and write at the
-  /// same time, one of them succeeds. Earlier releases refuse this mode with INVALID_REQUEST about "write_mode".
+  /// same time, one of them succeeds.
   case replaceUnchanged // = 6
 
   /// Extends an open file to at least `offset` bytes, in one atomic step. Added bytes read as zeros. Does not change a
-  /// longer file. The request has no data. Earlier releases refuse this mode with INVALID_REQUEST about "write_mode".
+  /// longer file. The request has no data.
   case enlarge // = 7
   case UNRECOGNIZED(Int)
 
@@ -173,7 +172,7 @@ public nonisolated enum Blocktree_V1_RemoveKind: SwiftProtobuf.Enum, Swift.CaseI
   case any // = 3
 
   /// Like ANY, but only if the name still leads to the file in `expected`. Otherwise nothing is removed, and the error
-  /// is FILE_CHANGED. Earlier releases refuse this kind with INVALID_REQUEST about "kind".
+  /// is FILE_CHANGED.
   case unchanged // = 4
   case UNRECOGNIZED(Int)
 
@@ -591,7 +590,7 @@ public nonisolated enum Blocktree_V1_SearchSubject: SwiftProtobuf.Enum, Swift.Ca
 public nonisolated enum Blocktree_V1_FoundEntryKind: SwiftProtobuf.Enum, Swift.CaseIterable {
   public typealias RawValue = Int
 
-  /// A kind of a later release. Treat it like UNREADABLE.
+  /// Not set. Treat this and unknown kinds like UNREADABLE.
   case unspecified // = 0
 
   /// A credential file.
@@ -807,7 +806,7 @@ public nonisolated struct Blocktree_V1_FileInfo: @unchecked Sendable {
   /// Clears the value of `unix`. Subsequent reads from it will return its default value.
   public mutating func clearUnix() {_uniqueStorage()._unix = nil}
 
-  /// For a directory: the number of its subdirectories. Absent if an earlier release has changed the directory last.
+  /// For a directory: the number of its subdirectories. Absent if the count is unknown.
   public var directoryCount: UInt32 {
     get {_storage._directoryCount ?? 0}
     set {_uniqueStorage()._directoryCount = newValue}
@@ -828,8 +827,7 @@ public nonisolated struct Blocktree_V1_FileInfo: @unchecked Sendable {
   /// Clears the value of `trash`. Subsequent reads from it will return its default value.
   public mutating func clearTrash() {_uniqueStorage()._trash = nil}
 
-  /// Bytes of `stored_bytes` that are in holes, and need no disk space. Also 0 if an earlier release has written the
-  /// file.
+  /// Bytes of `stored_bytes` that are in holes, and need no disk space. Also 0 if the count is unknown.
   public var holeBytes: UInt64 {
     get {_storage._holeBytes}
     set {_uniqueStorage()._holeBytes = newValue}
@@ -857,7 +855,7 @@ public nonisolated struct Blocktree_V1_FileInfo: @unchecked Sendable {
   public mutating func clearSharePermission() {_uniqueStorage()._sharePermission = nil}
 
   /// Stands for this content of this file forever, also after a restore or recovery. Each write changes it; attributes,
-  /// renames and new keys do not. Opaque: at most 64 ASCII letters and digits. Empty from earlier releases.
+  /// renames and new keys do not. Opaque: at most 64 ASCII letters and digits.
   public var contentToken: String {
     get {_storage._contentToken}
     set {_uniqueStorage()._contentToken = newValue}
@@ -876,8 +874,7 @@ public nonisolated struct Blocktree_V1_FileInfo: @unchecked Sendable {
 /// Permissions are checked along its present path. If no path lets the caller know about the file, the answer is the
 /// same as for a removed file.
 ///
-/// Earlier releases ignore this message and use the path. Leave the path empty if it is known to be outdated, or would
-/// be too long: earlier releases then refuse the request with INVALID_PATH.
+/// Leave the request's path empty if it is known to be outdated, or would be too long.
 public nonisolated struct Blocktree_V1_KnownFile: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -980,7 +977,7 @@ public nonisolated struct Blocktree_V1_StatResponse: Sendable {
   /// Clears the value of `lease`. Subsequent reads from it will return its default value.
   public mutating func clearLease() {self._lease = nil}
 
-  /// The answer to `with_access`. Earlier releases do not send it.
+  /// The answer to `with_access`.
   public var access: Blocktree_V1_AccessContext {
     get {_access ?? Blocktree_V1_AccessContext()}
     set {_access = newValue}
@@ -1179,7 +1176,7 @@ public nonisolated struct Blocktree_V1_ListRequest: Sendable {
   public mutating func clearKnown() {self._known = nil}
 
   /// Whether to list only removed files that are still in the trash. Needs permission to read and write the directory,
-  /// and lists only items that the caller may remove. Earlier releases ignore this field: their entries have no `trash`.
+  /// and lists only items that the caller may remove.
   public var trash: Bool = false
 
   /// Asks for a lease of the directory. Ignored with `trash`.
@@ -1193,7 +1190,7 @@ public nonisolated struct Blocktree_V1_ListRequest: Sendable {
   public mutating func clearLease() {self._lease = nil}
 
   /// Asks for leased listings of directories below, too. Needs `lease` and `with_info`, and is ignored with `cursor` or
-  /// `trash`, in a Session, and by earlier releases.
+  /// `trash`, and in a Session.
   public var ahead: Blocktree_V1_ListingsAhead {
     get {_ahead ?? Blocktree_V1_ListingsAhead()}
     set {_ahead = newValue}
@@ -1349,7 +1346,7 @@ public nonisolated struct Blocktree_V1_DirectoryEntry: Sendable {
   /// Clears the value of `trash`. Subsequent reads from it will return its default value.
   public mutating func clearTrash() {self._trash = nil}
 
-  /// Whether the description is missing because the caller may not have it. Earlier releases do not set this field.
+  /// Whether the description is missing because the caller may not have it.
   public var isWithheld: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -1722,8 +1719,7 @@ public nonisolated struct Blocktree_V1_ReadRequest: Sendable {
   /// Clears the value of `known`. Subsequent reads from it will return its default value.
   public mutating func clearKnown() {self._known = nil}
 
-  /// Whether to find the data or hole at the offset, instead of reading. The answer then has `stretch`. Earlier releases
-  /// ignore this field, and read `length` bytes.
+  /// Whether to find the data or hole at the offset, instead of reading. The answer then has `stretch`.
   public var findsHoles: Bool = false
 
   /// For a file whose description a lease covers: the largest `LeaseGrant.log_index` that the holder has got. A member
@@ -1898,8 +1894,7 @@ public nonisolated struct Blocktree_V1_WriteHeader: @unchecked Sendable {
   }
 
   /// Makes retries safe. AT_OFFSET and APPEND over a stream accept it only for an open file. They then write all data in
-  /// one atomic step of `step_byte_count`. Earlier releases refuse that with INVALID_REQUEST: see
-  /// `OpenFileResponse.orders_writes`.
+  /// one atomic step of `step_byte_count`.
   public var operation: Blocktree_V1_OperationId {
     get {_storage._operation ?? Blocktree_V1_OperationId()}
     set {_uniqueStorage()._operation = newValue}
@@ -1960,8 +1955,7 @@ public nonisolated struct Blocktree_V1_WriteHeader: @unchecked Sendable {
   public mutating func clearUnix() {_uniqueStorage()._unix = nil}
 
   /// Attributes of an open file to set in the same atomic step as the data, which may be empty. If the write has several
-  /// steps, the last one sets them. Refused with INVALID_REQUEST for a path. Earlier releases ignore this field: the
-  /// answer says which attributes the file has.
+  /// steps, the last one sets them. Refused with INVALID_REQUEST for a path.
   public var attributes: Blocktree_V1_WrittenAttributes {
     get {_storage._attributes ?? Blocktree_V1_WrittenAttributes()}
     set {_uniqueStorage()._attributes = newValue}
@@ -1973,7 +1967,7 @@ public nonisolated struct Blocktree_V1_WriteHeader: @unchecked Sendable {
 
   /// For AT_OFFSET and APPEND to an open file, with `operation`: the write that must precede this one, and may still be
   /// in progress. If that was not the last change through this open file, nothing is written, and the error is
-  /// OUT_OF_ORDER. Earlier releases ignore this field: see `OpenFileResponse.orders_writes`.
+  /// OUT_OF_ORDER.
   public var follows: Blocktree_V1_OperationId {
     get {_storage._follows ?? Blocktree_V1_OperationId()}
     set {_uniqueStorage()._follows = newValue}
@@ -2000,8 +1994,7 @@ public nonisolated struct Blocktree_V1_WriteHeader: @unchecked Sendable {
   /// Clears the value of `known`. Subsequent reads from it will return its default value.
   public mutating func clearKnown() {_uniqueStorage()._known = nil}
 
-  /// For REPLACE_UNCHANGED, and optionally for COPY: the file that the caller expects to replace. Releases up to 1.4
-  /// refuse a COPY that has this field or `replaced_token`, with INVALID_REQUEST about "replaced".
+  /// For REPLACE_UNCHANGED, and optionally for COPY: the file that the caller expects to replace.
   public var replaced: Blocktree_V1_ReplacedFile {
     get {_storage._replaced ?? Blocktree_V1_ReplacedFile()}
     set {_uniqueStorage()._replaced = newValue}
@@ -2012,8 +2005,7 @@ public nonisolated struct Blocktree_V1_WriteHeader: @unchecked Sendable {
   public mutating func clearReplaced() {_uniqueStorage()._replaced = nil}
 
   /// Whether to move the replaced file to the trash, if the owner of the directory has set a trash rule. Empty files,
-  /// and files whose names are too long for the trash, are always deleted. Not for AT_OFFSET and APPEND. Earlier
-  /// releases ignore this field, and delete the file.
+  /// and files whose names are too long for the trash, are always deleted. Not for AT_OFFSET and APPEND.
   public var replacedToTrash: Bool {
     get {_storage._replacedToTrash}
     set {_uniqueStorage()._replacedToTrash = newValue}
@@ -2027,8 +2019,7 @@ public nonisolated struct Blocktree_V1_WriteHeader: @unchecked Sendable {
 
   /// For a whole file with `operation`: whether no earlier attempt of the operation has sent all of its data, so that
   /// none can have been applied. The node drops a session if its owner opens more than a thousand others. If that
-  /// happens during a long upload, the node then finishes the upload in a new session. Earlier releases ignore this
-  /// field, and refuse the complete file with SESSION_UNKNOWN.
+  /// happens during a long upload, the node then finishes the upload in a new session.
   public var isFirstAttempt: Bool {
     get {_storage._isFirstAttempt}
     set {_uniqueStorage()._isFirstAttempt = newValue}
@@ -2037,8 +2028,7 @@ public nonisolated struct Blocktree_V1_WriteHeader: @unchecked Sendable {
   /// For a whole file over a stream: the expected size in bytes, without whole sectors of `zeros`. If this many bytes
   /// cannot fit a quota or the disks, even by displacing the trash, the node refuses a long write after its first 2 MiB.
   /// Without this field, or with more data than announced, a whole file displaces only the caller's own items in the
-  /// trash; docs/files-reference.md has the rules for other writes. A wrong size that fits is not an error. Earlier
-  /// releases refuse a write only when the space is used up.
+  /// trash; docs/files-reference.md has the rules for other writes. A wrong size that fits is not an error.
   public var announcedByteCount: UInt64 {
     get {_storage._announcedByteCount ?? 0}
     set {_uniqueStorage()._announcedByteCount = newValue}
@@ -2049,16 +2039,14 @@ public nonisolated struct Blocktree_V1_WriteHeader: @unchecked Sendable {
   public mutating func clearAnnouncedByteCount() {_uniqueStorage()._announcedByteCount = nil}
 
   /// Whether the last message will have `total_byte_count`. If it is missing or wrong, the error is UPLOAD_INCOMPLETE,
-  /// and the old file stays. For AT_OFFSET and APPEND, completed steps stay written. Earlier releases ignore both
-  /// fields, so a client must still cancel a write that it cannot complete.
+  /// and the old file stays. For AT_OFFSET and APPEND, completed steps stay written.
   public var endsExplicitly: Bool {
     get {_storage._endsExplicitly}
     set {_uniqueStorage()._endsExplicitly = newValue}
   }
 
-  /// Only for REPLACE_UNCHANGED and COPY: the `FileInfo.content_token` that the file must have. Earlier releases refuse
-  /// a token alone with INVALID_REQUEST about "replaced". To let them check the id and version instead, also set
-  /// `replaced`, which must have a `file_id` then.
+  /// Only for REPLACE_UNCHANGED and COPY: the `FileInfo.content_token` that the file must have. `replaced` is optional
+  /// then, and needs no `file_id`. If it has one, the id and version must match, too.
   public var replacedToken: String {
     get {_storage._replacedToken}
     set {_uniqueStorage()._replacedToken = newValue}
@@ -2093,7 +2081,7 @@ public nonisolated struct Blocktree_V1_WriteHeader: @unchecked Sendable {
 
 /// Marks a request that a mount or a WebDAV server makes for a program that knows nothing of versions, links or the
 /// trash. Such programs often save a file in several requests, and the node uses this message to recognize the save.
-/// Other clients leave it out. Earlier releases ignore it.
+/// Other clients leave it out.
 public nonisolated struct Blocktree_V1_RequestOrigin: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -2112,8 +2100,7 @@ public nonisolated struct Blocktree_V1_RequestOrigin: Sendable {
   public init() {}
 }
 
-/// A new file that a client has shown to its programs before storing it. Earlier releases ignore this message: the
-/// answer says which id and attributes the file has.
+/// A new file that a client has shown to its programs before storing it.
 public nonisolated struct Blocktree_V1_PreparedFile: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -2439,7 +2426,6 @@ public nonisolated struct Blocktree_V1_TruncateRequest: Sendable {
 
   /// For size 0: whether to copy the content to the trash first, if the owner of the directory has set a trash rule. The
   /// node does not copy files of more than 16 MiB, and no file whose last copy is less than `minimum_age_seconds` old.
-  /// Earlier releases ignore this field.
   public var toTrash: Bool = false
 
   /// With `to_trash`: copies no file of at most 12 bytes, and no temporary file; see
@@ -2525,8 +2511,7 @@ public nonisolated struct Blocktree_V1_OpenFileRequest: @unchecked Sendable {
     set {_uniqueStorage()._owner = newValue}
   }
 
-  /// With `creates`: whether an existing file or symbolic link is an error. Earlier releases ignore this field, and open
-  /// the file: their answer has no `was_made`.
+  /// With `creates`: whether an existing file or symbolic link is an error.
   public var exclusive: Bool {
     get {_storage._exclusive}
     set {_uniqueStorage()._exclusive = newValue}
@@ -2635,7 +2620,7 @@ public nonisolated struct Blocktree_V1_OpenFileResponse: Sendable {
   /// Whether the node supports `WriteHeader.follows`, and streams with an operation id, for this file.
   public var ordersWrites: Bool = false
 
-  /// The value for `OpenFileRequest.proof`. At most 16,384 bytes. Empty from earlier releases.
+  /// The value for `OpenFileRequest.proof`. At most 16,384 bytes.
   public var proof: Data = Data()
 
   /// With `reserves_ids`: the first of several ids with consecutive inode numbers, for `PreparedFile.file_id`. The node
@@ -2649,7 +2634,7 @@ public nonisolated struct Blocktree_V1_OpenFileResponse: Sendable {
   /// Clears the value of `firstReservedID`. Subsequent reads from it will return its default value.
   public mutating func clearFirstReservedID() {self._firstReservedID = nil}
 
-  /// The number of these ids, at most 1,024. 0 if none were reserved, and from earlier releases.
+  /// The number of these ids, at most 1,024. 0 if none were reserved.
   public var reservedIDCount: UInt32 = 0
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -2720,8 +2705,7 @@ public nonisolated struct Blocktree_V1_LockFileRequest: Sendable {
   public var openFile: String = String()
 
   /// The new lock for the range, which replaces all locks that this opening has there. SHARED needs a file that was
-  /// opened for reading, EXCLUSIVE one that was opened for writing. For the byte of flock(2) alone, reading is enough;
-  /// earlier releases refuse that.
+  /// opened for reading, EXCLUSIVE one that was opened for writing. For the byte of flock(2) alone, reading is enough.
   public var kind: Blocktree_V1_LockKind = .unspecified
 
   /// The first byte. Files have at most 2^50 bytes, so locks after that never conflict with locks on the content. By
@@ -2740,8 +2724,8 @@ public nonisolated struct Blocktree_V1_LockFileRequest: Sendable {
   /// opening has locks of its own.
   public var formerHolder: Data = Data()
 
-  /// Asks earlier releases to keep the locks until their lease ends if the node is stopped, so that another opening can
-  /// take them over. This release always does that.
+  /// Has no effect. If the node is stopped, locks always stay until their lease ends, so that another opening can take
+  /// them over.
   public var outlivesProcess: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -2764,8 +2748,7 @@ public nonisolated struct Blocktree_V1_LockFileResponse: Sendable {
   /// Whether locks in the unlocked range had been lost before.
   public var wereLost: Bool = false
 
-  /// Identifies the present or next locks of this opening, for `former_holder` of another request. Empty from earlier
-  /// releases.
+  /// Identifies the present or next locks of this opening, for `former_holder` of another request.
   public var holder: Data = Data()
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -2886,12 +2869,10 @@ public nonisolated struct Blocktree_V1_RenameRequest: @unchecked Sendable {
     set {_uniqueStorage()._acceptsMoreReaders = newValue}
   }
 
-  /// Whether to exchange the two names atomically. Both must exist. Only with `no_replace`, so that earlier releases
-  /// refuse the request with ALREADY_EXISTS instead of replacing a file.
+  /// Whether to exchange the two names atomically. Both must exist. `no_replace` may be set or not, and has no effect.
   ///
   /// If `from` is a file in the trash, and `to` is its former name, this restores the file, and moves the present file
-  /// to the trash, even if no rule keeps removed files there. Earlier releases refuse this with INVALID_REQUEST about
-  /// "path".
+  /// to the trash, even if no rule keeps removed files there.
   public var exchange: Bool {
     get {_storage._exchange}
     set {_uniqueStorage()._exchange = newValue}
@@ -2919,8 +2900,7 @@ public nonisolated struct Blocktree_V1_RenameRequest: @unchecked Sendable {
 
   /// Whether a file takes over the mode, group and access list of the file that it replaces, in the same step. For
   /// programs that save a file by replacing it, and set no modes. With `exchange`, applies to both files. A file keeps
-  /// its own access if it is not readable for everyone, has several names, or belongs to another principal. Earlier
-  /// releases ignore this field.
+  /// its own access if it is not readable for everyone, has several names, or belongs to another principal.
   public var inheritsAccess: Bool {
     get {_storage._inheritsAccess}
     set {_uniqueStorage()._inheritsAccess = newValue}
@@ -2936,7 +2916,7 @@ public nonisolated struct Blocktree_V1_RenameRequest: @unchecked Sendable {
   }
 
   /// Whether to move a replaced file to the trash, if the owner of the directory has set a trash rule. Files whose names
-  /// are too long for the trash are deleted. Earlier releases ignore this field, and delete the file.
+  /// are too long for the trash are deleted.
   public var replacedToTrash: Bool {
     get {_storage._replacedToTrash}
     set {_uniqueStorage()._replacedToTrash = newValue}
@@ -2961,7 +2941,6 @@ public nonisolated struct Blocktree_V1_RenameRequest: @unchecked Sendable {
   /// of at most 12 bytes. A file is temporary if it was created less than this many seconds ago, has no versions, and
   /// was not renamed by another user. Versions do not protect a file that a program removes and creates again and again,
   /// as a linker does. For programs that do not know about the trash, and often replace temporary files and lock files.
-  /// Earlier releases ignore this field.
   public var minimumAgeSeconds: UInt32 {
     get {_storage._minimumAgeSeconds}
     set {_uniqueStorage()._minimumAgeSeconds = newValue}
@@ -3028,8 +3007,7 @@ public nonisolated struct Blocktree_V1_RemovedFile: Sendable {
   public var version: UInt64 = 0
 
   /// The `FileInfo.content_token` that the file must have. Without `file_id` and `version`, changed attributes are
-  /// accepted, and earlier releases refuse the request with INVALID_REQUEST about "expected". With them, earlier
-  /// releases check only those.
+  /// accepted.
   public var contentToken: String = String()
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -3078,7 +3056,7 @@ public nonisolated struct Blocktree_V1_RemoveRequest: @unchecked Sendable {
   public mutating func clearKnown() {_uniqueStorage()._known = nil}
 
   /// Whether to move the file to the trash, if the owner of the directory has set a trash rule: see TrashRule.
-  /// Credential files are always deleted. Earlier releases ignore this field, and delete the file.
+  /// Credential files are always deleted.
   public var toTrash: Bool {
     get {_storage._toTrash}
     set {_uniqueStorage()._toTrash = newValue}
@@ -3092,8 +3070,7 @@ public nonisolated struct Blocktree_V1_RemoveRequest: @unchecked Sendable {
   }
 
   /// With `to_trash`: how many seconds to keep the file if no directory has a trash rule, at most 315,360,000 (ten
-  /// years). 0 to delete it. If this is not 0, lock files are deleted everywhere: open or new files of up to 12
-  /// bytes. Earlier releases ignore this field, and delete the file if no directory has a trash rule.
+  /// years). 0 to delete it. If this is not 0, lock files are deleted everywhere: open or new files of up to 12 bytes.
   public var keptSeconds: UInt32 {
     get {_storage._keptSeconds}
     set {_uniqueStorage()._keptSeconds = newValue}
@@ -3111,28 +3088,27 @@ public nonisolated struct Blocktree_V1_RemoveRequest: @unchecked Sendable {
 
   /// If this is not 0: moves the file to the trash, as with `to_trash`. But deletes the name at once if the file is a
   /// lock file, has other names, or is temporary; see `RenameRequest.minimum_age_seconds`. For programs that do not know
-  /// about the trash. Earlier releases ignore this field, and delete the file.
+  /// about the trash.
   public var minimumAgeSeconds: UInt32 {
     get {_storage._minimumAgeSeconds}
     set {_uniqueStorage()._minimumAgeSeconds = newValue}
   }
 
   /// Whether to delete the file's former versions if the file is deleted. Otherwise they stay behind: see TrashItem.
-  /// Earlier releases ignore this field.
   public var withVersions: Bool {
     get {_storage._withVersions}
     set {_uniqueStorage()._withVersions = newValue}
   }
 
   /// Instead of `to_trash`: moves the file to the trash in the same way, but deletes it if the trash cannot take it.
-  /// That happens with a very long name, and without space. Earlier releases ignore this field, and delete the file.
+  /// That happens with a very long name, and without space.
   public var prefersTrash: Bool {
     get {_storage._prefersTrash}
     set {_uniqueStorage()._prefersTrash = newValue}
   }
 
   /// For the credential file of a process: whether to replace its keys only for future writes. Existing data is not
-  /// sealed again, so the former keys still open it. Refused for other files. Earlier releases ignore this field.
+  /// sealed again, so the former keys still open it. Refused for other files.
   public var keysOnly: Bool {
     get {_storage._keysOnly}
     set {_uniqueStorage()._keysOnly = newValue}
@@ -3298,7 +3274,7 @@ public nonisolated struct Blocktree_V1_SetAttributesRequest: @unchecked Sendable
   }
 
   /// Attributes for machines that use the tree as their own filesystem. Absent fields stay. `type` and `device` cannot
-  /// be changed, and are refused with INVALID_REQUEST. Earlier releases ignore this field: their answer has no `unix`.
+  /// be changed, and are refused with INVALID_REQUEST.
   public var unix: Blocktree_V1_UnixAttributes {
     get {_storage._unix ?? Blocktree_V1_UnixAttributes()}
     set {_uniqueStorage()._unix = newValue}
@@ -3325,7 +3301,7 @@ public nonisolated struct Blocktree_V1_SetAttributesRequest: @unchecked Sendable
   /// Clears the value of `known`. Subsequent reads from it will return its default value.
   public mutating func clearKnown() {_uniqueStorage()._known = nil}
 
-  /// For a directory: the new rule for removed files. Earlier releases ignore this field: their answer has no `trash`.
+  /// For a directory: the new rule for removed files.
   public var trash: Blocktree_V1_TrashRule {
     get {_storage._trash ?? Blocktree_V1_TrashRule()}
     set {_uniqueStorage()._trash = newValue}
@@ -3542,7 +3518,7 @@ public nonisolated struct Blocktree_V1_StatFilesystemResponse: Sendable {
   /// The generation that the cluster stores.
   public var generation: UInt64 = 0
 
-  /// Used and free inodes together. 0 from earlier releases.
+  /// Used and free inodes together.
   public var totalInodes: UInt64 = 0
 
   /// Estimated number of inodes that can still be created, with one sector each.
@@ -3555,7 +3531,7 @@ public nonisolated struct Blocktree_V1_StatFilesystemResponse: Sendable {
   public var trashItems: UInt64 = 0
 
   /// The limits on space that cover the path or the caller, innermost directory first. For a file that the caller may
-  /// write, its owner's limit replaces the caller's. Empty from earlier releases.
+  /// write, its owner's limit replaces the caller's.
   public var limits: [Blocktree_V1_SpaceLimit] = []
 
   /// Number of items in the trash that were deleted before their time to make room, or that did not fit into the trash.
@@ -3566,7 +3542,7 @@ public nonisolated struct Blocktree_V1_StatFilesystemResponse: Sendable {
   public var lastEarlyDeletionNs: Int64 = 0
 
   /// Whether the node could not get the quotas from the cluster that stores the path. `limits` is then empty, but a
-  /// write can still exceed a quota. False from earlier releases.
+  /// write can still exceed a quota.
   public var limitsUnknown: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -3594,8 +3570,7 @@ public nonisolated struct Blocktree_V1_WatchRequest: Sendable {
   /// most 60,000. For programs that cannot keep a call open.
   public var waitMs: UInt32 = 0
 
-  /// Whether followers accept this call even if the caller sends the metadata `blocktree-leader: only`. Set this if the
-  /// leader runs an earlier release, which does not have this call.
+  /// Whether followers accept this call even if the caller sends the metadata `blocktree-leader: only`.
   public var anyMember: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -4195,7 +4170,6 @@ public nonisolated struct Blocktree_V1_AddCredentialRequest: Sendable {
   public var refusesFormerPath: Bool = false
 
   /// Whether to fail with ALREADY_EXISTS if anything is at the path, instead of replacing an older credential file.
-  /// Earlier releases ignore this field, and replace the file.
   public var mustBeNew: Bool = false
 
   /// Recovers the domain's owner: the root key's signature of the SHA-256 of `credential`, with the purpose "owner
@@ -4203,7 +4177,7 @@ public nonisolated struct Blocktree_V1_AddCredentialRequest: Sendable {
   /// becomes the owner of the root directory, and gets its key. Later credentials of other authorities than its issuer
   /// and the root get BAD_SIGNATURE with the detail RETIRED_AUTHORITY. With an empty `credential`, nothing changes, and
   /// the answer has `root_owner`. Idempotent. `must_be_new` applies, too. The join package has only `start_from`.
-  /// Errors: PERMISSION_DENIED for a wrong signature, and from gateways and earlier releases; CROSS_GENERATION.
+  /// Errors: PERMISSION_DENIED for a wrong signature, and from gateways; CROSS_GENERATION.
   public var rootSignature: Data = Data()
 
   /// Stores the certificates of this connection in the credential file of the calling user, whose devices end with the
@@ -4516,7 +4490,7 @@ public nonisolated struct Blocktree_V1_ChangeShareRequest: Sendable {
   public mutating func clearOperation() {self._operation = nil}
 
   /// Whether the only user in `add`, a writer, becomes the manager. The former manager stays as a writer. Only for the
-  /// owner of the root directory. Earlier releases ignore this, so check the answer.
+  /// owner of the root directory.
   public var asManager: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -4742,7 +4716,7 @@ public nonisolated struct Blocktree_V1_LeaseGrant: Sendable {
   /// The files whose descriptions the lease does not cover.
   public var uncoveredDescriptions: [Blocktree_V1_FileId] = []
 
-  /// A member that has applied this entry of the log has the covered data, and its permissions. 0 in earlier releases.
+  /// A member that has applied this entry of the log has the covered data, and its permissions.
   public var logIndex: UInt64 = 0
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -4795,7 +4769,7 @@ public nonisolated struct Blocktree_V1_HoldLeasesResponse: Sendable {
   public var renewal: UInt64 = 0
 
   /// With `renewal`: how long the leases last, in milliseconds from when the renewal was sent. 0 if the node grants no
-  /// leases at present: it is a gateway, the cluster is frozen, or a member may run a release without leases.
+  /// leases at present: it is a gateway, or the cluster is frozen.
   public var leaseMs: UInt32 = 0
 
   /// With `renewal`: whether the leader knows `OperationId.forgotten_files`. A lease then covers the description in the
@@ -4908,7 +4882,7 @@ public nonisolated struct Blocktree_V1_FindEntriesResponse: Sendable {
   public var isStale: Bool = false
 
   /// With `checks_keys`: the key-isolated directories of this page whose key only nodes hold, in the form of
-  /// `relative_path`. They count towards the page's size. Empty from earlier releases.
+  /// `relative_path`. They count towards the page's size.
   public var nodeOnlyKeyPaths: [String] = []
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()

@@ -319,8 +319,7 @@ public nonisolated struct Blocktree_V1_ContentPart: @unchecked Sendable {
   /// Clears the value of `modified`. Subsequent reads from it will return its default value.
   public mutating func clearModified() {_uniqueStorage()._modified = nil}
 
-  /// For a directory: the number of its subdirectories. Absent if an earlier release has changed the directory last,
-  /// because earlier releases do not count them.
+  /// For a directory: the number of its subdirectories. Absent if the count is unknown.
   public var directoryCount: UInt32 {
     get {_storage._directoryCount ?? 0}
     set {_uniqueStorage()._directoryCount = newValue}
@@ -330,23 +329,22 @@ public nonisolated struct Blocktree_V1_ContentPart: @unchecked Sendable {
   /// Clears the value of `directoryCount`. Subsequent reads from it will return its default value.
   public mutating func clearDirectoryCount() {_uniqueStorage()._directoryCount = nil}
 
-  /// Number of sectors that are holes, or fewer, because truncating a file can lose some of the count. 0 if an earlier
-  /// release has changed the file last.
+  /// Number of sectors that are holes, or fewer, because truncating a file can lose some of the count. Also 0 if the
+  /// count is unknown.
   public var holeCount: UInt64 {
     get {_storage._holeCount}
     set {_uniqueStorage()._holeCount = newValue}
   }
 
   /// The version that last changed the bytes of the file, if later versions have only sealed them again, with a new key.
-  /// Otherwise 0. Earlier releases ignore it and do not set it, so there a new key counts as a change for the write mode
-  /// REPLACE_UNCHANGED.
+  /// Otherwise 0. In a record without it, a new key counts as a change for the write mode REPLACE_UNCHANGED.
   public var plainVersion: UInt64 {
     get {_storage._plainVersion}
     set {_uniqueStorage()._plainVersion = newValue}
   }
 
   /// With `plain_version`: the 16 bytes from which `FileInfo.content_token` was made at that version. Otherwise ignored.
-  /// Earlier releases ignore it and do not set it, so there a new key changes the token.
+  /// In a record without it, a new key changes the token.
   public var plainToken: Data {
     get {_storage._plainToken}
     set {_uniqueStorage()._plainToken = newValue}
@@ -354,7 +352,7 @@ public nonisolated struct Blocktree_V1_ContentPart: @unchecked Sendable {
 
   /// The number of consecutive key changes, up to the present key, whose only reason was a removal with `keys_only`. At
   /// most 256; a higher number counts as 0. Tasks do not seal data again for these changes. Any other key change must
-  /// set it to 0. Earlier releases drop it, so that the next task seals the data again.
+  /// set it to 0. With 0, the next task seals the data again.
   public var keysOnlyRotations: UInt32 {
     get {_storage._keysOnlyRotations}
     set {_uniqueStorage()._keysOnlyRotations = newValue}
@@ -519,7 +517,7 @@ public nonisolated struct Blocktree_V1_AttributesPart: @unchecked Sendable {
   /// Clears the value of `modified`. Subsequent reads from it will return its default value.
   public mutating func clearModified() {_uniqueStorage()._modified = nil}
 
-  /// For a shared folder, from format level 3: its users. Only a filesystem service may set or change it.
+  /// For a shared folder: its users. Only a filesystem service may set or change it.
   public var share: Blocktree_V1_Share {
     get {_storage._share ?? Blocktree_V1_Share()}
     set {_uniqueStorage()._share = newValue}
@@ -530,7 +528,7 @@ public nonisolated struct Blocktree_V1_AttributesPart: @unchecked Sendable {
   public mutating func clearShare() {_uniqueStorage()._share = nil}
 
   /// For the root directory, after the recovery of its owner: the key id of the only authority, besides the root key,
-  /// whose new credentials are accepted. 32 bytes; empty to accept all. Earlier releases ignore it, and may drop it.
+  /// whose new credentials are accepted. 32 bytes; empty to accept all.
   public var soleAuthority: Data {
     get {_storage._soleAuthority}
     set {_uniqueStorage()._soleAuthority = newValue}
@@ -554,8 +552,8 @@ public nonisolated struct Blocktree_V1_ExtendedAttributes: Sendable {
 
   /// A file's former versions, at most 256. Each is an entry ".trash-TIME-SECONDS-NUMBER-NAME" beside the file, where
   /// NAME is the file's name. The list has 16 bytes for each: TIME (8), SECONDS (4) and NUMBER (4), big-endian. If it is
-  /// absent, the file's versions are the items with its name and owner whose NUMBER has eight digits. Earlier releases
-  /// ignore this field. If they drop it, the versions stay behind: see TrashItem.
+  /// absent, the file's versions are the items with its name and owner whose NUMBER has eight digits. Other versions
+  /// stay behind: see TrashItem.
   public var versions: Data {
     get {_versions ?? Data()}
     set {_versions = newValue}
@@ -565,12 +563,12 @@ public nonisolated struct Blocktree_V1_ExtendedAttributes: Sendable {
   /// Clears the value of `versions`. Subsequent reads from it will return its default value.
   public mutating func clearVersions() {self._versions = nil}
 
-  /// For a directory with readcaps, from format level 3: the keys for `CompletedOperation.request_digest` of at most 16
-  /// earlier epochs, the newest first. Each has 36 bytes: the epoch (4, big-endian) and the key (32).
+  /// For a directory with readcaps: the keys for `CompletedOperation.request_digest` of at most 16 earlier epochs, the
+  /// newest first. Each has 36 bytes: the epoch (4, big-endian) and the key (32).
   public var requestKeys: [Data] = []
 
-  /// For the root directory, from format level 3: the key that seals each StoredWebLink with AES-256-GCM, 32 bytes.
-  /// Empty before the first link is made.
+  /// For the root directory: the key that seals each StoredWebLink with AES-256-GCM, 32 bytes. Empty before the first
+  /// link is made.
   public var webLinkKey: Data = Data()
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -689,7 +687,7 @@ public nonisolated struct Blocktree_V1_TrashRule: Sendable {
 /// Says who could use an inode's names when they went to the trash.
 ///
 /// Records store this message as the extended attribute "blocktree.kept". The calls for extended attributes neither
-/// return nor change it. Earlier releases preserve it.
+/// return nor change it.
 public nonisolated struct Blocktree_V1_KeptNotes: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -723,7 +721,7 @@ public nonisolated struct Blocktree_V1_KeptNote: Sendable {
   public var hadOtherNames: Bool = false
 
   /// Whether the item is a version that its author has replaced, without a change of the file's owner. Other versions
-  /// are thinned out only if their file has 256. Earlier releases ignore this field, and can drop it.
+  /// are thinned out only if their file has 256.
   public var mayBeThinned: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -751,7 +749,7 @@ public nonisolated struct Blocktree_V1_Readcap: Sendable {
   public var sealedKey: Data = Data()
 
   /// The principal's public key-agreement key (X9.63, 65 bytes), so that the next key of the inode can be sealed to it.
-  /// Empty in records of earlier releases.
+  /// Empty if the readcap was stored without it.
   public var agreementKey: Data = Data()
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -809,8 +807,8 @@ public nonisolated struct Blocktree_V1_LinksPart: @unchecked Sendable {
     set {_uniqueStorage()._actingFor = newValue}
   }
 
-  /// From format level 4: whether the inode's only name is in the trash. Only a filesystem service may set or clear
-  /// this, change the inode, or change inodes that have all their names below it.
+  /// Whether the inode's only name is in the trash. Only a filesystem service may set or clear this, change the inode,
+  /// or change inodes that have all their names below it.
   public var frozen: Bool {
     get {_storage._frozen}
     set {_uniqueStorage()._frozen = newValue}
@@ -818,21 +816,21 @@ public nonisolated struct Blocktree_V1_LinksPart: @unchecked Sendable {
 
   /// The last time when the inode, with everything below it, was in a share and lost a name, or when its own share
   /// ended. An inode that leaves a directory takes over later times from the directories above. In nanoseconds since
-  /// 1970 UTC; 0 for never. Older values of `OpenFileRequest.proof` are void. Earlier releases ignore and drop it.
+  /// 1970 UTC; 0 for never. Older values of `OpenFileRequest.proof` are void.
   public var lastSharedNs: Int64 {
     get {_storage._lastSharedNs}
     set {_uniqueStorage()._lastSharedNs = newValue}
   }
 
   /// Identifies a file across saves, for links for outsiders: about the time of its first save, in nanoseconds since
-  /// 1970 UTC. Negated if an earlier release made that save. Files and directories get a new value in the trash. 0 for
-  /// other directories. Earlier releases ignore and drop it.
+  /// 1970 UTC. Negated if that save did not record a value, so that it was derived later. Files and directories get a
+  /// new value in the trash. 0 for other directories.
   public var lineage: Int64 {
     get {_storage._lineage}
     set {_uniqueStorage()._lineage = newValue}
   }
 
-  /// Set if another cluster stores the inode's directory. Earlier releases ignore and drop it.
+  /// Set if another cluster stores the inode's directory. Stored records can lack it even then.
   public var entryCopy: Blocktree_V1_EntryCopy {
     get {_storage._entryCopy ?? Blocktree_V1_EntryCopy()}
     set {_uniqueStorage()._entryCopy = newValue}
@@ -912,9 +910,8 @@ public nonisolated struct Blocktree_V1_PendingMark: Sendable {
   public var unlinked: Bool = false
 
   /// Whether the content is still being uploaded, so that no directory can contain a name yet. If such an inode stays
-  /// unchanged for an hour, the leader of its cluster deletes it. Earlier releases do not set this field. Their
-  /// abandoned uploads to a directory of another cluster stay until a filesystem service of the inode's cluster deletes
-  /// them.
+  /// unchanged for an hour, the leader of its cluster deletes it. An abandoned upload without this mark, to a directory
+  /// of another cluster, stays until a filesystem service of the inode's cluster deletes it.
   public var uploading: Bool = false
 
   /// With `uploading`: whether the client can continue the upload in another call. See FilesystemService.Upload.

@@ -52,12 +52,8 @@ public nonisolated struct Blocktree_V1_MemberIdentity: Sendable {
   public var warrant: Data = Data()
 
   /// Drawn when the node starts; larger for later starts, as far as clocks are right. Two nodes with the same member id
-  /// and different runs use copies of one store. The one with the larger number must stop. 0 from earlier releases.
+  /// and different runs use copies of one store. The one with the larger number must stop.
   public var run: UInt64 = 0
-
-  /// The highest format level that the node supports. 0 from earlier releases, which support only level 1. A node that
-  /// does not support the level of a cluster cannot become a member.
-  public var supportedFormatLevel: UInt32 = 0
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -340,11 +336,11 @@ public nonisolated struct Blocktree_V1_RaftMessage: Sendable {
   }
 
   /// In a heartbeat: by how many nanoseconds the next one comes later than usual, because the cluster is idle. In its
-  /// reply: how much longer the sender can wait. 0 in all other messages, and from earlier releases.
+  /// reply: how much longer the sender can wait. 0 in all other messages.
   public var pause: UInt64 = 0
 
   /// In a heartbeat or a probe: the sender's monotonic clock in nanoseconds, which the reply returns in `echo`. A probe
-  /// and its reply are term notices for term 0. This and the following fields are 0 from earlier releases.
+  /// and its reply are term notices for term 0.
   public var sentAt: UInt64 = 0
 
   /// In a reply: `sent_at` of the heartbeat or probe. Ignored if it is older than a minute.
@@ -824,7 +820,7 @@ fileprivate nonisolated let _protobuf_package = "blocktree.v1"
 
 nonisolated extension Blocktree_V1_MemberIdentity: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".MemberIdentity"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}member\0\u{1}incarnation\0\u{3}last_log_index\0\u{1}warrant\0\u{1}run\0\u{3}supported_format_level\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}member\0\u{1}incarnation\0\u{3}last_log_index\0\u{1}warrant\0\u{1}run\0\u{b}supported_format_level\0\u{c}\u{7}\u{1}")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -838,7 +834,6 @@ nonisolated extension Blocktree_V1_MemberIdentity: SwiftProtobuf.Message, SwiftP
       case 4: try { try decoder.decodeSingularUInt64Field(value: &self.lastLogIndex) }()
       case 5: try { try decoder.decodeSingularBytesField(value: &self.warrant) }()
       case 6: try { try decoder.decodeSingularFixed64Field(value: &self.run) }()
-      case 7: try { try decoder.decodeSingularUInt32Field(value: &self.supportedFormatLevel) }()
       default: break
       }
     }
@@ -863,9 +858,6 @@ nonisolated extension Blocktree_V1_MemberIdentity: SwiftProtobuf.Message, SwiftP
     if self.run != 0 {
       try visitor.visitSingularFixed64Field(value: self.run, fieldNumber: 6)
     }
-    if self.supportedFormatLevel != 0 {
-      try visitor.visitSingularUInt32Field(value: self.supportedFormatLevel, fieldNumber: 7)
-    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -876,7 +868,6 @@ nonisolated extension Blocktree_V1_MemberIdentity: SwiftProtobuf.Message, SwiftP
     if lhs.lastLogIndex != rhs.lastLogIndex {return false}
     if lhs.warrant != rhs.warrant {return false}
     if lhs.run != rhs.run {return false}
-    if lhs.supportedFormatLevel != rhs.supportedFormatLevel {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

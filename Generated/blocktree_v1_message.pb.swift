@@ -474,7 +474,7 @@ public nonisolated struct Blocktree_V1_Registration: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The names of the services, at most 16, as in CallRequest. Release 1.4 needs at least one.
+  /// The names of the services, at most 16, as in CallRequest.
   public var services: [String] = []
 
   /// How many calls the program handles at a time, at most 256; 0 for 16. Further calls wait.
@@ -616,7 +616,7 @@ public nonisolated struct Blocktree_V1_Registered: Sendable {
   /// stream lasts.
   public var actor: String = String()
 
-  /// Whether the node passes confirmations on to the senders. Nodes of earlier releases ignore them.
+  /// Whether the node passes confirmations on to the senders. Always true.
   public var takesConfirmations: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -733,12 +733,12 @@ public nonisolated struct Blocktree_V1_ListHostsResponse: Sendable {
   /// One entry for each service of each program, sorted by service, node and actor. At most 1 MiB.
   public var hosts: [Blocktree_V1_ServiceHost] = []
 
-  /// The paths of the directory's nodes whose programs may be missing: they did not answer within two seconds, do not
-  /// know this call, or their programs exceed the size of the list. Sorted; at most 256.
+  /// The paths of the directory's nodes whose programs may be missing: they did not answer within two seconds, or their
+  /// programs exceed the size of the list. Sorted; at most 256.
   public var unlistedProcesses: [String] = []
 
   /// One entry for each exposing program at each node, even if its server takes no calls. Sorted by service, node and
-  /// principal; part of the 1 MiB. Nodes that do not know this field neither fill it nor pass it on.
+  /// principal; part of the 1 MiB.
   public var exposedServers: [Blocktree_V1_ExposedServer] = []
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()

@@ -218,19 +218,6 @@ public enum Blocktree_V1_SectorService: Sendable {
                 type: .unary
             )
         }
-        /// Namespace for "PrepareSharing" metadata.
-        public enum PrepareSharing: Sendable {
-            /// Request type for "PrepareSharing".
-            public typealias Input = Blocktree_V1_PrepareSharingRequest
-            /// Response type for "PrepareSharing".
-            public typealias Output = Blocktree_V1_PrepareSharingResponse
-            /// Descriptor for "PrepareSharing".
-            public static let descriptor = GRPCCore.MethodDescriptor(
-                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.SectorService"),
-                method: "PrepareSharing",
-                type: .unary
-            )
-        }
         /// Namespace for "FindShares" metadata.
         public enum FindShares: Sendable {
             /// Request type for "FindShares".
@@ -300,7 +287,6 @@ public enum Blocktree_V1_SectorService: Sendable {
             FindLock.descriptor,
             KeepLocks.descriptor,
             SetTask.descriptor,
-            PrepareSharing.descriptor,
             FindShares.descriptor,
             FindKeyUse.descriptor,
             ReportRemoval.descriptor,
@@ -685,29 +671,6 @@ extension Blocktree_V1_SectorService {
             request: GRPCCore.StreamingServerRequest<Blocktree_V1_SetTaskRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_SetTaskResponse>
-
-        /// Handle the "PrepareSharing" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for nodes with the service
-        /// > "sector". Retries are safe.
-        /// > 
-        /// > Errors: NOT_LEADER; SHARING_REFUSED.
-        /// > 
-        /// > For nodes only; changes state.
-        ///
-        /// - Parameters:
-        ///   - request: A streaming request of `Blocktree_V1_PrepareSharingRequest` messages.
-        ///   - context: Context providing information about the RPC.
-        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
-        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
-        ///     to an internal error.
-        /// - Returns: A streaming response of `Blocktree_V1_PrepareSharingResponse` messages.
-        func prepareSharing(
-            request: GRPCCore.StreamingServerRequest<Blocktree_V1_PrepareSharingRequest>,
-            context: GRPCCore.ServerContext
-        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_PrepareSharingResponse>
 
         /// Handle the "FindShares" method.
         ///
@@ -1157,29 +1120,6 @@ extension Blocktree_V1_SectorService {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_SetTaskResponse>
 
-        /// Handle the "PrepareSharing" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for nodes with the service
-        /// > "sector". Retries are safe.
-        /// > 
-        /// > Errors: NOT_LEADER; SHARING_REFUSED.
-        /// > 
-        /// > For nodes only; changes state.
-        ///
-        /// - Parameters:
-        ///   - request: A request containing a single `Blocktree_V1_PrepareSharingRequest` message.
-        ///   - context: Context providing information about the RPC.
-        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
-        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
-        ///     to an internal error.
-        /// - Returns: A response containing a single `Blocktree_V1_PrepareSharingResponse` message.
-        func prepareSharing(
-            request: GRPCCore.ServerRequest<Blocktree_V1_PrepareSharingRequest>,
-            context: GRPCCore.ServerContext
-        ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_PrepareSharingResponse>
-
         /// Handle the "FindShares" method.
         ///
         /// > Source IDL Documentation:
@@ -1628,29 +1568,6 @@ extension Blocktree_V1_SectorService {
             context: GRPCCore.ServerContext
         ) async throws -> Blocktree_V1_SetTaskResponse
 
-        /// Handle the "PrepareSharing" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for nodes with the service
-        /// > "sector". Retries are safe.
-        /// > 
-        /// > Errors: NOT_LEADER; SHARING_REFUSED.
-        /// > 
-        /// > For nodes only; changes state.
-        ///
-        /// - Parameters:
-        ///   - request: A `Blocktree_V1_PrepareSharingRequest` message.
-        ///   - context: Context providing information about the RPC.
-        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
-        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
-        ///     to an internal error.
-        /// - Returns: A `Blocktree_V1_PrepareSharingResponse` to respond with.
-        func prepareSharing(
-            request: Blocktree_V1_PrepareSharingRequest,
-            context: GRPCCore.ServerContext
-        ) async throws -> Blocktree_V1_PrepareSharingResponse
-
         /// Handle the "FindShares" method.
         ///
         /// > Source IDL Documentation:
@@ -1907,17 +1824,6 @@ extension Blocktree_V1_SectorService.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
-            forMethod: Blocktree_V1_SectorService.Method.PrepareSharing.descriptor,
-            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_PrepareSharingRequest>(),
-            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_PrepareSharingResponse>(),
-            handler: { request, context in
-                try await self.prepareSharing(
-                    request: request,
-                    context: context
-                )
-            }
-        )
-        router.registerHandler(
             forMethod: Blocktree_V1_SectorService.Method.FindShares.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_FindSharesRequest>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_FindSharesResponse>(),
@@ -2115,17 +2021,6 @@ extension Blocktree_V1_SectorService.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_SetTaskResponse> {
         let response = try await self.setTask(
-            request: GRPCCore.ServerRequest(stream: request),
-            context: context
-        )
-        return GRPCCore.StreamingServerResponse(single: response)
-    }
-
-    public func prepareSharing(
-        request: GRPCCore.StreamingServerRequest<Blocktree_V1_PrepareSharingRequest>,
-        context: GRPCCore.ServerContext
-    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_PrepareSharingResponse> {
-        let response = try await self.prepareSharing(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -2376,19 +2271,6 @@ extension Blocktree_V1_SectorService.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_SetTaskResponse> {
         return GRPCCore.ServerResponse<Blocktree_V1_SetTaskResponse>(
             message: try await self.setTask(
-                request: request.message,
-                context: context
-            ),
-            metadata: [:]
-        )
-    }
-
-    public func prepareSharing(
-        request: GRPCCore.ServerRequest<Blocktree_V1_PrepareSharingRequest>,
-        context: GRPCCore.ServerContext
-    ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_PrepareSharingResponse> {
-        return GRPCCore.ServerResponse<Blocktree_V1_PrepareSharingResponse>(
-            message: try await self.prepareSharing(
                 request: request.message,
                 context: context
             ),
@@ -2886,34 +2768,6 @@ extension Blocktree_V1_SectorService {
             deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_SetTaskResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_SetTaskResponse>) async throws -> Result
-        ) async throws -> Result where Result: Sendable
-
-        /// Call the "PrepareSharing" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for nodes with the service
-        /// > "sector". Retries are safe.
-        /// > 
-        /// > Errors: NOT_LEADER; SHARING_REFUSED.
-        /// > 
-        /// > For nodes only; changes state.
-        ///
-        /// - Parameters:
-        ///   - request: A request containing a single `Blocktree_V1_PrepareSharingRequest` message.
-        ///   - serializer: A serializer for `Blocktree_V1_PrepareSharingRequest` messages.
-        ///   - deserializer: A deserializer for `Blocktree_V1_PrepareSharingResponse` messages.
-        ///   - options: Options to apply to this RPC.
-        ///   - handleResponse: A closure which handles the response and returns its result to
-        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-        ///       already finished.
-        /// - Returns: The result of `handleResponse`.
-        func prepareSharing<Result>(
-            request: GRPCCore.ClientRequest<Blocktree_V1_PrepareSharingRequest>,
-            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_PrepareSharingRequest>,
-            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_PrepareSharingResponse>,
-            options: GRPCCore.CallOptions,
-            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_PrepareSharingResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
         /// Call the "FindShares" method.
@@ -3628,45 +3482,6 @@ extension Blocktree_V1_SectorService {
             )
         }
 
-        /// Call the "PrepareSharing" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for nodes with the service
-        /// > "sector". Retries are safe.
-        /// > 
-        /// > Errors: NOT_LEADER; SHARING_REFUSED.
-        /// > 
-        /// > For nodes only; changes state.
-        ///
-        /// - Parameters:
-        ///   - request: A request containing a single `Blocktree_V1_PrepareSharingRequest` message.
-        ///   - serializer: A serializer for `Blocktree_V1_PrepareSharingRequest` messages.
-        ///   - deserializer: A deserializer for `Blocktree_V1_PrepareSharingResponse` messages.
-        ///   - options: Options to apply to this RPC.
-        ///   - handleResponse: A closure which handles the response and returns its result to
-        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-        ///       already finished.
-        /// - Returns: The result of `handleResponse`.
-        public func prepareSharing<Result>(
-            request: GRPCCore.ClientRequest<Blocktree_V1_PrepareSharingRequest>,
-            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_PrepareSharingRequest>,
-            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_PrepareSharingResponse>,
-            options: GRPCCore.CallOptions = .defaults,
-            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_PrepareSharingResponse>) async throws -> Result = { response in
-                try response.message
-            }
-        ) async throws -> Result where Result: Sendable {
-            try await self.client.unary(
-                request: request,
-                descriptor: Blocktree_V1_SectorService.Method.PrepareSharing.descriptor,
-                serializer: serializer,
-                deserializer: deserializer,
-                options: options,
-                onResponse: handleResponse
-            )
-        }
-
         /// Call the "FindShares" method.
         ///
         /// > Source IDL Documentation:
@@ -4319,40 +4134,6 @@ extension Blocktree_V1_SectorService.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_SetTaskRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_SetTaskResponse>(),
-            options: options,
-            onResponse: handleResponse
-        )
-    }
-
-    /// Call the "PrepareSharing" method.
-    ///
-    /// > Source IDL Documentation:
-    /// >
-    /// > Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for nodes with the service
-    /// > "sector". Retries are safe.
-    /// > 
-    /// > Errors: NOT_LEADER; SHARING_REFUSED.
-    /// > 
-    /// > For nodes only; changes state.
-    ///
-    /// - Parameters:
-    ///   - request: A request containing a single `Blocktree_V1_PrepareSharingRequest` message.
-    ///   - options: Options to apply to this RPC.
-    ///   - handleResponse: A closure which handles the response and returns its result to
-    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-    ///       already finished.
-    /// - Returns: The result of `handleResponse`.
-    public func prepareSharing<Result>(
-        request: GRPCCore.ClientRequest<Blocktree_V1_PrepareSharingRequest>,
-        options: GRPCCore.CallOptions = .defaults,
-        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_PrepareSharingResponse>) async throws -> Result = { response in
-            try response.message
-        }
-    ) async throws -> Result where Result: Sendable {
-        try await self.prepareSharing(
-            request: request,
-            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_PrepareSharingRequest>(),
-            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_PrepareSharingResponse>(),
             options: options,
             onResponse: handleResponse
         )
@@ -5049,44 +4830,6 @@ extension Blocktree_V1_SectorService.ClientProtocol {
             metadata: metadata
         )
         return try await self.setTask(
-            request: request,
-            options: options,
-            onResponse: handleResponse
-        )
-    }
-
-    /// Call the "PrepareSharing" method.
-    ///
-    /// > Source IDL Documentation:
-    /// >
-    /// > Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for nodes with the service
-    /// > "sector". Retries are safe.
-    /// > 
-    /// > Errors: NOT_LEADER; SHARING_REFUSED.
-    /// > 
-    /// > For nodes only; changes state.
-    ///
-    /// - Parameters:
-    ///   - message: request message to send.
-    ///   - metadata: Additional metadata to send, defaults to empty.
-    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
-    ///   - handleResponse: A closure which handles the response and returns its result to
-    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-    ///       already finished.
-    /// - Returns: The result of `handleResponse`.
-    public func prepareSharing<Result>(
-        _ message: Blocktree_V1_PrepareSharingRequest,
-        metadata: GRPCCore.Metadata = [:],
-        options: GRPCCore.CallOptions = .defaults,
-        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_PrepareSharingResponse>) async throws -> Result = { response in
-            try response.message
-        }
-    ) async throws -> Result where Result: Sendable {
-        let request = GRPCCore.ClientRequest<Blocktree_V1_PrepareSharingRequest>(
-            message: message,
-            metadata: metadata
-        )
-        return try await self.prepareSharing(
             request: request,
             options: options,
             onResponse: handleResponse

@@ -131,57 +131,6 @@ public nonisolated enum Blocktree_V1_LockKind: SwiftProtobuf.Enum, Swift.CaseIte
 
 }
 
-/// A step of PrepareSharing.
-public nonisolated enum Blocktree_V1_SharingStep: SwiftProtobuf.Enum, Swift.CaseIterable {
-  public typealias RawValue = Int
-
-  /// Not set. Refused.
-  case unspecified // = 0
-
-  /// From a cluster below: passed up to the root's cluster, which performs the other two steps.
-  case enable // = 1
-
-  /// From a cluster above: checks the format levels and nodes here and below. Changes nothing.
-  case check // = 2
-
-  /// From a cluster above: makes the clusters here and below refuse nodes of earlier releases, and checks again.
-  case lockOut // = 3
-  case UNRECOGNIZED(Int)
-
-  public init() {
-    self = .unspecified
-  }
-
-  public init?(rawValue: Int) {
-    switch rawValue {
-    case 0: self = .unspecified
-    case 1: self = .enable
-    case 2: self = .check
-    case 3: self = .lockOut
-    default: self = .UNRECOGNIZED(rawValue)
-    }
-  }
-
-  public var rawValue: Int {
-    switch self {
-    case .unspecified: return 0
-    case .enable: return 1
-    case .check: return 2
-    case .lockOut: return 3
-    case .UNRECOGNIZED(let i): return i
-    }
-  }
-
-  // The compiler won't synthesize support with the UNRECOGNIZED case.
-  public static let allCases: [Blocktree_V1_SharingStep] = [
-    .unspecified,
-    .enable,
-    .check,
-    .lockOut,
-  ]
-
-}
-
 /// Asks for records.
 public nonisolated struct Blocktree_V1_ReadRecordsRequest: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
@@ -193,7 +142,6 @@ public nonisolated struct Blocktree_V1_ReadRecordsRequest: Sendable {
   public var fileIds: [Blocktree_V1_FileId] = []
 
   /// The digests that the cluster has signed in the acceptances of records that the caller has already, at most 256.
-  /// Earlier releases ignore them.
   public var knownDigests: [Data] = []
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -466,7 +414,7 @@ public nonisolated struct Blocktree_V1_AllocateGenerationRequest: Sendable {
   public var claim: Data = Data()
 
   /// The generation that the caller already stores, if a restore made the root's cluster forget it; otherwise 0.
-  /// GENERATION_UNKNOWN if it belongs to another directory. Earlier releases ignore it.
+  /// GENERATION_UNKNOWN if it belongs to another directory.
   public var formerGeneration: UInt64 = 0
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -692,9 +640,6 @@ public nonisolated struct Blocktree_V1_ChangeLockResponse: Sendable {
   /// How long the holder keeps all of its locks without KeepLocks, in milliseconds from when the request was sent.
   public var leaseMs: UInt32 = 0
 
-  /// Whether the locks of `former_holder` were taken over. Earlier releases ignore that field.
-  public var tookOver: Bool = false
-
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -843,11 +788,11 @@ public nonisolated struct Blocktree_V1_KeepLocksResponse: Sendable {
   /// How long the other leases last, in milliseconds from when the request was sent.
   public var leaseMs: UInt32 = 0
 
-  /// The files in `queried` that no client has open. Empty from earlier releases.
+  /// The files in `queried` that no client has open.
   public var notOpen: [Blocktree_V1_FileId] = []
 
   /// With `queried`: whether the leader is new, and treats all files as open until one lease has passed. `not_open` is
-  /// empty then. False from earlier releases.
+  /// empty then.
   public var assumesAllOpen: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -903,7 +848,7 @@ public nonisolated struct Blocktree_V1_CompletedOperation: Sendable {
   public var result: Data = Data()
 
   /// A digest of the request, at most 64 bytes, by which a filesystem service tells a retry from another request. Its
-  /// key is unknown to the sector service. A cluster stores it from format level 3, and ignores it before.
+  /// key is unknown to the sector service.
   public var requestDigest: Data = Data()
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -1367,13 +1312,6 @@ public nonisolated struct Blocktree_V1_SectorServiceStatusResponse: @unchecked S
     set {_uniqueStorage()._freeze = newValue}
   }
 
-  /// The format level of the cluster; see ClusterServiceGetStatusResponse. A member that is behind may answer with an
-  /// earlier level. 0 from earlier releases, which know only level 1.
-  public var formatLevel: UInt32 {
-    get {_storage._formatLevel}
-    set {_uniqueStorage()._formatLevel = newValue}
-  }
-
   /// The limits that `with_limits` has requested, without the space in use. At most 1,024. They include all changes that
   /// were acknowledged before the call.
   public var limits: [Blocktree_V1_SpaceLimit] {
@@ -1381,37 +1319,25 @@ public nonisolated struct Blocktree_V1_SectorServiceStatusResponse: @unchecked S
     set {_uniqueStorage()._limits = newValue}
   }
 
-  /// Whether `limits` is set. False from earlier releases, which ignore `with_limits`.
-  public var listsLimits: Bool {
-    get {_storage._listsLimits}
-    set {_uniqueStorage()._listsLimits = newValue}
-  }
-
-  /// Whether the cluster knows that the whole domain refuses nodes that run releases without shared folders and devices.
-  public var allowsSharing: Bool {
-    get {_storage._allowsSharing}
-    set {_uniqueStorage()._allowsSharing = newValue}
-  }
-
-  /// The cluster's incarnation: 1 at first, and higher after each recovery or restore. 0 from earlier releases.
+  /// The cluster's incarnation: 1 at first, and higher after each recovery or restore.
   public var incarnation: UInt64 {
     get {_storage._incarnation}
     set {_uniqueStorage()._incarnation = newValue}
   }
 
-  /// The term of the last log entry that the member has applied. Each restore changes it. 0 from earlier releases.
+  /// The term of the last log entry that the member has applied. Each restore changes it.
   public var appliedTerm: UInt64 {
     get {_storage._appliedTerm}
     set {_uniqueStorage()._appliedTerm = newValue}
   }
 
-  /// With `with_top_level`: the numbers of all inodes without a directory in this cluster. Empty from earlier releases.
+  /// With `with_top_level`: the numbers of all inodes without a directory in this cluster.
   public var topLevel: [UInt64] {
     get {_storage._topLevel}
     set {_uniqueStorage()._topLevel = newValue}
   }
 
-  /// The space that `space_below` has requested. Absent from earlier releases.
+  /// The space that `space_below` has requested.
   public var space: Blocktree_V1_SectorServiceStatusResponse.Space {
     get {_storage._space ?? Blocktree_V1_SectorServiceStatusResponse.Space()}
     set {_uniqueStorage()._space = newValue}
@@ -1421,7 +1347,7 @@ public nonisolated struct Blocktree_V1_SectorServiceStatusResponse: @unchecked S
   /// Clears the value of `space`. Subsequent reads from it will return its default value.
   public mutating func clearSpace() {_uniqueStorage()._space = nil}
 
-  /// The quotas that `quotas_of` has requested. Absent from earlier releases, whose quotas are then unknown.
+  /// The quotas that `quotas_of` has requested.
   public var quotas: Blocktree_V1_SectorServiceStatusResponse.Quotas {
     get {_storage._quotas ?? Blocktree_V1_SectorServiceStatusResponse.Quotas()}
     set {_uniqueStorage()._quotas = newValue}
@@ -1469,34 +1395,6 @@ public nonisolated struct Blocktree_V1_SectorServiceStatusResponse: @unchecked S
   fileprivate var _storage = _StorageClass.defaultInstance
 }
 
-/// Asks for a step.
-public nonisolated struct Blocktree_V1_PrepareSharingRequest: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// The step.
-  public var step: Blocktree_V1_SharingStep = .unspecified
-
-  /// How long to wait for another node, in milliseconds. More than 8,000 counts as 8,000.
-  public var timeoutMs: UInt32 = 0
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
-}
-
-/// Answers PrepareSharing.
-public nonisolated struct Blocktree_V1_PrepareSharingResponse: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
-}
-
 /// Asks for shared folders.
 public nonisolated struct Blocktree_V1_FindSharesRequest: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
@@ -1506,7 +1404,7 @@ public nonisolated struct Blocktree_V1_FindSharesRequest: Sendable {
   /// The path of a manager or member. Empty for all shared folders.
   public var person: String = String()
 
-  /// Whether to return only the folders with `is_handing_over`. Earlier releases ignore this field.
+  /// Whether to return only the folders with `is_handing_over`.
   public var onlyHandovers: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -1614,7 +1512,7 @@ public nonisolated struct Blocktree_V1_FindKeyUseResponse: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// Whether a readcap exists, or was removed by this release or a later one. Can be true for an unused key, too.
+  /// Whether a readcap exists, or the cluster has a record of its removal. Can be true for an unused key, too.
   public var mayBeUsed: Bool = false
 
   /// The inode number at which the search must continue; 0 if it has ended.
@@ -1638,10 +1536,6 @@ nonisolated extension Blocktree_V1_FreezeState: SwiftProtobuf._ProtoNameProvidin
 
 nonisolated extension Blocktree_V1_LockKind: SwiftProtobuf._ProtoNameProviding {
   public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0LOCK_KIND_UNSPECIFIED\0\u{1}LOCK_KIND_NONE\0\u{1}LOCK_KIND_SHARED\0\u{1}LOCK_KIND_EXCLUSIVE\0")
-}
-
-nonisolated extension Blocktree_V1_SharingStep: SwiftProtobuf._ProtoNameProviding {
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0SHARING_STEP_UNSPECIFIED\0\u{1}SHARING_STEP_ENABLE\0\u{1}SHARING_STEP_CHECK\0\u{1}SHARING_STEP_LOCK_OUT\0")
 }
 
 nonisolated extension Blocktree_V1_ReadRecordsRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
@@ -2539,7 +2433,7 @@ nonisolated extension Blocktree_V1_ChangeLockRequest: SwiftProtobuf.Message, Swi
 
 nonisolated extension Blocktree_V1_ChangeLockResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ChangeLockResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}token\0\u{3}lease_ms\0\u{3}took_over\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}token\0\u{3}lease_ms\0\u{b}took_over\0\u{c}\u{3}\u{1}")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2549,7 +2443,6 @@ nonisolated extension Blocktree_V1_ChangeLockResponse: SwiftProtobuf.Message, Sw
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularUInt64Field(value: &self.token) }()
       case 2: try { try decoder.decodeSingularUInt32Field(value: &self.leaseMs) }()
-      case 3: try { try decoder.decodeSingularBoolField(value: &self.tookOver) }()
       default: break
       }
     }
@@ -2562,16 +2455,12 @@ nonisolated extension Blocktree_V1_ChangeLockResponse: SwiftProtobuf.Message, Sw
     if self.leaseMs != 0 {
       try visitor.visitSingularUInt32Field(value: self.leaseMs, fieldNumber: 2)
     }
-    if self.tookOver != false {
-      try visitor.visitSingularBoolField(value: self.tookOver, fieldNumber: 3)
-    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_ChangeLockResponse, rhs: Blocktree_V1_ChangeLockResponse) -> Bool {
     if lhs.token != rhs.token {return false}
     if lhs.leaseMs != rhs.leaseMs {return false}
-    if lhs.tookOver != rhs.tookOver {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -3518,7 +3407,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusRequest: SwiftProtobuf.Mes
 
 nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".SectorServiceStatusResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}superblock\0\u{3}applied_index\0\u{3}log_bytes\0\u{3}sector_bytes_used\0\u{3}sector_bytes_allocated\0\u{3}disk_bytes_free\0\u{1}inodes\0\u{1}member\0\u{1}role\0\u{1}freeze\0\u{3}format_level\0\u{1}limits\0\u{3}lists_limits\0\u{3}allows_sharing\0\u{1}incarnation\0\u{3}applied_term\0\u{3}top_level\0\u{1}space\0\u{1}quotas\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}superblock\0\u{3}applied_index\0\u{3}log_bytes\0\u{3}sector_bytes_used\0\u{3}sector_bytes_allocated\0\u{3}disk_bytes_free\0\u{1}inodes\0\u{1}member\0\u{1}role\0\u{1}freeze\0\u{2}\u{2}limits\0\u{2}\u{3}incarnation\0\u{3}applied_term\0\u{3}top_level\0\u{1}space\0\u{1}quotas\0\u{b}format_level\0\u{b}lists_limits\0\u{b}allows_sharing\0\u{c}\u{c}\u{1}\u{c}\u{e}\u{1}\u{c}\u{f}\u{1}")
 
   fileprivate class _StorageClass {
     var _generation: UInt64 = 0
@@ -3532,10 +3421,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
     var _member: String = String()
     var _role: String = String()
     var _freeze: Blocktree_V1_FreezeState = .unspecified
-    var _formatLevel: UInt32 = 0
     var _limits: [Blocktree_V1_SpaceLimit] = []
-    var _listsLimits: Bool = false
-    var _allowsSharing: Bool = false
     var _incarnation: UInt64 = 0
     var _appliedTerm: UInt64 = 0
     var _topLevel: [UInt64] = []
@@ -3562,10 +3448,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
       _member = source._member
       _role = source._role
       _freeze = source._freeze
-      _formatLevel = source._formatLevel
       _limits = source._limits
-      _listsLimits = source._listsLimits
-      _allowsSharing = source._allowsSharing
       _incarnation = source._incarnation
       _appliedTerm = source._appliedTerm
       _topLevel = source._topLevel
@@ -3600,10 +3483,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
         case 9: try { try decoder.decodeSingularStringField(value: &_storage._member) }()
         case 10: try { try decoder.decodeSingularStringField(value: &_storage._role) }()
         case 11: try { try decoder.decodeSingularEnumField(value: &_storage._freeze) }()
-        case 12: try { try decoder.decodeSingularUInt32Field(value: &_storage._formatLevel) }()
         case 13: try { try decoder.decodeRepeatedMessageField(value: &_storage._limits) }()
-        case 14: try { try decoder.decodeSingularBoolField(value: &_storage._listsLimits) }()
-        case 15: try { try decoder.decodeSingularBoolField(value: &_storage._allowsSharing) }()
         case 16: try { try decoder.decodeSingularUInt64Field(value: &_storage._incarnation) }()
         case 17: try { try decoder.decodeSingularUInt64Field(value: &_storage._appliedTerm) }()
         case 18: try { try decoder.decodeRepeatedUInt64Field(value: &_storage._topLevel) }()
@@ -3654,17 +3534,8 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
       if _storage._freeze != .unspecified {
         try visitor.visitSingularEnumField(value: _storage._freeze, fieldNumber: 11)
       }
-      if _storage._formatLevel != 0 {
-        try visitor.visitSingularUInt32Field(value: _storage._formatLevel, fieldNumber: 12)
-      }
       if !_storage._limits.isEmpty {
         try visitor.visitRepeatedMessageField(value: _storage._limits, fieldNumber: 13)
-      }
-      if _storage._listsLimits != false {
-        try visitor.visitSingularBoolField(value: _storage._listsLimits, fieldNumber: 14)
-      }
-      if _storage._allowsSharing != false {
-        try visitor.visitSingularBoolField(value: _storage._allowsSharing, fieldNumber: 15)
       }
       if _storage._incarnation != 0 {
         try visitor.visitSingularUInt64Field(value: _storage._incarnation, fieldNumber: 16)
@@ -3701,10 +3572,7 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse: SwiftProtobuf.Me
         if _storage._member != rhs_storage._member {return false}
         if _storage._role != rhs_storage._role {return false}
         if _storage._freeze != rhs_storage._freeze {return false}
-        if _storage._formatLevel != rhs_storage._formatLevel {return false}
         if _storage._limits != rhs_storage._limits {return false}
-        if _storage._listsLimits != rhs_storage._listsLimits {return false}
-        if _storage._allowsSharing != rhs_storage._allowsSharing {return false}
         if _storage._incarnation != rhs_storage._incarnation {return false}
         if _storage._appliedTerm != rhs_storage._appliedTerm {return false}
         if _storage._topLevel != rhs_storage._topLevel {return false}
@@ -3779,60 +3647,6 @@ nonisolated extension Blocktree_V1_SectorServiceStatusResponse.Quotas: SwiftProt
 
   public static func ==(lhs: Blocktree_V1_SectorServiceStatusResponse.Quotas, rhs: Blocktree_V1_SectorServiceStatusResponse.Quotas) -> Bool {
     if lhs.limits != rhs.limits {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Blocktree_V1_PrepareSharingRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".PrepareSharingRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}step\0\u{3}timeout_ms\0")
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularEnumField(value: &self.step) }()
-      case 2: try { try decoder.decodeSingularUInt32Field(value: &self.timeoutMs) }()
-      default: break
-      }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    if self.step != .unspecified {
-      try visitor.visitSingularEnumField(value: self.step, fieldNumber: 1)
-    }
-    if self.timeoutMs != 0 {
-      try visitor.visitSingularUInt32Field(value: self.timeoutMs, fieldNumber: 2)
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_PrepareSharingRequest, rhs: Blocktree_V1_PrepareSharingRequest) -> Bool {
-    if lhs.step != rhs.step {return false}
-    if lhs.timeoutMs != rhs.timeoutMs {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Blocktree_V1_PrepareSharingResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".PrepareSharingResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap()
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    // Load everything into unknown fields
-    while try decoder.nextFieldNumber() != nil {}
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_PrepareSharingResponse, rhs: Blocktree_V1_PrepareSharingResponse) -> Bool {
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

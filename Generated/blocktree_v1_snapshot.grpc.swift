@@ -74,17 +74,12 @@ extension Blocktree_V1_SnapshotService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Receives a snapshot of the sender's store, item by item, and makes a new store of it, which replaces the receiver's
-        /// > own.
+        /// > Receives a snapshot of the sender's store, and makes a new store of it, which replaces the receiver's own. The
+        /// > receiver keeps the blocks that it has, in its store or from an interrupted transfer of any snapshot.
         /// > 
-        /// > The sender begins with a header. The receiver answers with the position to begin from, because it may have items of
-        /// > the same snapshot from an interrupted transfer. The sender then sends items in order, and ends the stream after the
-        /// > last one. The receiver regularly reports its progress. At most 8 MiB are in flight. The last response says that the
-        /// > new store is durable. Until then, the receiver keeps its old store.
-        /// > 
-        /// > If the header offers differences and the first response accepts them, the receiver keeps the blocks that it has.
-        /// > Its responses then contain queries, which compare digests or ask for data. The sender answers each query with one
-        /// > item, in order, and ends the stream after `queries_ended`. Such a transfer continues with any later snapshot.
+        /// > The sender begins with a header. The receiver's responses contain queries, which compare digests or ask for data.
+        /// > The sender answers each query with one item, in order, and ends the stream after `queries_ended`. At most 8 MiB are
+        /// > in flight. The last response says that the new store is durable. Until then, the receiver keeps its old store.
         /// > 
         /// > A node receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes from
         /// > the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new streams
@@ -131,17 +126,12 @@ extension Blocktree_V1_SnapshotService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Receives a snapshot of the sender's store, item by item, and makes a new store of it, which replaces the receiver's
-        /// > own.
+        /// > Receives a snapshot of the sender's store, and makes a new store of it, which replaces the receiver's own. The
+        /// > receiver keeps the blocks that it has, in its store or from an interrupted transfer of any snapshot.
         /// > 
-        /// > The sender begins with a header. The receiver answers with the position to begin from, because it may have items of
-        /// > the same snapshot from an interrupted transfer. The sender then sends items in order, and ends the stream after the
-        /// > last one. The receiver regularly reports its progress. At most 8 MiB are in flight. The last response says that the
-        /// > new store is durable. Until then, the receiver keeps its old store.
-        /// > 
-        /// > If the header offers differences and the first response accepts them, the receiver keeps the blocks that it has.
-        /// > Its responses then contain queries, which compare digests or ask for data. The sender answers each query with one
-        /// > item, in order, and ends the stream after `queries_ended`. Such a transfer continues with any later snapshot.
+        /// > The sender begins with a header. The receiver's responses contain queries, which compare digests or ask for data.
+        /// > The sender answers each query with one item, in order, and ends the stream after `queries_ended`. At most 8 MiB are
+        /// > in flight. The last response says that the new store is durable. Until then, the receiver keeps its old store.
         /// > 
         /// > A node receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes from
         /// > the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new streams
@@ -186,17 +176,12 @@ extension Blocktree_V1_SnapshotService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Receives a snapshot of the sender's store, item by item, and makes a new store of it, which replaces the receiver's
-        /// > own.
+        /// > Receives a snapshot of the sender's store, and makes a new store of it, which replaces the receiver's own. The
+        /// > receiver keeps the blocks that it has, in its store or from an interrupted transfer of any snapshot.
         /// > 
-        /// > The sender begins with a header. The receiver answers with the position to begin from, because it may have items of
-        /// > the same snapshot from an interrupted transfer. The sender then sends items in order, and ends the stream after the
-        /// > last one. The receiver regularly reports its progress. At most 8 MiB are in flight. The last response says that the
-        /// > new store is durable. Until then, the receiver keeps its old store.
-        /// > 
-        /// > If the header offers differences and the first response accepts them, the receiver keeps the blocks that it has.
-        /// > Its responses then contain queries, which compare digests or ask for data. The sender answers each query with one
-        /// > item, in order, and ends the stream after `queries_ended`. Such a transfer continues with any later snapshot.
+        /// > The sender begins with a header. The receiver's responses contain queries, which compare digests or ask for data.
+        /// > The sender answers each query with one item, in order, and ends the stream after `queries_ended`. At most 8 MiB are
+        /// > in flight. The last response says that the new store is durable. Until then, the receiver keeps its old store.
         /// > 
         /// > A node receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes from
         /// > the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new streams
@@ -290,17 +275,12 @@ extension Blocktree_V1_SnapshotService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Receives a snapshot of the sender's store, item by item, and makes a new store of it, which replaces the receiver's
-        /// > own.
+        /// > Receives a snapshot of the sender's store, and makes a new store of it, which replaces the receiver's own. The
+        /// > receiver keeps the blocks that it has, in its store or from an interrupted transfer of any snapshot.
         /// > 
-        /// > The sender begins with a header. The receiver answers with the position to begin from, because it may have items of
-        /// > the same snapshot from an interrupted transfer. The sender then sends items in order, and ends the stream after the
-        /// > last one. The receiver regularly reports its progress. At most 8 MiB are in flight. The last response says that the
-        /// > new store is durable. Until then, the receiver keeps its old store.
-        /// > 
-        /// > If the header offers differences and the first response accepts them, the receiver keeps the blocks that it has.
-        /// > Its responses then contain queries, which compare digests or ask for data. The sender answers each query with one
-        /// > item, in order, and ends the stream after `queries_ended`. Such a transfer continues with any later snapshot.
+        /// > The sender begins with a header. The receiver's responses contain queries, which compare digests or ask for data.
+        /// > The sender answers each query with one item, in order, and ends the stream after `queries_ended`. At most 8 MiB are
+        /// > in flight. The last response says that the new store is durable. Until then, the receiver keeps its old store.
         /// > 
         /// > A node receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes from
         /// > the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new streams
@@ -360,17 +340,12 @@ extension Blocktree_V1_SnapshotService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Receives a snapshot of the sender's store, item by item, and makes a new store of it, which replaces the receiver's
-        /// > own.
+        /// > Receives a snapshot of the sender's store, and makes a new store of it, which replaces the receiver's own. The
+        /// > receiver keeps the blocks that it has, in its store or from an interrupted transfer of any snapshot.
         /// > 
-        /// > The sender begins with a header. The receiver answers with the position to begin from, because it may have items of
-        /// > the same snapshot from an interrupted transfer. The sender then sends items in order, and ends the stream after the
-        /// > last one. The receiver regularly reports its progress. At most 8 MiB are in flight. The last response says that the
-        /// > new store is durable. Until then, the receiver keeps its old store.
-        /// > 
-        /// > If the header offers differences and the first response accepts them, the receiver keeps the blocks that it has.
-        /// > Its responses then contain queries, which compare digests or ask for data. The sender answers each query with one
-        /// > item, in order, and ends the stream after `queries_ended`. Such a transfer continues with any later snapshot.
+        /// > The sender begins with a header. The receiver's responses contain queries, which compare digests or ask for data.
+        /// > The sender answers each query with one item, in order, and ends the stream after `queries_ended`. At most 8 MiB are
+        /// > in flight. The last response says that the new store is durable. Until then, the receiver keeps its old store.
         /// > 
         /// > A node receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes from
         /// > the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new streams
@@ -422,17 +397,12 @@ extension Blocktree_V1_SnapshotService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Receives a snapshot of the sender's store, item by item, and makes a new store of it, which replaces the receiver's
-    /// > own.
+    /// > Receives a snapshot of the sender's store, and makes a new store of it, which replaces the receiver's own. The
+    /// > receiver keeps the blocks that it has, in its store or from an interrupted transfer of any snapshot.
     /// > 
-    /// > The sender begins with a header. The receiver answers with the position to begin from, because it may have items of
-    /// > the same snapshot from an interrupted transfer. The sender then sends items in order, and ends the stream after the
-    /// > last one. The receiver regularly reports its progress. At most 8 MiB are in flight. The last response says that the
-    /// > new store is durable. Until then, the receiver keeps its old store.
-    /// > 
-    /// > If the header offers differences and the first response accepts them, the receiver keeps the blocks that it has.
-    /// > Its responses then contain queries, which compare digests or ask for data. The sender answers each query with one
-    /// > item, in order, and ends the stream after `queries_ended`. Such a transfer continues with any later snapshot.
+    /// > The sender begins with a header. The receiver's responses contain queries, which compare digests or ask for data.
+    /// > The sender answers each query with one item, in order, and ends the stream after `queries_ended`. At most 8 MiB are
+    /// > in flight. The last response says that the new store is durable. Until then, the receiver keeps its old store.
     /// > 
     /// > A node receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes from
     /// > the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new streams
@@ -478,17 +448,12 @@ extension Blocktree_V1_SnapshotService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Receives a snapshot of the sender's store, item by item, and makes a new store of it, which replaces the receiver's
-    /// > own.
+    /// > Receives a snapshot of the sender's store, and makes a new store of it, which replaces the receiver's own. The
+    /// > receiver keeps the blocks that it has, in its store or from an interrupted transfer of any snapshot.
     /// > 
-    /// > The sender begins with a header. The receiver answers with the position to begin from, because it may have items of
-    /// > the same snapshot from an interrupted transfer. The sender then sends items in order, and ends the stream after the
-    /// > last one. The receiver regularly reports its progress. At most 8 MiB are in flight. The last response says that the
-    /// > new store is durable. Until then, the receiver keeps its old store.
-    /// > 
-    /// > If the header offers differences and the first response accepts them, the receiver keeps the blocks that it has.
-    /// > Its responses then contain queries, which compare digests or ask for data. The sender answers each query with one
-    /// > item, in order, and ends the stream after `queries_ended`. Such a transfer continues with any later snapshot.
+    /// > The sender begins with a header. The receiver's responses contain queries, which compare digests or ask for data.
+    /// > The sender answers each query with one item, in order, and ends the stream after `queries_ended`. At most 8 MiB are
+    /// > in flight. The last response says that the new store is durable. Until then, the receiver keeps its old store.
     /// > 
     /// > A node receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes from
     /// > the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new streams

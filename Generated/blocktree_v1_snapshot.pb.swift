@@ -92,9 +92,6 @@ public nonisolated struct Blocktree_V1_InstallHeader: Sendable {
   /// The warrant that began the incarnation. Empty for the first one.
   public var warrant: Data = Data()
 
-  /// Whether the sender can answer queries for differences. False from earlier releases.
-  public var offersDifferences: Bool = false
-
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -106,18 +103,11 @@ public nonisolated struct Blocktree_V1_InstallResponse: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The position after the last durable item, in the format of the items; empty before the first one. In the first
-  /// response, the sender must begin after this position. Items after it are lost if the transfer is interrupted.
-  public var durableCursor: Data = Data()
-
   /// Bytes of items received on this stream.
   public var receivedByteCount: UInt64 = 0
 
   /// Whether the new store is complete and durable, and the member will continue with it. This is the last response.
   public var installed: Bool = false
-
-  /// In the first response: whether the receiver sends queries, instead of taking all items.
-  public var acceptsDifferences: Bool = false
 
   /// The next query, in a format of its own, in at most 1,052,672 bytes; empty for none. At most 16 are unanswered.
   public var query: Data = Data()
@@ -125,7 +115,7 @@ public nonisolated struct Blocktree_V1_InstallResponse: Sendable {
   /// Whether the receiver has no more queries, because it has everything, or is about to report an error.
   public var queriesEnded: Bool = false
 
-  /// With differences: bytes of the snapshot's sectors and tree nodes that the receiver is known to have.
+  /// Bytes of the snapshot's sectors and tree nodes that the receiver is known to have.
   public var presentByteCount: UInt64 = 0
 
   /// Before NO_SPACE: the receiver needs about so many more bytes of disk space; 0 if unknown.
@@ -186,7 +176,7 @@ nonisolated extension Blocktree_V1_InstallRequest: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Blocktree_V1_InstallHeader: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".InstallHeader"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}sender\0\u{1}receiver\0\u{3}sector_size\0\u{1}index\0\u{1}term\0\u{1}incarnation\0\u{1}warrant\0\u{3}offers_differences\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}sender\0\u{1}receiver\0\u{3}sector_size\0\u{1}index\0\u{1}term\0\u{1}incarnation\0\u{1}warrant\0\u{b}offers_differences\0\u{c}\u{9}\u{1}")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -202,7 +192,6 @@ nonisolated extension Blocktree_V1_InstallHeader: SwiftProtobuf.Message, SwiftPr
       case 6: try { try decoder.decodeSingularUInt64Field(value: &self.term) }()
       case 7: try { try decoder.decodeSingularUInt64Field(value: &self.incarnation) }()
       case 8: try { try decoder.decodeSingularBytesField(value: &self.warrant) }()
-      case 9: try { try decoder.decodeSingularBoolField(value: &self.offersDifferences) }()
       default: break
       }
     }
@@ -233,9 +222,6 @@ nonisolated extension Blocktree_V1_InstallHeader: SwiftProtobuf.Message, SwiftPr
     if !self.warrant.isEmpty {
       try visitor.visitSingularBytesField(value: self.warrant, fieldNumber: 8)
     }
-    if self.offersDifferences != false {
-      try visitor.visitSingularBoolField(value: self.offersDifferences, fieldNumber: 9)
-    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -248,7 +234,6 @@ nonisolated extension Blocktree_V1_InstallHeader: SwiftProtobuf.Message, SwiftPr
     if lhs.term != rhs.term {return false}
     if lhs.incarnation != rhs.incarnation {return false}
     if lhs.warrant != rhs.warrant {return false}
-    if lhs.offersDifferences != rhs.offersDifferences {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -256,7 +241,7 @@ nonisolated extension Blocktree_V1_InstallHeader: SwiftProtobuf.Message, SwiftPr
 
 nonisolated extension Blocktree_V1_InstallResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".InstallResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}durable_cursor\0\u{3}received_byte_count\0\u{1}installed\0\u{3}accepts_differences\0\u{1}query\0\u{3}queries_ended\0\u{3}present_byte_count\0\u{3}missing_byte_count\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{4}\u{2}received_byte_count\0\u{1}installed\0\u{2}\u{2}query\0\u{3}queries_ended\0\u{3}present_byte_count\0\u{3}missing_byte_count\0\u{b}durable_cursor\0\u{b}accepts_differences\0\u{c}\u{1}\u{1}\u{c}\u{4}\u{1}")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -264,10 +249,8 @@ nonisolated extension Blocktree_V1_InstallResponse: SwiftProtobuf.Message, Swift
       // allocates stack space for every case branch when no optimizations are
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
-      case 1: try { try decoder.decodeSingularBytesField(value: &self.durableCursor) }()
       case 2: try { try decoder.decodeSingularUInt64Field(value: &self.receivedByteCount) }()
       case 3: try { try decoder.decodeSingularBoolField(value: &self.installed) }()
-      case 4: try { try decoder.decodeSingularBoolField(value: &self.acceptsDifferences) }()
       case 5: try { try decoder.decodeSingularBytesField(value: &self.query) }()
       case 6: try { try decoder.decodeSingularBoolField(value: &self.queriesEnded) }()
       case 7: try { try decoder.decodeSingularUInt64Field(value: &self.presentByteCount) }()
@@ -278,17 +261,11 @@ nonisolated extension Blocktree_V1_InstallResponse: SwiftProtobuf.Message, Swift
   }
 
   public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    if !self.durableCursor.isEmpty {
-      try visitor.visitSingularBytesField(value: self.durableCursor, fieldNumber: 1)
-    }
     if self.receivedByteCount != 0 {
       try visitor.visitSingularUInt64Field(value: self.receivedByteCount, fieldNumber: 2)
     }
     if self.installed != false {
       try visitor.visitSingularBoolField(value: self.installed, fieldNumber: 3)
-    }
-    if self.acceptsDifferences != false {
-      try visitor.visitSingularBoolField(value: self.acceptsDifferences, fieldNumber: 4)
     }
     if !self.query.isEmpty {
       try visitor.visitSingularBytesField(value: self.query, fieldNumber: 5)
@@ -306,10 +283,8 @@ nonisolated extension Blocktree_V1_InstallResponse: SwiftProtobuf.Message, Swift
   }
 
   public static func ==(lhs: Blocktree_V1_InstallResponse, rhs: Blocktree_V1_InstallResponse) -> Bool {
-    if lhs.durableCursor != rhs.durableCursor {return false}
     if lhs.receivedByteCount != rhs.receivedByteCount {return false}
     if lhs.installed != rhs.installed {return false}
-    if lhs.acceptsDifferences != rhs.acceptsDifferences {return false}
     if lhs.query != rhs.query {return false}
     if lhs.queriesEnded != rhs.queriesEnded {return false}
     if lhs.presentByteCount != rhs.presentByteCount {return false}

@@ -147,7 +147,7 @@ public nonisolated struct Blocktree_V1_SpaceLimit: Sendable {
   public var counting: Bool = false
 
   /// The inode number of the limited directory, in the generation of the answering cluster. 0 for the limit of an owner,
-  /// for the limit of the directory that the cluster serves, and from earlier releases.
+  /// and for the limit of the directory that the cluster serves.
   public var directoryInode: UInt64 = 0
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -172,10 +172,10 @@ public nonisolated struct Blocktree_V1_SpaceLimit: Sendable {
 /// and Copy, `version` is then 1, with the same effect. In other answers, only the token is a safe condition. If the
 /// file is deleted, or the caller may no longer see it, the answer has its id, a `link_count` of 0 and a random token.
 ///
-/// An id stands for one request, including its data. From format level 3, a cluster refuses another request with
-/// OPERATION_REUSED. A retry may divide its data into other messages, and may use another opening of the same file. It
-/// may also change `lease_holder`, `forgotten_files`, `follows`, `is_first_attempt`, `WrittenAttributes.mode`, the
-/// announced sizes, and a KnownFile beside a path.
+/// An id stands for one request, including its data. A cluster refuses another request with OPERATION_REUSED. A retry
+/// may divide its data into other messages, and may use another opening of the same file. It may also change
+/// `lease_holder`, `forgotten_files`, `follows`, `is_first_attempt`, `WrittenAttributes.mode`, the announced sizes, and
+/// a KnownFile beside a path.
 public nonisolated struct Blocktree_V1_OperationId: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -274,8 +274,7 @@ public nonisolated struct Blocktree_V1_Share: Sendable {
   /// has no members, and dissolves when its manager or the owner of the root directory brings it into another share.
   public var isAutomatic: Bool = false
 
-  /// For an automatic share: whether a task is still giving other users' files to the manager. Earlier releases do not
-  /// run that task, and drop this field when they change the folder's attributes.
+  /// For an automatic share: whether a task is still giving other users' files to the manager.
   public var isHandingOver: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()

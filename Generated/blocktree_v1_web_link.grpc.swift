@@ -121,10 +121,10 @@ extension Blocktree_V1_WebLinkService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes a link. The caller must be able to read the target without a key. Repeating the call changes nothing. Needs
-        /// > format level 3. Errors: NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory
-        /// > without a symbolic link; NO_KEY in a key-isolated directory; LIMIT_REACHED at 256 links of a user, or at the user's
-        /// > fair share of the domain's 2,048.
+        /// > Makes a link. The caller must be able to read the target without a key. Repeating the call changes nothing. Errors:
+        /// > NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory without a symbolic link;
+        /// > NO_KEY in a key-isolated directory; LIMIT_REACHED at 256 links of a user, or at the user's fair share of the
+        /// > domain's 2,048.
         /// > 
         /// > For applications; changes state.
         ///
@@ -227,10 +227,10 @@ extension Blocktree_V1_WebLinkService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes a link. The caller must be able to read the target without a key. Repeating the call changes nothing. Needs
-        /// > format level 3. Errors: NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory
-        /// > without a symbolic link; NO_KEY in a key-isolated directory; LIMIT_REACHED at 256 links of a user, or at the user's
-        /// > fair share of the domain's 2,048.
+        /// > Makes a link. The caller must be able to read the target without a key. Repeating the call changes nothing. Errors:
+        /// > NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory without a symbolic link;
+        /// > NO_KEY in a key-isolated directory; LIMIT_REACHED at 256 links of a user, or at the user's fair share of the
+        /// > domain's 2,048.
         /// > 
         /// > For applications; changes state.
         ///
@@ -331,10 +331,10 @@ extension Blocktree_V1_WebLinkService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes a link. The caller must be able to read the target without a key. Repeating the call changes nothing. Needs
-        /// > format level 3. Errors: NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory
-        /// > without a symbolic link; NO_KEY in a key-isolated directory; LIMIT_REACHED at 256 links of a user, or at the user's
-        /// > fair share of the domain's 2,048.
+        /// > Makes a link. The caller must be able to read the target without a key. Repeating the call changes nothing. Errors:
+        /// > NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory without a symbolic link;
+        /// > NO_KEY in a key-isolated directory; LIMIT_REACHED at 256 links of a user, or at the user's fair share of the
+        /// > domain's 2,048.
         /// > 
         /// > For applications; changes state.
         ///
@@ -594,10 +594,10 @@ extension Blocktree_V1_WebLinkService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes a link. The caller must be able to read the target without a key. Repeating the call changes nothing. Needs
-        /// > format level 3. Errors: NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory
-        /// > without a symbolic link; NO_KEY in a key-isolated directory; LIMIT_REACHED at 256 links of a user, or at the user's
-        /// > fair share of the domain's 2,048.
+        /// > Makes a link. The caller must be able to read the target without a key. Repeating the call changes nothing. Errors:
+        /// > NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory without a symbolic link;
+        /// > NO_KEY in a key-isolated directory; LIMIT_REACHED at 256 links of a user, or at the user's fair share of the
+        /// > domain's 2,048.
         /// > 
         /// > For applications; changes state.
         ///
@@ -728,10 +728,10 @@ extension Blocktree_V1_WebLinkService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes a link. The caller must be able to read the target without a key. Repeating the call changes nothing. Needs
-        /// > format level 3. Errors: NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory
-        /// > without a symbolic link; NO_KEY in a key-isolated directory; LIMIT_REACHED at 256 links of a user, or at the user's
-        /// > fair share of the domain's 2,048.
+        /// > Makes a link. The caller must be able to read the target without a key. Repeating the call changes nothing. Errors:
+        /// > NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory without a symbolic link;
+        /// > NO_KEY in a key-isolated directory; LIMIT_REACHED at 256 links of a user, or at the user's fair share of the
+        /// > domain's 2,048.
         /// > 
         /// > For applications; changes state.
         ///
@@ -883,10 +883,10 @@ extension Blocktree_V1_WebLinkService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Makes a link. The caller must be able to read the target without a key. Repeating the call changes nothing. Needs
-    /// > format level 3. Errors: NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory
-    /// > without a symbolic link; NO_KEY in a key-isolated directory; LIMIT_REACHED at 256 links of a user, or at the user's
-    /// > fair share of the domain's 2,048.
+    /// > Makes a link. The caller must be able to read the target without a key. Repeating the call changes nothing. Errors:
+    /// > NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory without a symbolic link;
+    /// > NO_KEY in a key-isolated directory; LIMIT_REACHED at 256 links of a user, or at the user's fair share of the
+    /// > domain's 2,048.
     /// > 
     /// > For applications; changes state.
     ///
@@ -1017,10 +1017,10 @@ extension Blocktree_V1_WebLinkService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Makes a link. The caller must be able to read the target without a key. Repeating the call changes nothing. Needs
-    /// > format level 3. Errors: NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory
-    /// > without a symbolic link; NO_KEY in a key-isolated directory; LIMIT_REACHED at 256 links of a user, or at the user's
-    /// > fair share of the domain's 2,048.
+    /// > Makes a link. The caller must be able to read the target without a key. Repeating the call changes nothing. Errors:
+    /// > NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory without a symbolic link;
+    /// > NO_KEY in a key-isolated directory; LIMIT_REACHED at 256 links of a user, or at the user's fair share of the
+    /// > domain's 2,048.
     /// > 
     /// > For applications; changes state.
     ///

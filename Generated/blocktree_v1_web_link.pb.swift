@@ -97,7 +97,7 @@ public nonisolated struct Blocktree_V1_StoredWebLink: Sendable {
   /// The `ContentPart.content_id` of the target if it is a directory, otherwise of its directory.
   public var folderID: Data = Data()
 
-  /// For a file: its `LinksPart.lineage`, or the value that its next save gets. 0 in links of earlier releases.
+  /// For a file: its `LinksPart.lineage`, or the value that its next save gets. 0 if the link was stored without it.
   public var lineage: Int64 = 0
 
   /// The highest `LinksPart.lineage` of the directories on the path, which another clock may have set.
@@ -119,7 +119,8 @@ public nonisolated struct Blocktree_V1_MakeWebLinkRequest: Sendable {
   /// The path of the target, at most 1,024 bytes, outside the trash.
   public var path: String = String()
 
-  /// SHA-256 of the token, 32 bytes. docs/links.md specifies tokens and password hashes.
+  /// SHA-256 of the token, 32 bytes. The documentation of the module BlocktreeClient specifies tokens and password
+  /// hashes, under "Tokens of public links".
   public var tokenDigest: Data = Data()
 
   /// The hash of the password, 32 bytes; empty for none.

@@ -158,12 +158,13 @@ type BackupHeader struct {
 	TimeNs int64 `protobuf:"varint,6,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
 	// The path of the node that made the backup.
 	Process string `protobuf:"bytes,7,opt,name=process,proto3" json:"process,omitempty"`
-	// Whether the node could not catch up with a leader, so that the backup may lack acknowledged commits. Earlier
-	// releases never set it.
+	// Whether the node could not catch up with a leader, so that the backup may lack acknowledged commits.
 	MayBeStale bool `protobuf:"varint,8,opt,name=may_be_stale,json=mayBeStale,proto3" json:"may_be_stale,omitempty"`
-	// The format level of the cluster. Set only if the member compares ranges in this call.
+	// The version of the store's format. Set only if the member compares ranges in this call, so a value other than 0
+	// also tells the caller that ranges follow.
 	FormatLevel uint32 `protobuf:"varint,9,opt,name=format_level,json=formatLevel,proto3" json:"format_level,omitempty"`
-	// The address at which the node listens, as "host:port", for a restore on a new machine. Empty from earlier releases.
+	// The address at which the node listens, as "host:port", for a restore on a new machine. Empty if the backup does not
+	// record it.
 	Listen string `protobuf:"bytes,10,opt,name=listen,proto3" json:"listen,omitempty"`
 	// The addresses that its operator has chosen for other machines to dial, at most 16. Empty if the node detects its
 	// address, or publishes `listen`.
@@ -448,14 +449,13 @@ type BackupPiecesRequest struct {
 	// For each piece or range of the oldest unanswered response, in order: whether to send or offer it. Empty in the
 	// first request.
 	Wanted []bool `protobuf:"varint,1,rep,packed,name=wanted,proto3" json:"wanted,omitempty"`
-	// In the first request: whether to send ranges before offers. Earlier releases ignore this, and offer all pieces.
+	// In the first request: whether to send ranges before offers.
 	ComparesRanges bool `protobuf:"varint,2,opt,name=compares_ranges,json=comparesRanges,proto3" json:"compares_ranges,omitempty"`
 	// In the first request: whether the member may send an offer before the data of the previous one, which saves a round
-	// trip for each offer. Answers and data keep the order of the offers. Earlier releases ignore this.
+	// trip for each offer. Answers and data keep the order of the offers.
 	AcceptsEarlyOffers bool `protobuf:"varint,3,opt,name=accepts_early_offers,json=acceptsEarlyOffers,proto3" json:"accepts_early_offers,omitempty"`
 	// In the first request, with `compares_ranges`: whether the trailer may have `outline_sha256` instead of `sha256`
-	// even if the caller wants all ranges. From format level 3 on, the member then hashes the data only once, for the
-	// digests of the pieces. Earlier releases ignore this.
+	// even if the caller wants all ranges. The member then hashes the data only once, for the digests of the pieces.
 	AcceptsOutlineDigest bool `protobuf:"varint,4,opt,name=accepts_outline_digest,json=acceptsOutlineDigest,proto3" json:"accepts_outline_digest,omitempty"`
 }
 

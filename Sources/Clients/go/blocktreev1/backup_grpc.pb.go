@@ -35,9 +35,8 @@ type BackupServiceClient interface {
 	// incomplete. After an error, begin again: a backup cannot be resumed.
 	//
 	// If no member can return a sector or tree node any more, the backup has everything else, and the trailer names the
-	// file. Reads of that data also fail with DATA_LOSS after a restore. Earlier releases end such a backup with that
-	// error. The trailer also names files whose record, or whose list of blocks, is damaged or missing in the index of
-	// a cluster's only voter. The backup lacks these rows.
+	// file. Reads of that data also fail with DATA_LOSS after a restore. The trailer also names files whose record, or
+	// whose list of blocks, is damaged or missing in the index of a cluster's only voter. The backup lacks these rows.
 	//
 	// Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
 	// checkpoint; NOT_SERVING, also when the caller leaves data unread for 60 seconds, or the store's index is damaged;
@@ -157,9 +156,8 @@ type BackupServiceServer interface {
 	// incomplete. After an error, begin again: a backup cannot be resumed.
 	//
 	// If no member can return a sector or tree node any more, the backup has everything else, and the trailer names the
-	// file. Reads of that data also fail with DATA_LOSS after a restore. Earlier releases end such a backup with that
-	// error. The trailer also names files whose record, or whose list of blocks, is damaged or missing in the index of
-	// a cluster's only voter. The backup lacks these rows.
+	// file. Reads of that data also fail with DATA_LOSS after a restore. The trailer also names files whose record, or
+	// whose list of blocks, is damaged or missing in the index of a cluster's only voter. The backup lacks these rows.
 	//
 	// Errors: PERMISSION_DENIED; BUSY while another backup is running; NO_SPACE if there is no room for the initial
 	// checkpoint; NOT_SERVING, also when the caller leaves data unread for 60 seconds, or the store's index is damaged;

@@ -75,27 +75,13 @@ type ClusterServiceClient interface {
 	//
 	// For operators; changes state.
 	Recover(ctx context.Context, in *RecoverRequest, opts ...grpc.CallOption) (*RecoverResponse, error)
-	// Raises the format level of the cluster. The new level is durable when the leader answers. From then on, the cluster
-	// may store data in formats that earlier releases cannot read, and earlier releases refuse to open its stores. The
-	// level can never be lowered. All members must be reachable, and support the new level. Only the leader accepts this
-	// call. Only the owner of the directory that the cluster serves and the owner of the root directory may make it.
-	// Retries are safe: if the cluster already has the level, nothing changes.
-	//
-	// Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; FORMAT_LEVEL_REFUSED with the metadata "cause":
-	// - TOO_OLD: the nodes in "processes" do not support the level.
-	// - UNREACHABLE: the nodes in "processes" do not answer, so the leader does not know which levels they support.
-	// - CHANGING: the membership is changing.
-	//
-	// For operators; changes state.
-	RaiseFormatLevel(ctx context.Context, in *RaiseFormatLevelRequest, opts ...grpc.CallOption) (*RaiseFormatLevelResponse, error)
 	// Limits the disk space that this cluster uses for everything below a directory, or for all files of an owner. The
 	// limit is durable when the leader answers. It applies as soon as the cluster has counted the existing files in the
 	// background. Only the leader accepts this call. Only the owner of the directory that the cluster serves and the
 	// owner of the root directory may make it. Retries are safe.
 	//
 	// Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; LIMIT_REACHED for more than 1,024 limits; NOT_FOUND and
-	// WRONG_GENERATION if the cluster does not store the directory; UNSUPPORTED_VERSION with the metadata "format_level"
-	// if the cluster needs that format level.
+	// WRONG_GENERATION if the cluster does not store the directory.
 	//
 	// For operators; changes state.
 	SetQuota(ctx context.Context, in *SetQuotaRequest, opts ...grpc.CallOption) (*SetQuotaResponse, error)
@@ -154,15 +140,6 @@ func (c *clusterServiceClient) Scrub(ctx context.Context, in *ScrubRequest, opts
 func (c *clusterServiceClient) Recover(ctx context.Context, in *RecoverRequest, opts ...grpc.CallOption) (*RecoverResponse, error) {
 	out := new(RecoverResponse)
 	err := c.cc.Invoke(ctx, "/blocktree.v1.ClusterService/Recover", in, out, opts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *clusterServiceClient) RaiseFormatLevel(ctx context.Context, in *RaiseFormatLevelRequest, opts ...grpc.CallOption) (*RaiseFormatLevelResponse, error) {
-	out := new(RaiseFormatLevelResponse)
-	err := c.cc.Invoke(ctx, "/blocktree.v1.ClusterService/RaiseFormatLevel", in, out, opts...)
 	if err != nil {
 		return nil, err
 	}
@@ -249,27 +226,13 @@ type ClusterServiceServer interface {
 	//
 	// For operators; changes state.
 	Recover(context.Context, *RecoverRequest) (*RecoverResponse, error)
-	// Raises the format level of the cluster. The new level is durable when the leader answers. From then on, the cluster
-	// may store data in formats that earlier releases cannot read, and earlier releases refuse to open its stores. The
-	// level can never be lowered. All members must be reachable, and support the new level. Only the leader accepts this
-	// call. Only the owner of the directory that the cluster serves and the owner of the root directory may make it.
-	// Retries are safe: if the cluster already has the level, nothing changes.
-	//
-	// Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; FORMAT_LEVEL_REFUSED with the metadata "cause":
-	// - TOO_OLD: the nodes in "processes" do not support the level.
-	// - UNREACHABLE: the nodes in "processes" do not answer, so the leader does not know which levels they support.
-	// - CHANGING: the membership is changing.
-	//
-	// For operators; changes state.
-	RaiseFormatLevel(context.Context, *RaiseFormatLevelRequest) (*RaiseFormatLevelResponse, error)
 	// Limits the disk space that this cluster uses for everything below a directory, or for all files of an owner. The
 	// limit is durable when the leader answers. It applies as soon as the cluster has counted the existing files in the
 	// background. Only the leader accepts this call. Only the owner of the directory that the cluster serves and the
 	// owner of the root directory may make it. Retries are safe.
 	//
 	// Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; LIMIT_REACHED for more than 1,024 limits; NOT_FOUND and
-	// WRONG_GENERATION if the cluster does not store the directory; UNSUPPORTED_VERSION with the metadata "format_level"
-	// if the cluster needs that format level.
+	// WRONG_GENERATION if the cluster does not store the directory.
 	//
 	// For operators; changes state.
 	SetQuota(context.Context, *SetQuotaRequest) (*SetQuotaResponse, error)
@@ -300,9 +263,6 @@ func (UnimplementedClusterServiceServer) Scrub(context.Context, *ScrubRequest) (
 }
 func (UnimplementedClusterServiceServer) Recover(context.Context, *RecoverRequest) (*RecoverResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Recover not implemented")
-}
-func (UnimplementedClusterServiceServer) RaiseFormatLevel(context.Context, *RaiseFormatLevelRequest) (*RaiseFormatLevelResponse, error) {
-	return nil, status.Errorf(codes.Unimplemented, "method RaiseFormatLevel not implemented")
 }
 func (UnimplementedClusterServiceServer) SetQuota(context.Context, *SetQuotaRequest) (*SetQuotaResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method SetQuota not implemented")
@@ -413,24 +373,6 @@ func _ClusterService_Recover_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
-func _ClusterService_RaiseFormatLevel_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(RaiseFormatLevelRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(ClusterServiceServer).RaiseFormatLevel(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: "/blocktree.v1.ClusterService/RaiseFormatLevel",
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(ClusterServiceServer).RaiseFormatLevel(ctx, req.(*RaiseFormatLevelRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
 func _ClusterService_SetQuota_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SetQuotaRequest)
 	if err := dec(in); err != nil {
@@ -490,10 +432,6 @@ var _ClusterService_serviceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Recover",
 			Handler:    _ClusterService_Recover_Handler,
-		},
-		{
-			MethodName: "RaiseFormatLevel",
-			Handler:    _ClusterService_RaiseFormatLevel_Handler,
 		},
 		{
 			MethodName: "SetQuota",

@@ -39,8 +39,8 @@ type JoinPackage struct {
 	Above []*ServedDirectory `protobuf:"bytes,6,rep,name=above,proto3" json:"above,omitempty"`
 	// The domain's DNS name, by which to find nodes of the root directory. Empty for none.
 	Dns string `protobuf:"bytes,7,opt,name=dns,proto3" json:"dns,omitempty"`
-	// The generation that stores new files in that directory. A node that stored another one there forgets it. 0 from
-	// nodes of earlier releases: then the new node keeps the generation that it knows.
+	// The generation that stores new files in that directory. A node that stored another one there forgets it. If this is
+	// 0, the new node keeps the generation that it knows.
 	Generation uint64 `protobuf:"varint,8,opt,name=generation,proto3" json:"generation,omitempty"`
 }
 

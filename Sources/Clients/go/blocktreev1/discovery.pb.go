@@ -606,14 +606,14 @@ type CredentialAnswer struct {
 	// The id of the file. Absent if the path has none.
 	FileId *FileId `protobuf:"bytes,4,opt,name=file_id,json=fileId,proto3" json:"file_id,omitempty"`
 	// Whether the path certainly has no credential. An expired or damaged one also leaves `credential` empty, but does
-	// not set this field. Always false from earlier releases.
+	// not set this field.
 	IsAbsenceConfirmed bool `protobuf:"varint,5,opt,name=is_absence_confirmed,json=isAbsenceConfirmed,proto3" json:"is_absence_confirmed,omitempty"`
 	// Whether the cluster has recorded that a user or device at this path was removed, or got other keys. Only for
-	// callers that are processes; false from earlier releases and from gateways.
+	// callers that are processes; false from gateways.
 	HasFormerUser bool `protobuf:"varint,6,opt,name=has_former_user,json=hasFormerUser,proto3" json:"has_former_user,omitempty"`
 	// For an owner's credential: SHA-256 of each key-agreement key that the owner or the root key has replaced by this
 	// credential's key, directly or through others. Oldest first, and at most 64. Only for callers that are processes;
-	// empty from earlier releases and from gateways.
+	// empty from gateways.
 	FormerKeyIds [][]byte `protobuf:"bytes,7,rep,name=former_key_ids,json=formerKeyIds,proto3" json:"former_key_ids,omitempty"`
 }
 

@@ -23,7 +23,7 @@ const (
 type TrashItemKind int32
 
 const (
-	// Unknown, because an earlier release has stored or listed the item. It may be a version of the file with its name.
+	// The item was stored without a kind. It may be a version of the file with its name.
 	TrashItemKind_TRASH_ITEM_KIND_UNSPECIFIED TrashItemKind = 0
 	// The file or directory was removed, or an unrelated one has taken its name.
 	TrashItemKind_TRASH_ITEM_KIND_REMOVED TrashItemKind = 1
@@ -80,8 +80,8 @@ const (
 	WriteMode_WRITE_MODE_UNSPECIFIED WriteMode = 0
 	// Replaces the whole content, atomically at the end of the stream. If the stream breaks, the file stays as it was.
 	// Creates the file if it does not exist. The name then belongs to a new file with the owner, group, mode, access list
-	// and extended attributes of the old one. Other names of the old file keep the old content. Earlier releases do not
-	// keep extended attributes. In a shared folder, a member who replaces or empties a file becomes its owner.
+	// and extended attributes of the old one. Other names of the old file keep the old content. In a shared folder, a
+	// member who replaces or empties a file becomes its owner.
 	WriteMode_WRITE_MODE_REPLACE WriteMode = 1
 	// Like REPLACE, but fails if the file exists.
 	WriteMode_WRITE_MODE_CREATE WriteMode = 2
@@ -90,15 +90,14 @@ const (
 	WriteMode_WRITE_MODE_AT_OFFSET WriteMode = 3
 	// Writes at the end of the file, in atomic steps of at most 1 MiB. Creates the file if it does not exist.
 	WriteMode_WRITE_MODE_APPEND WriteMode = 4
-	// Like REPLACE, for copies of files from elsewhere: accepts `zeros` and `takes_name`. Earlier releases refuse this
-	// mode with INVALID_REQUEST about "write_mode".
+	// Like REPLACE, for copies of files from elsewhere: accepts `zeros` and `takes_name`.
 	WriteMode_WRITE_MODE_COPY WriteMode = 5
 	// Like REPLACE, but only if the file still matches `replaced` and `replaced_token`; set one or both. Otherwise
 	// nothing is written, and the error is FILE_CHANGED. If several clients have read the same version and write at the
-	// same time, one of them succeeds. Earlier releases refuse this mode with INVALID_REQUEST about "write_mode".
+	// same time, one of them succeeds.
 	WriteMode_WRITE_MODE_REPLACE_UNCHANGED WriteMode = 6
 	// Extends an open file to at least `offset` bytes, in one atomic step. Added bytes read as zeros. Does not change a
-	// longer file. The request has no data. Earlier releases refuse this mode with INVALID_REQUEST about "write_mode".
+	// longer file. The request has no data.
 	WriteMode_WRITE_MODE_ENLARGE WriteMode = 7
 )
 
@@ -167,7 +166,7 @@ const (
 	// A file, a symbolic link or an empty directory.
 	RemoveKind_REMOVE_KIND_ANY RemoveKind = 3
 	// Like ANY, but only if the name still leads to the file in `expected`. Otherwise nothing is removed, and the error
-	// is FILE_CHANGED. Earlier releases refuse this kind with INVALID_REQUEST about "kind".
+	// is FILE_CHANGED.
 	RemoveKind_REMOVE_KIND_UNCHANGED RemoveKind = 4
 )
 
@@ -609,7 +608,7 @@ func (SearchSubject) EnumDescriptor() ([]byte, []int) {
 type FoundEntryKind int32
 
 const (
-	// A kind of a later release. Treat it like UNREADABLE.
+	// Not set. Treat this and unknown kinds like UNREADABLE.
 	FoundEntryKind_FOUND_ENTRY_KIND_UNSPECIFIED FoundEntryKind = 0
 	// A credential file.
 	FoundEntryKind_FOUND_ENTRY_KIND_CREDENTIAL FoundEntryKind = 1
@@ -723,13 +722,12 @@ type FileInfo struct {
 	// Attributes for machines that use the tree as their own filesystem. Absent if none are stored, or the answering node
 	// does not have the key.
 	Unix *UnixAttributes `protobuf:"bytes,22,opt,name=unix,proto3" json:"unix,omitempty"`
-	// For a directory: the number of its subdirectories. Absent if an earlier release has changed the directory last.
+	// For a directory: the number of its subdirectories. Absent if the count is unknown.
 	DirectoryCount *uint32 `protobuf:"varint,23,opt,name=directory_count,json=directoryCount,proto3,oneof" json:"directory_count,omitempty"`
 	// For a directory: its rule for removed files. Absent if its owner has set none, or the answering node does not have
 	// the key.
 	Trash *TrashRule `protobuf:"bytes,24,opt,name=trash,proto3" json:"trash,omitempty"`
-	// Bytes of `stored_bytes` that are in holes, and need no disk space. Also 0 if an earlier release has written the
-	// file.
+	// Bytes of `stored_bytes` that are in holes, and need no disk space. Also 0 if the count is unknown.
 	HoleBytes uint64 `protobuf:"varint,25,opt,name=hole_bytes,json=holeBytes,proto3" json:"hole_bytes,omitempty"`
 	// For a shared folder: its users. Absent for the files and directories in it.
 	Share *Share `protobuf:"bytes,26,opt,name=share,proto3" json:"share,omitempty"`
@@ -737,7 +735,7 @@ type FileInfo struct {
 	// `mode`. Set by Stat, List, Open and Read, and by changes of an existing file's attributes or bytes.
 	SharePermission *uint32 `protobuf:"varint,27,opt,name=share_permission,json=sharePermission,proto3,oneof" json:"share_permission,omitempty"`
 	// Stands for this content of this file forever, also after a restore or recovery. Each write changes it; attributes,
-	// renames and new keys do not. Opaque: at most 64 ASCII letters and digits. Empty from earlier releases.
+	// renames and new keys do not. Opaque: at most 64 ASCII letters and digits.
 	ContentToken string `protobuf:"bytes,28,opt,name=content_token,json=contentToken,proto3" json:"content_token,omitempty"`
 }
 
@@ -975,8 +973,7 @@ func (x *FileInfo) GetContentToken() string {
 // Permissions are checked along its present path. If no path lets the caller know about the file, the answer is the
 // same as for a removed file.
 //
-// Earlier releases ignore this message and use the path. Leave the path empty if it is known to be outdated, or would
-// be too long: earlier releases then refuse the request with INVALID_PATH.
+// Leave the request's path empty if it is known to be outdated, or would be too long.
 type KnownFile struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache
@@ -1149,7 +1146,7 @@ type StatResponse struct {
 	Info *FileInfo `protobuf:"bytes,1,opt,name=info,proto3" json:"info,omitempty"`
 	// The lease, if it was requested and granted.
 	Lease *LeaseGrant `protobuf:"bytes,2,opt,name=lease,proto3" json:"lease,omitempty"`
-	// The answer to `with_access`. Earlier releases do not send it.
+	// The answer to `with_access`.
 	Access *AccessContext `protobuf:"bytes,3,opt,name=access,proto3" json:"access,omitempty"`
 }
 
@@ -1529,12 +1526,12 @@ type ListRequest struct {
 	// The directory, or the one above it, if the caller has found it before.
 	Known *KnownFile `protobuf:"bytes,5,opt,name=known,proto3" json:"known,omitempty"`
 	// Whether to list only removed files that are still in the trash. Needs permission to read and write the directory,
-	// and lists only items that the caller may remove. Earlier releases ignore this field: their entries have no `trash`.
+	// and lists only items that the caller may remove.
 	Trash bool `protobuf:"varint,6,opt,name=trash,proto3" json:"trash,omitempty"`
 	// Asks for a lease of the directory. Ignored with `trash`.
 	Lease *LeaseRequest `protobuf:"bytes,7,opt,name=lease,proto3" json:"lease,omitempty"`
 	// Asks for leased listings of directories below, too. Needs `lease` and `with_info`, and is ignored with `cursor` or
-	// `trash`, in a Session, and by earlier releases.
+	// `trash`, and in a Session.
 	Ahead *ListingsAhead `protobuf:"bytes,8,opt,name=ahead,proto3" json:"ahead,omitempty"`
 }
 
@@ -1877,7 +1874,7 @@ type DirectoryEntry struct {
 	IsDamaged bool `protobuf:"varint,5,opt,name=is_damaged,json=isDamaged,proto3" json:"is_damaged,omitempty"`
 	// For an item in the trash: when it was removed, and its former name.
 	Trash *TrashItem `protobuf:"bytes,6,opt,name=trash,proto3" json:"trash,omitempty"`
-	// Whether the description is missing because the caller may not have it. Earlier releases do not set this field.
+	// Whether the description is missing because the caller may not have it.
 	IsWithheld bool `protobuf:"varint,7,opt,name=is_withheld,json=isWithheld,proto3" json:"is_withheld,omitempty"`
 }
 
@@ -2632,8 +2629,7 @@ type ReadRequest struct {
 	KnownVersion uint64 `protobuf:"varint,5,opt,name=known_version,json=knownVersion,proto3" json:"known_version,omitempty"`
 	// The file, or its directory, if the caller has found it before.
 	Known *KnownFile `protobuf:"bytes,6,opt,name=known,proto3" json:"known,omitempty"`
-	// Whether to find the data or hole at the offset, instead of reading. The answer then has `stretch`. Earlier releases
-	// ignore this field, and read `length` bytes.
+	// Whether to find the data or hole at the offset, instead of reading. The answer then has `stretch`.
 	FindsHoles bool `protobuf:"varint,7,opt,name=finds_holes,json=findsHoles,proto3" json:"finds_holes,omitempty"`
 	// For a file whose description a lease covers: the largest `LeaseGrant.log_index` that the holder has got. A member
 	// that has applied this entry, and was current within the last two seconds, answers without asking the others. The
@@ -3024,8 +3020,7 @@ type WriteHeader struct {
 	// The mode bits of a new file; 0 for 0644, unless `exact_mode` is set.
 	Mode uint32 `protobuf:"varint,4,opt,name=mode,proto3" json:"mode,omitempty"`
 	// Makes retries safe. AT_OFFSET and APPEND over a stream accept it only for an open file. They then write all data in
-	// one atomic step of `step_byte_count`. Earlier releases refuse that with INVALID_REQUEST: see
-	// `OpenFileResponse.orders_writes`.
+	// one atomic step of `step_byte_count`.
 	Operation *OperationId `protobuf:"bytes,5,opt,name=operation,proto3" json:"operation,omitempty"`
 	// The modification time to set; 0 for the present time.
 	ModifiedNs int64 `protobuf:"varint,6,opt,name=modified_ns,json=modifiedNs,proto3" json:"modified_ns,omitempty"`
@@ -3042,45 +3037,38 @@ type WriteHeader struct {
 	// one.
 	Unix *UnixAttributes `protobuf:"bytes,11,opt,name=unix,proto3" json:"unix,omitempty"`
 	// Attributes of an open file to set in the same atomic step as the data, which may be empty. If the write has several
-	// steps, the last one sets them. Refused with INVALID_REQUEST for a path. Earlier releases ignore this field: the
-	// answer says which attributes the file has.
+	// steps, the last one sets them. Refused with INVALID_REQUEST for a path.
 	Attributes *WrittenAttributes `protobuf:"bytes,40,opt,name=attributes,proto3" json:"attributes,omitempty"`
 	// For AT_OFFSET and APPEND to an open file, with `operation`: the write that must precede this one, and may still be
 	// in progress. If that was not the last change through this open file, nothing is written, and the error is
-	// OUT_OF_ORDER. Earlier releases ignore this field: see `OpenFileResponse.orders_writes`.
+	// OUT_OF_ORDER.
 	Follows *OperationId `protobuf:"bytes,41,opt,name=follows,proto3" json:"follows,omitempty"`
 	// For AT_OFFSET and APPEND over a stream with `operation`: the total size of the data, at most 2 MiB. If the size is
 	// different, nothing is written.
 	StepByteCount uint32 `protobuf:"varint,42,opt,name=step_byte_count,json=stepByteCount,proto3" json:"step_byte_count,omitempty"`
 	// The file, or its directory, if the caller has found it before.
 	Known *KnownFile `protobuf:"bytes,43,opt,name=known,proto3" json:"known,omitempty"`
-	// For REPLACE_UNCHANGED, and optionally for COPY: the file that the caller expects to replace. Releases up to 1.4
-	// refuse a COPY that has this field or `replaced_token`, with INVALID_REQUEST about "replaced".
+	// For REPLACE_UNCHANGED, and optionally for COPY: the file that the caller expects to replace.
 	Replaced *ReplacedFile `protobuf:"bytes,44,opt,name=replaced,proto3" json:"replaced,omitempty"`
 	// Whether to move the replaced file to the trash, if the owner of the directory has set a trash rule. Empty files,
-	// and files whose names are too long for the trash, are always deleted. Not for AT_OFFSET and APPEND. Earlier
-	// releases ignore this field, and delete the file.
+	// and files whose names are too long for the trash, are always deleted. Not for AT_OFFSET and APPEND.
 	ReplacedToTrash bool `protobuf:"varint,45,opt,name=replaced_to_trash,json=replacedToTrash,proto3" json:"replaced_to_trash,omitempty"`
 	// With `replaced_to_trash`: as in RenameRequest.
 	KeptSeconds uint32 `protobuf:"varint,46,opt,name=kept_seconds,json=keptSeconds,proto3" json:"kept_seconds,omitempty"`
 	// For a whole file with `operation`: whether no earlier attempt of the operation has sent all of its data, so that
 	// none can have been applied. The node drops a session if its owner opens more than a thousand others. If that
-	// happens during a long upload, the node then finishes the upload in a new session. Earlier releases ignore this
-	// field, and refuse the complete file with SESSION_UNKNOWN.
+	// happens during a long upload, the node then finishes the upload in a new session.
 	IsFirstAttempt bool `protobuf:"varint,47,opt,name=is_first_attempt,json=isFirstAttempt,proto3" json:"is_first_attempt,omitempty"`
 	// For a whole file over a stream: the expected size in bytes, without whole sectors of `zeros`. If this many bytes
 	// cannot fit a quota or the disks, even by displacing the trash, the node refuses a long write after its first 2 MiB.
 	// Without this field, or with more data than announced, a whole file displaces only the caller's own items in the
-	// trash; docs/files-reference.md has the rules for other writes. A wrong size that fits is not an error. Earlier
-	// releases refuse a write only when the space is used up.
+	// trash; docs/files-reference.md has the rules for other writes. A wrong size that fits is not an error.
 	AnnouncedByteCount *uint64 `protobuf:"varint,48,opt,name=announced_byte_count,json=announcedByteCount,proto3,oneof" json:"announced_byte_count,omitempty"`
 	// Whether the last message will have `total_byte_count`. If it is missing or wrong, the error is UPLOAD_INCOMPLETE,
-	// and the old file stays. For AT_OFFSET and APPEND, completed steps stay written. Earlier releases ignore both
-	// fields, so a client must still cancel a write that it cannot complete.
+	// and the old file stays. For AT_OFFSET and APPEND, completed steps stay written.
 	EndsExplicitly bool `protobuf:"varint,49,opt,name=ends_explicitly,json=endsExplicitly,proto3" json:"ends_explicitly,omitempty"`
-	// Only for REPLACE_UNCHANGED and COPY: the `FileInfo.content_token` that the file must have. Earlier releases refuse
-	// a token alone with INVALID_REQUEST about "replaced". To let them check the id and version instead, also set
-	// `replaced`, which must have a `file_id` then.
+	// Only for REPLACE_UNCHANGED and COPY: the `FileInfo.content_token` that the file must have. `replaced` is optional
+	// then, and needs no `file_id`. If it has one, the id and version must match, too.
 	ReplacedToken string `protobuf:"bytes,50,opt,name=replaced_token,json=replacedToken,proto3" json:"replaced_token,omitempty"`
 	// Only for CREATE: the id and further attributes of the file. A symbolic link at the path is then an error.
 	Prepared *PreparedFile `protobuf:"bytes,60,opt,name=prepared,proto3" json:"prepared,omitempty"`
@@ -3290,7 +3278,7 @@ func (x *WriteHeader) GetOrigin() *RequestOrigin {
 
 // Marks a request that a mount or a WebDAV server makes for a program that knows nothing of versions, links or the
 // trash. Such programs often save a file in several requests, and the node uses this message to recognize the save.
-// Other clients leave it out. Earlier releases ignore it.
+// Other clients leave it out.
 type RequestOrigin struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache
@@ -3350,8 +3338,7 @@ func (x *RequestOrigin) GetOwnContentToken() string {
 	return ""
 }
 
-// A new file that a client has shown to its programs before storing it. Earlier releases ignore this message: the
-// answer says which id and attributes the file has.
+// A new file that a client has shown to its programs before storing it.
 type PreparedFile struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache
@@ -3965,7 +3952,6 @@ type TruncateRequest struct {
 	Known *KnownFile `protobuf:"bytes,5,opt,name=known,proto3" json:"known,omitempty"`
 	// For size 0: whether to copy the content to the trash first, if the owner of the directory has set a trash rule. The
 	// node does not copy files of more than 16 MiB, and no file whose last copy is less than `minimum_age_seconds` old.
-	// Earlier releases ignore this field.
 	ToTrash bool `protobuf:"varint,6,opt,name=to_trash,json=toTrash,proto3" json:"to_trash,omitempty"`
 	// With `to_trash`: copies no file of at most 12 bytes, and no temporary file; see
 	// `RenameRequest.minimum_age_seconds`.
@@ -4128,8 +4114,7 @@ type OpenFileRequest struct {
 	// The address of the actor that owns the open file, as in `Registered.actor`. The file is closed when that actor has
 	// ended. An unknown actor gets NO_SUCH_ACTOR. Empty if the caller owns the file; it must then renew the lease.
 	Owner string `protobuf:"bytes,5,opt,name=owner,proto3" json:"owner,omitempty"`
-	// With `creates`: whether an existing file or symbolic link is an error. Earlier releases ignore this field, and open
-	// the file: their answer has no `was_made`.
+	// With `creates`: whether an existing file or symbolic link is an error.
 	Exclusive bool `protobuf:"varint,6,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
 	// The mode bits of a new file, instead of `mode`. Here 0 means mode 0.
 	ExactMode *uint32 `protobuf:"varint,7,opt,name=exact_mode,json=exactMode,proto3,oneof" json:"exact_mode,omitempty"`
@@ -4291,12 +4276,12 @@ type OpenFileResponse struct {
 	Holder []byte `protobuf:"bytes,5,opt,name=holder,proto3" json:"holder,omitempty"`
 	// Whether the node supports `WriteHeader.follows`, and streams with an operation id, for this file.
 	OrdersWrites bool `protobuf:"varint,6,opt,name=orders_writes,json=ordersWrites,proto3" json:"orders_writes,omitempty"`
-	// The value for `OpenFileRequest.proof`. At most 16,384 bytes. Empty from earlier releases.
+	// The value for `OpenFileRequest.proof`. At most 16,384 bytes.
 	Proof []byte `protobuf:"bytes,7,opt,name=proof,proto3" json:"proof,omitempty"`
 	// With `reserves_ids`: the first of several ids with consecutive inode numbers, for `PreparedFile.file_id`. The node
 	// remembers the last 32 reservations of a principal, and 4,096 in all, until it ends.
 	FirstReservedId *FileId `protobuf:"bytes,8,opt,name=first_reserved_id,json=firstReservedId,proto3" json:"first_reserved_id,omitempty"`
-	// The number of these ids, at most 1,024. 0 if none were reserved, and from earlier releases.
+	// The number of these ids, at most 1,024. 0 if none were reserved.
 	ReservedIdCount uint32 `protobuf:"varint,9,opt,name=reserved_id_count,json=reservedIdCount,proto3" json:"reserved_id_count,omitempty"`
 }
 
@@ -4571,8 +4556,7 @@ type LockFileRequest struct {
 	// The address of the open file.
 	OpenFile string `protobuf:"bytes,1,opt,name=open_file,json=openFile,proto3" json:"open_file,omitempty"`
 	// The new lock for the range, which replaces all locks that this opening has there. SHARED needs a file that was
-	// opened for reading, EXCLUSIVE one that was opened for writing. For the byte of flock(2) alone, reading is enough;
-	// earlier releases refuse that.
+	// opened for reading, EXCLUSIVE one that was opened for writing. For the byte of flock(2) alone, reading is enough.
 	Kind LockKind `protobuf:"varint,2,opt,name=kind,proto3,enum=blocktree.v1.LockKind" json:"kind,omitempty"`
 	// The first byte. Files have at most 2^50 bytes, so locks after that never conflict with locks on the content. By
 	// convention, byte 2^63 is the lock of flock(2).
@@ -4586,8 +4570,8 @@ type LockFileRequest struct {
 	// opening, by the same principal. Refused with FENCED if those locks were lost, and with INVALID_REQUEST if this
 	// opening has locks of its own.
 	FormerHolder []byte `protobuf:"bytes,6,opt,name=former_holder,json=formerHolder,proto3" json:"former_holder,omitempty"`
-	// Asks earlier releases to keep the locks until their lease ends if the node is stopped, so that another opening can
-	// take them over. This release always does that.
+	// Has no effect. If the node is stopped, locks always stay until their lease ends, so that another opening can take
+	// them over.
 	OutlivesProcess bool `protobuf:"varint,7,opt,name=outlives_process,json=outlivesProcess,proto3" json:"outlives_process,omitempty"`
 }
 
@@ -4684,8 +4668,7 @@ type LockFileResponse struct {
 	LeaseMs uint32 `protobuf:"varint,2,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
 	// Whether locks in the unlocked range had been lost before.
 	WereLost bool `protobuf:"varint,3,opt,name=were_lost,json=wereLost,proto3" json:"were_lost,omitempty"`
-	// Identifies the present or next locks of this opening, for `former_holder` of another request. Empty from earlier
-	// releases.
+	// Identifies the present or next locks of this opening, for `former_holder` of another request.
 	Holder []byte `protobuf:"bytes,4,opt,name=holder,proto3" json:"holder,omitempty"`
 }
 
@@ -4980,12 +4963,10 @@ type RenameRequest struct {
 	// Otherwise such a move is refused with MORE_READERS. Only the owner of a file, and the owner of the root directory,
 	// can allow that; for a directory only the latter.
 	AcceptsMoreReaders bool `protobuf:"varint,5,opt,name=accepts_more_readers,json=acceptsMoreReaders,proto3" json:"accepts_more_readers,omitempty"`
-	// Whether to exchange the two names atomically. Both must exist. Only with `no_replace`, so that earlier releases
-	// refuse the request with ALREADY_EXISTS instead of replacing a file.
+	// Whether to exchange the two names atomically. Both must exist. `no_replace` may be set or not, and has no effect.
 	//
 	// If `from` is a file in the trash, and `to` is its former name, this restores the file, and moves the present file
-	// to the trash, even if no rule keeps removed files there. Earlier releases refuse this with INVALID_REQUEST about
-	// "path".
+	// to the trash, even if no rule keeps removed files there.
 	Exchange bool `protobuf:"varint,6,opt,name=exchange,proto3" json:"exchange,omitempty"`
 	// The file to rename, or its directory, if the caller has found it before.
 	KnownFrom *KnownFile `protobuf:"bytes,7,opt,name=known_from,json=knownFrom,proto3" json:"known_from,omitempty"`
@@ -4993,8 +4974,7 @@ type RenameRequest struct {
 	KnownTo *KnownFile `protobuf:"bytes,8,opt,name=known_to,json=knownTo,proto3" json:"known_to,omitempty"`
 	// Whether a file takes over the mode, group and access list of the file that it replaces, in the same step. For
 	// programs that save a file by replacing it, and set no modes. With `exchange`, applies to both files. A file keeps
-	// its own access if it is not readable for everyone, has several names, or belongs to another principal. Earlier
-	// releases ignore this field.
+	// its own access if it is not readable for everyone, has several names, or belongs to another principal.
 	InheritsAccess bool `protobuf:"varint,9,opt,name=inherits_access,json=inheritsAccess,proto3" json:"inherits_access,omitempty"`
 	// Whether the file keeps its mode, and takes over only the group and access list. For programs that set the mode, but
 	// do not know about groups and access lists. The file may then have several names. It keeps all of its access if it
@@ -5002,7 +4982,7 @@ type RenameRequest struct {
 	// `inherits_access`.
 	KeepsMode bool `protobuf:"varint,10,opt,name=keeps_mode,json=keepsMode,proto3" json:"keeps_mode,omitempty"`
 	// Whether to move a replaced file to the trash, if the owner of the directory has set a trash rule. Files whose names
-	// are too long for the trash are deleted. Earlier releases ignore this field, and delete the file.
+	// are too long for the trash are deleted.
 	ReplacedToTrash bool `protobuf:"varint,11,opt,name=replaced_to_trash,json=replacedToTrash,proto3" json:"replaced_to_trash,omitempty"`
 	// Whether to replace a directory together with its contents, and a file by a directory or the reverse. Only with
 	// `replaced_to_trash`, and only where a trash rule applies; elsewhere the errors are those of a plain rename. If the
@@ -5015,7 +4995,6 @@ type RenameRequest struct {
 	// of at most 12 bytes. A file is temporary if it was created less than this many seconds ago, has no versions, and
 	// was not renamed by another user. Versions do not protect a file that a program removes and creates again and again,
 	// as a linker does. For programs that do not know about the trash, and often replace temporary files and lock files.
-	// Earlier releases ignore this field.
 	MinimumAgeSeconds uint32 `protobuf:"varint,14,opt,name=minimum_age_seconds,json=minimumAgeSeconds,proto3" json:"minimum_age_seconds,omitempty"`
 	// The program that a mount or a WebDAV server acts for.
 	Origin *RequestOrigin `protobuf:"bytes,15,opt,name=origin,proto3" json:"origin,omitempty"`
@@ -5219,8 +5198,7 @@ type RemovedFile struct {
 	// content nor the attributes must have changed otherwise. 0 for a name whose file is missing.
 	Version uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	// The `FileInfo.content_token` that the file must have. Without `file_id` and `version`, changed attributes are
-	// accepted, and earlier releases refuse the request with INVALID_REQUEST about "expected". With them, earlier
-	// releases check only those.
+	// accepted.
 	ContentToken string `protobuf:"bytes,3,opt,name=content_token,json=contentToken,proto3" json:"content_token,omitempty"`
 }
 
@@ -5292,29 +5270,27 @@ type RemoveRequest struct {
 	// The file, or its directory, if the caller has found it before.
 	Known *KnownFile `protobuf:"bytes,4,opt,name=known,proto3" json:"known,omitempty"`
 	// Whether to move the file to the trash, if the owner of the directory has set a trash rule: see TrashRule.
-	// Credential files are always deleted. Earlier releases ignore this field, and delete the file.
+	// Credential files are always deleted.
 	ToTrash bool `protobuf:"varint,5,opt,name=to_trash,json=toTrash,proto3" json:"to_trash,omitempty"`
 	// Whether to move a directory to the trash together with its contents. Only with `to_trash`. The error is NOT_EMPTY
 	// if no trash rule applies, and NOT_EMPTY with the metadata "trash" if the caller may not remove all contents.
 	WithContents bool `protobuf:"varint,6,opt,name=with_contents,json=withContents,proto3" json:"with_contents,omitempty"`
 	// With `to_trash`: how many seconds to keep the file if no directory has a trash rule, at most 315,360,000 (ten
-	// years). 0 to delete it. If this is not 0, lock files are deleted everywhere: open or new files of up to 12
-	// bytes. Earlier releases ignore this field, and delete the file if no directory has a trash rule.
+	// years). 0 to delete it. If this is not 0, lock files are deleted everywhere: open or new files of up to 12 bytes.
 	KeptSeconds uint32 `protobuf:"varint,7,opt,name=kept_seconds,json=keptSeconds,proto3" json:"kept_seconds,omitempty"`
 	// For UNCHANGED: the file that the caller expects to remove.
 	Expected *RemovedFile `protobuf:"bytes,8,opt,name=expected,proto3" json:"expected,omitempty"`
 	// If this is not 0: moves the file to the trash, as with `to_trash`. But deletes the name at once if the file is a
 	// lock file, has other names, or is temporary; see `RenameRequest.minimum_age_seconds`. For programs that do not know
-	// about the trash. Earlier releases ignore this field, and delete the file.
+	// about the trash.
 	MinimumAgeSeconds uint32 `protobuf:"varint,9,opt,name=minimum_age_seconds,json=minimumAgeSeconds,proto3" json:"minimum_age_seconds,omitempty"`
 	// Whether to delete the file's former versions if the file is deleted. Otherwise they stay behind: see TrashItem.
-	// Earlier releases ignore this field.
 	WithVersions bool `protobuf:"varint,10,opt,name=with_versions,json=withVersions,proto3" json:"with_versions,omitempty"`
 	// Instead of `to_trash`: moves the file to the trash in the same way, but deletes it if the trash cannot take it.
-	// That happens with a very long name, and without space. Earlier releases ignore this field, and delete the file.
+	// That happens with a very long name, and without space.
 	PrefersTrash bool `protobuf:"varint,11,opt,name=prefers_trash,json=prefersTrash,proto3" json:"prefers_trash,omitempty"`
 	// For the credential file of a process: whether to replace its keys only for future writes. Existing data is not
-	// sealed again, so the former keys still open it. Refused for other files. Earlier releases ignore this field.
+	// sealed again, so the former keys still open it. Refused for other files.
 	KeysOnly bool `protobuf:"varint,12,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
 	// The program that a mount or a WebDAV server acts for.
 	Origin *RequestOrigin `protobuf:"bytes,13,opt,name=origin,proto3" json:"origin,omitempty"`
@@ -5534,14 +5510,14 @@ type SetAttributesRequest struct {
 	// The address of an open file, instead of a path.
 	OpenFile string `protobuf:"bytes,13,opt,name=open_file,json=openFile,proto3" json:"open_file,omitempty"`
 	// Attributes for machines that use the tree as their own filesystem. Absent fields stay. `type` and `device` cannot
-	// be changed, and are refused with INVALID_REQUEST. Earlier releases ignore this field: their answer has no `unix`.
+	// be changed, and are refused with INVALID_REQUEST.
 	Unix *UnixAttributes `protobuf:"bytes,14,opt,name=unix,proto3" json:"unix,omitempty"`
 	// Whether to clear set-id bits in the modes that this request does not set: the set-user-id bit, and the set-group-id
 	// bit if the group may execute the file.
 	ClearsSetId bool `protobuf:"varint,15,opt,name=clears_set_id,json=clearsSetId,proto3" json:"clears_set_id,omitempty"`
 	// The file, or its directory, if the caller has found it before.
 	Known *KnownFile `protobuf:"bytes,16,opt,name=known,proto3" json:"known,omitempty"`
-	// For a directory: the new rule for removed files. Earlier releases ignore this field: their answer has no `trash`.
+	// For a directory: the new rule for removed files.
 	Trash *TrashRule `protobuf:"bytes,17,opt,name=trash,proto3" json:"trash,omitempty"`
 }
 
@@ -6099,7 +6075,7 @@ type StatFilesystemResponse struct {
 	SectorSize uint32 `protobuf:"varint,5,opt,name=sector_size,json=sectorSize,proto3" json:"sector_size,omitempty"`
 	// The generation that the cluster stores.
 	Generation uint64 `protobuf:"varint,6,opt,name=generation,proto3" json:"generation,omitempty"`
-	// Used and free inodes together. 0 from earlier releases.
+	// Used and free inodes together.
 	TotalInodes uint64 `protobuf:"varint,7,opt,name=total_inodes,json=totalInodes,proto3" json:"total_inodes,omitempty"`
 	// Estimated number of inodes that can still be created, with one sector each.
 	FreeInodes uint64 `protobuf:"varint,8,opt,name=free_inodes,json=freeInodes,proto3" json:"free_inodes,omitempty"`
@@ -6108,7 +6084,7 @@ type StatFilesystemResponse struct {
 	// Number of removed files and directories in the trash, at the last count. 0 if the node does not know.
 	TrashItems uint64 `protobuf:"varint,10,opt,name=trash_items,json=trashItems,proto3" json:"trash_items,omitempty"`
 	// The limits on space that cover the path or the caller, innermost directory first. For a file that the caller may
-	// write, its owner's limit replaces the caller's. Empty from earlier releases.
+	// write, its owner's limit replaces the caller's.
 	Limits []*SpaceLimit `protobuf:"bytes,11,rep,name=limits,proto3" json:"limits,omitempty"`
 	// Number of items in the trash that were deleted before their time to make room, or that did not fit into the trash.
 	// The count returns to 0 after seven days without such a deletion. 0 if the node does not know.
@@ -6116,7 +6092,7 @@ type StatFilesystemResponse struct {
 	// Time of the last of these deletions; 0 if `early_deleted_items` is 0.
 	LastEarlyDeletionNs int64 `protobuf:"varint,13,opt,name=last_early_deletion_ns,json=lastEarlyDeletionNs,proto3" json:"last_early_deletion_ns,omitempty"`
 	// Whether the node could not get the quotas from the cluster that stores the path. `limits` is then empty, but a
-	// write can still exceed a quota. False from earlier releases.
+	// write can still exceed a quota.
 	LimitsUnknown bool `protobuf:"varint,14,opt,name=limits_unknown,json=limitsUnknown,proto3" json:"limits_unknown,omitempty"`
 }
 
@@ -6266,8 +6242,7 @@ type WatchRequest struct {
 	// If set, the call ends after the first message with events other than UNWATCHED, or after this many milliseconds, at
 	// most 60,000. For programs that cannot keep a call open.
 	WaitMs uint32 `protobuf:"varint,4,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
-	// Whether followers accept this call even if the caller sends the metadata `blocktree-leader: only`. Set this if the
-	// leader runs an earlier release, which does not have this call.
+	// Whether followers accept this call even if the caller sends the metadata `blocktree-leader: only`.
 	AnyMember bool `protobuf:"varint,5,opt,name=any_member,json=anyMember,proto3" json:"any_member,omitempty"`
 }
 
@@ -7426,14 +7401,13 @@ type AddCredentialRequest struct {
 	// and permissions of the removed one. Also refuses to replace a removed credential that a restore has left behind.
 	RefusesFormerPath bool `protobuf:"varint,3,opt,name=refuses_former_path,json=refusesFormerPath,proto3" json:"refuses_former_path,omitempty"`
 	// Whether to fail with ALREADY_EXISTS if anything is at the path, instead of replacing an older credential file.
-	// Earlier releases ignore this field, and replace the file.
 	MustBeNew bool `protobuf:"varint,4,opt,name=must_be_new,json=mustBeNew,proto3" json:"must_be_new,omitempty"`
 	// Recovers the domain's owner: the root key's signature of the SHA-256 of `credential`, with the purpose "owner
 	// recovery". The caller may be anonymous. The credential must be a user's, with new keys, in the root cluster. It
 	// becomes the owner of the root directory, and gets its key. Later credentials of other authorities than its issuer
 	// and the root get BAD_SIGNATURE with the detail RETIRED_AUTHORITY. With an empty `credential`, nothing changes, and
 	// the answer has `root_owner`. Idempotent. `must_be_new` applies, too. The join package has only `start_from`.
-	// Errors: PERMISSION_DENIED for a wrong signature, and from gateways and earlier releases; CROSS_GENERATION.
+	// Errors: PERMISSION_DENIED for a wrong signature, and from gateways; CROSS_GENERATION.
 	RootSignature []byte `protobuf:"bytes,5,opt,name=root_signature,json=rootSignature,proto3" json:"root_signature,omitempty"`
 	// Stores the certificates of this connection in the credential file of the calling user, whose devices end with the
 	// stored ones. Needs no permission. Idempotent; the other fields are ignored, and the answer is empty.
@@ -8103,7 +8077,7 @@ type ChangeShareRequest struct {
 	// Makes retries safe.
 	Operation *OperationId `protobuf:"bytes,5,opt,name=operation,proto3" json:"operation,omitempty"`
 	// Whether the only user in `add`, a writer, becomes the manager. The former manager stays as a writer. Only for the
-	// owner of the root directory. Earlier releases ignore this, so check the answer.
+	// owner of the root directory.
 	AsManager bool `protobuf:"varint,6,opt,name=as_manager,json=asManager,proto3" json:"as_manager,omitempty"`
 }
 
@@ -8697,7 +8671,7 @@ type LeaseGrant struct {
 	UncoveredNames []*FileId `protobuf:"bytes,4,rep,name=uncovered_names,json=uncoveredNames,proto3" json:"uncovered_names,omitempty"`
 	// The files whose descriptions the lease does not cover.
 	UncoveredDescriptions []*FileId `protobuf:"bytes,5,rep,name=uncovered_descriptions,json=uncoveredDescriptions,proto3" json:"uncovered_descriptions,omitempty"`
-	// A member that has applied this entry of the log has the covered data, and its permissions. 0 in earlier releases.
+	// A member that has applied this entry of the log has the covered data, and its permissions.
 	LogIndex uint64 `protobuf:"varint,6,opt,name=log_index,json=logIndex,proto3" json:"log_index,omitempty"`
 }
 
@@ -8881,7 +8855,7 @@ type HoldLeasesResponse struct {
 	// The number of the renewal that this message answers; 0 for none. The node may answer only the latest renewal.
 	Renewal uint64 `protobuf:"varint,2,opt,name=renewal,proto3" json:"renewal,omitempty"`
 	// With `renewal`: how long the leases last, in milliseconds from when the renewal was sent. 0 if the node grants no
-	// leases at present: it is a gateway, the cluster is frozen, or a member may run a release without leases.
+	// leases at present: it is a gateway, or the cluster is frozen.
 	LeaseMs uint32 `protobuf:"varint,3,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
 	// With `renewal`: whether the leader knows `OperationId.forgotten_files`. A lease then covers the description in the
 	// answer to such an operation, if it has covered the file's former description, or the absence of the new file's
@@ -9181,7 +9155,7 @@ type FindEntriesResponse struct {
 	// Whether names may be missing; see FileInfo.
 	IsStale bool `protobuf:"varint,3,opt,name=is_stale,json=isStale,proto3" json:"is_stale,omitempty"`
 	// With `checks_keys`: the key-isolated directories of this page whose key only nodes hold, in the form of
-	// `relative_path`. They count towards the page's size. Empty from earlier releases.
+	// `relative_path`. They count towards the page's size.
 	NodeOnlyKeyPaths []string `protobuf:"bytes,4,rep,name=node_only_key_paths,json=nodeOnlyKeyPaths,proto3" json:"node_only_key_paths,omitempty"`
 }
 

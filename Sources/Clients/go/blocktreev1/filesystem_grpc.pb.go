@@ -75,7 +75,7 @@ type FilesystemServiceClient interface {
 	// deleted before any trash. Permissions and conditions are checked by each call, and by the commit that gives the
 	// file its name. If its answer is lost, a new call with the same operation id returns the result.
 	//
-	// A client that gives up calls CancelUpload. Earlier releases answer UNIMPLEMENTED: use Write then.
+	// A client that gives up calls CancelUpload.
 	//
 	// Errors: those of Write; UPLOAD_GONE; BUSY if another call has taken over the upload.
 	//
@@ -90,7 +90,7 @@ type FilesystemServiceClient interface {
 	// the permissions of Read for the source, and those of Write for the copy. All bytes come from one version of the
 	// source. The copy gets its name in one atomic step, and its attributes from the header. Holes stay holes.
 	//
-	// Earlier releases answer UNIMPLEMENTED. Use Read and Write then, and after CROSS_GENERATION.
+	// After CROSS_GENERATION, use Read and Write instead.
 	//
 	// Errors: those of Read and Write; CROSS_GENERATION if the source and the copy belong to different clusters;
 	// FILE_CHANGED if the source does not have `source_token`.
@@ -200,8 +200,7 @@ type FilesystemServiceClient interface {
 	//
 	// A position also records what the path led to. If it leads elsewhere when the caller continues, the watch of a file
 	// reports CHANGED, REMOVED or CREATED. If the path led or leads to a directory, the watch reports CHANGES_LOST. A
-	// missing directory is NOT_FOUND, and so is a missing file without a position. Nodes up to release 1.4 do not record
-	// the path's target, and report CHANGES_LOST for a position that does.
+	// missing directory is NOT_FOUND, and so is a missing file without a position.
 	//
 	// Every member of a cluster accepts this call. The leader reports changes some milliseconds earlier than the others.
 	// A gateway answers NOT_LEADER, and names a member to call instead.
@@ -244,8 +243,7 @@ type FilesystemServiceClient interface {
 	// The call covers only changes that this cluster stores. It can miss an attempt that changes files or names in
 	// another cluster, such as the names directly in a delegated directory.
 	//
-	// Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
-	// "records" while the leader runs an earlier release.
+	// Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers.
 	//
 	// For applications; changes state. Local endpoint: one node.
 	CancelOperation(ctx context.Context, in *CancelOperationRequest, opts ...grpc.CallOption) (*CancelOperationResponse, error)
@@ -905,7 +903,7 @@ type FilesystemServiceServer interface {
 	// deleted before any trash. Permissions and conditions are checked by each call, and by the commit that gives the
 	// file its name. If its answer is lost, a new call with the same operation id returns the result.
 	//
-	// A client that gives up calls CancelUpload. Earlier releases answer UNIMPLEMENTED: use Write then.
+	// A client that gives up calls CancelUpload.
 	//
 	// Errors: those of Write; UPLOAD_GONE; BUSY if another call has taken over the upload.
 	//
@@ -920,7 +918,7 @@ type FilesystemServiceServer interface {
 	// the permissions of Read for the source, and those of Write for the copy. All bytes come from one version of the
 	// source. The copy gets its name in one atomic step, and its attributes from the header. Holes stay holes.
 	//
-	// Earlier releases answer UNIMPLEMENTED. Use Read and Write then, and after CROSS_GENERATION.
+	// After CROSS_GENERATION, use Read and Write instead.
 	//
 	// Errors: those of Read and Write; CROSS_GENERATION if the source and the copy belong to different clusters;
 	// FILE_CHANGED if the source does not have `source_token`.
@@ -1030,8 +1028,7 @@ type FilesystemServiceServer interface {
 	//
 	// A position also records what the path led to. If it leads elsewhere when the caller continues, the watch of a file
 	// reports CHANGED, REMOVED or CREATED. If the path led or leads to a directory, the watch reports CHANGES_LOST. A
-	// missing directory is NOT_FOUND, and so is a missing file without a position. Nodes up to release 1.4 do not record
-	// the path's target, and report CHANGES_LOST for a position that does.
+	// missing directory is NOT_FOUND, and so is a missing file without a position.
 	//
 	// Every member of a cluster accepts this call. The leader reports changes some milliseconds earlier than the others.
 	// A gateway answers NOT_LEADER, and names a member to call instead.
@@ -1074,8 +1071,7 @@ type FilesystemServiceServer interface {
 	// The call covers only changes that this cluster stores. It can miss an attempt that changes files or names in
 	// another cluster, such as the names directly in a delegated directory.
 	//
-	// Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers. INVALID_REQUEST about
-	// "records" while the leader runs an earlier release.
+	// Errors: SESSION_UNKNOWN; OPERATION_TOO_OLD; PERMISSION_DENIED for anonymous callers.
 	//
 	// For applications; changes state. Local endpoint: one node.
 	CancelOperation(context.Context, *CancelOperationRequest) (*CancelOperationResponse, error)

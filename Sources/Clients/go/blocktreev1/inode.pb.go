@@ -283,22 +283,20 @@ type ContentPart struct {
 	// Replaces `modified_ns` if that cannot hold the exact time; `modified_ns` then has the nearest possible value.
 	// Otherwise absent.
 	Modified *FileTime `protobuf:"bytes,16,opt,name=modified,proto3" json:"modified,omitempty"`
-	// For a directory: the number of its subdirectories. Absent if an earlier release has changed the directory last,
-	// because earlier releases do not count them.
+	// For a directory: the number of its subdirectories. Absent if the count is unknown.
 	DirectoryCount *uint32 `protobuf:"varint,17,opt,name=directory_count,json=directoryCount,proto3,oneof" json:"directory_count,omitempty"`
-	// Number of sectors that are holes, or fewer, because truncating a file can lose some of the count. 0 if an earlier
-	// release has changed the file last.
+	// Number of sectors that are holes, or fewer, because truncating a file can lose some of the count. Also 0 if the
+	// count is unknown.
 	HoleCount uint64 `protobuf:"varint,18,opt,name=hole_count,json=holeCount,proto3" json:"hole_count,omitempty"`
 	// The version that last changed the bytes of the file, if later versions have only sealed them again, with a new key.
-	// Otherwise 0. Earlier releases ignore it and do not set it, so there a new key counts as a change for the write mode
-	// REPLACE_UNCHANGED.
+	// Otherwise 0. In a record without it, a new key counts as a change for the write mode REPLACE_UNCHANGED.
 	PlainVersion uint64 `protobuf:"varint,19,opt,name=plain_version,json=plainVersion,proto3" json:"plain_version,omitempty"`
 	// With `plain_version`: the 16 bytes from which `FileInfo.content_token` was made at that version. Otherwise ignored.
-	// Earlier releases ignore it and do not set it, so there a new key changes the token.
+	// In a record without it, a new key changes the token.
 	PlainToken []byte `protobuf:"bytes,20,opt,name=plain_token,json=plainToken,proto3" json:"plain_token,omitempty"`
 	// The number of consecutive key changes, up to the present key, whose only reason was a removal with `keys_only`. At
 	// most 256; a higher number counts as 0. Tasks do not seal data again for these changes. Any other key change must
-	// set it to 0. Earlier releases drop it, so that the next task seals the data again.
+	// set it to 0. With 0, the next task seals the data again.
 	KeysOnlyRotations uint32 `protobuf:"varint,21,opt,name=keys_only_rotations,json=keysOnlyRotations,proto3" json:"keys_only_rotations,omitempty"`
 }
 
@@ -586,10 +584,10 @@ type AttributesPart struct {
 	Accessed *FileTime `protobuf:"bytes,18,opt,name=accessed,proto3" json:"accessed,omitempty"`
 	// Replaces `modified_ns`, as in ContentPart.
 	Modified *FileTime `protobuf:"bytes,19,opt,name=modified,proto3" json:"modified,omitempty"`
-	// For a shared folder, from format level 3: its users. Only a filesystem service may set or change it.
+	// For a shared folder: its users. Only a filesystem service may set or change it.
 	Share *Share `protobuf:"bytes,20,opt,name=share,proto3" json:"share,omitempty"`
 	// For the root directory, after the recovery of its owner: the key id of the only authority, besides the root key,
-	// whose new credentials are accepted. 32 bytes; empty to accept all. Earlier releases ignore it, and may drop it.
+	// whose new credentials are accepted. 32 bytes; empty to accept all.
 	SoleAuthority []byte `protobuf:"bytes,30,opt,name=sole_authority,json=soleAuthority,proto3" json:"sole_authority,omitempty"`
 }
 
@@ -782,14 +780,14 @@ type ExtendedAttributes struct {
 	Attributes []*ExtendedAttribute `protobuf:"bytes,1,rep,name=attributes,proto3" json:"attributes,omitempty"`
 	// A file's former versions, at most 256. Each is an entry ".trash-TIME-SECONDS-NUMBER-NAME" beside the file, where
 	// NAME is the file's name. The list has 16 bytes for each: TIME (8), SECONDS (4) and NUMBER (4), big-endian. If it is
-	// absent, the file's versions are the items with its name and owner whose NUMBER has eight digits. Earlier releases
-	// ignore this field. If they drop it, the versions stay behind: see TrashItem.
+	// absent, the file's versions are the items with its name and owner whose NUMBER has eight digits. Other versions
+	// stay behind: see TrashItem.
 	Versions []byte `protobuf:"bytes,2,opt,name=versions,proto3,oneof" json:"versions,omitempty"`
-	// For a directory with readcaps, from format level 3: the keys for `CompletedOperation.request_digest` of at most 16
-	// earlier epochs, the newest first. Each has 36 bytes: the epoch (4, big-endian) and the key (32).
+	// For a directory with readcaps: the keys for `CompletedOperation.request_digest` of at most 16 earlier epochs, the
+	// newest first. Each has 36 bytes: the epoch (4, big-endian) and the key (32).
 	RequestKeys [][]byte `protobuf:"bytes,3,rep,name=request_keys,json=requestKeys,proto3" json:"request_keys,omitempty"`
-	// For the root directory, from format level 3: the key that seals each StoredWebLink with AES-256-GCM, 32 bytes.
-	// Empty before the first link is made.
+	// For the root directory: the key that seals each StoredWebLink with AES-256-GCM, 32 bytes. Empty before the first
+	// link is made.
 	WebLinkKey []byte `protobuf:"bytes,4,opt,name=web_link_key,json=webLinkKey,proto3" json:"web_link_key,omitempty"`
 }
 
@@ -1069,7 +1067,7 @@ func (x *TrashRule) GetIsInherited() bool {
 // Says who could use an inode's names when they went to the trash.
 //
 // Records store this message as the extended attribute "blocktree.kept". The calls for extended attributes neither
-// return nor change it. Earlier releases preserve it.
+// return nor change it.
 type KeptNotes struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache
@@ -1134,7 +1132,7 @@ type KeptNote struct {
 	// Whether the inode had other names.
 	HadOtherNames bool `protobuf:"varint,4,opt,name=had_other_names,json=hadOtherNames,proto3" json:"had_other_names,omitempty"`
 	// Whether the item is a version that its author has replaced, without a change of the file's owner. Other versions
-	// are thinned out only if their file has 256. Earlier releases ignore this field, and can drop it.
+	// are thinned out only if their file has 256.
 	MayBeThinned bool `protobuf:"varint,5,opt,name=may_be_thinned,json=mayBeThinned,proto3" json:"may_be_thinned,omitempty"`
 }
 
@@ -1221,7 +1219,7 @@ type Readcap struct {
 	// docs/sealed-format.md has HPKE's parameters.
 	SealedKey []byte `protobuf:"bytes,4,opt,name=sealed_key,json=sealedKey,proto3" json:"sealed_key,omitempty"`
 	// The principal's public key-agreement key (X9.63, 65 bytes), so that the next key of the inode can be sealed to it.
-	// Empty in records of earlier releases.
+	// Empty if the readcap was stored without it.
 	AgreementKey []byte `protobuf:"bytes,5,opt,name=agreement_key,json=agreementKey,proto3" json:"agreement_key,omitempty"`
 }
 
@@ -1310,18 +1308,18 @@ type LinksPart struct {
 	Pending *PendingMark `protobuf:"bytes,5,opt,name=pending,proto3" json:"pending,omitempty"`
 	// As in ContentPart.
 	ActingFor string `protobuf:"bytes,6,opt,name=acting_for,json=actingFor,proto3" json:"acting_for,omitempty"`
-	// From format level 4: whether the inode's only name is in the trash. Only a filesystem service may set or clear
-	// this, change the inode, or change inodes that have all their names below it.
+	// Whether the inode's only name is in the trash. Only a filesystem service may set or clear this, change the inode,
+	// or change inodes that have all their names below it.
 	Frozen bool `protobuf:"varint,7,opt,name=frozen,proto3" json:"frozen,omitempty"`
 	// The last time when the inode, with everything below it, was in a share and lost a name, or when its own share
 	// ended. An inode that leaves a directory takes over later times from the directories above. In nanoseconds since
-	// 1970 UTC; 0 for never. Older values of `OpenFileRequest.proof` are void. Earlier releases ignore and drop it.
+	// 1970 UTC; 0 for never. Older values of `OpenFileRequest.proof` are void.
 	LastSharedNs int64 `protobuf:"fixed64,14,opt,name=last_shared_ns,json=lastSharedNs,proto3" json:"last_shared_ns,omitempty"`
 	// Identifies a file across saves, for links for outsiders: about the time of its first save, in nanoseconds since
-	// 1970 UTC. Negated if an earlier release made that save. Files and directories get a new value in the trash. 0 for
-	// other directories. Earlier releases ignore and drop it.
+	// 1970 UTC. Negated if that save did not record a value, so that it was derived later. Files and directories get a
+	// new value in the trash. 0 for other directories.
 	Lineage int64 `protobuf:"fixed64,15,opt,name=lineage,proto3" json:"lineage,omitempty"`
-	// Set if another cluster stores the inode's directory. Earlier releases ignore and drop it.
+	// Set if another cluster stores the inode's directory. Stored records can lack it even then.
 	EntryCopy *EntryCopy `protobuf:"bytes,16,opt,name=entry_copy,json=entryCopy,proto3" json:"entry_copy,omitempty"`
 }
 
@@ -1530,9 +1528,8 @@ type PendingMark struct {
 	// Whether the inode has lost its last name. It gets no other name, and is kept only while it is open.
 	Unlinked bool `protobuf:"varint,5,opt,name=unlinked,proto3" json:"unlinked,omitempty"`
 	// Whether the content is still being uploaded, so that no directory can contain a name yet. If such an inode stays
-	// unchanged for an hour, the leader of its cluster deletes it. Earlier releases do not set this field. Their
-	// abandoned uploads to a directory of another cluster stay until a filesystem service of the inode's cluster deletes
-	// them.
+	// unchanged for an hour, the leader of its cluster deletes it. An abandoned upload without this mark, to a directory
+	// of another cluster, stays until a filesystem service of the inode's cluster deletes it.
 	Uploading bool `protobuf:"varint,6,opt,name=uploading,proto3" json:"uploading,omitempty"`
 	// With `uploading`: whether the client can continue the upload in another call. See FilesystemService.Upload.
 	Resumable bool `protobuf:"varint,7,opt,name=resumable,proto3" json:"resumable,omitempty"`

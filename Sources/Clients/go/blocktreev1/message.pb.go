@@ -1042,7 +1042,7 @@ type Registration struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// The names of the services, at most 16, as in CallRequest. Release 1.4 needs at least one.
+	// The names of the services, at most 16, as in CallRequest.
 	Services []string `protobuf:"bytes,1,rep,name=services,proto3" json:"services,omitempty"`
 	// How many calls the program handles at a time, at most 256; 0 for 16. Further calls wait.
 	Concurrency uint32 `protobuf:"varint,2,opt,name=concurrency,proto3" json:"concurrency,omitempty"`
@@ -1370,7 +1370,7 @@ type Registered struct {
 	// The address of this program: the path of the node, and numbers that are never used again. Valid as long as the
 	// stream lasts.
 	Actor string `protobuf:"bytes,2,opt,name=actor,proto3" json:"actor,omitempty"`
-	// Whether the node passes confirmations on to the senders. Nodes of earlier releases ignore them.
+	// Whether the node passes confirmations on to the senders. Always true.
 	TakesConfirmations bool `protobuf:"varint,3,opt,name=takes_confirmations,json=takesConfirmations,proto3" json:"takes_confirmations,omitempty"`
 }
 
@@ -1712,11 +1712,11 @@ type ListHostsResponse struct {
 
 	// One entry for each service of each program, sorted by service, node and actor. At most 1 MiB.
 	Hosts []*ServiceHost `protobuf:"bytes,1,rep,name=hosts,proto3" json:"hosts,omitempty"`
-	// The paths of the directory's nodes whose programs may be missing: they did not answer within two seconds, do not
-	// know this call, or their programs exceed the size of the list. Sorted; at most 256.
+	// The paths of the directory's nodes whose programs may be missing: they did not answer within two seconds, or their
+	// programs exceed the size of the list. Sorted; at most 256.
 	UnlistedProcesses []string `protobuf:"bytes,2,rep,name=unlisted_processes,json=unlistedProcesses,proto3" json:"unlisted_processes,omitempty"`
 	// One entry for each exposing program at each node, even if its server takes no calls. Sorted by service, node and
-	// principal; part of the 1 MiB. Nodes that do not know this field neither fill it nor pass it on.
+	// principal; part of the 1 MiB.
 	ExposedServers []*ExposedServer `protobuf:"bytes,3,rep,name=exposed_servers,json=exposedServers,proto3" json:"exposed_servers,omitempty"`
 }
 

@@ -120,13 +120,6 @@ type SectorServiceClient interface {
 	//
 	// For nodes only; changes state.
 	SetTask(ctx context.Context, in *SetTaskRequest, opts ...grpc.CallOption) (*SetTaskResponse, error)
-	// Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for nodes with the service
-	// "sector". Retries are safe.
-	//
-	// Errors: NOT_LEADER; SHARING_REFUSED.
-	//
-	// For nodes only; changes state.
-	PrepareSharing(ctx context.Context, in *PrepareSharingRequest, opts ...grpc.CallOption) (*PrepareSharingResponse, error)
 	// Finds the shared folders that the cluster stores at or below the caller's directory. Only for filesystem services.
 	//
 	// For nodes only; only reads.
@@ -337,15 +330,6 @@ func (c *sectorServiceClient) SetTask(ctx context.Context, in *SetTaskRequest, o
 	return out, nil
 }
 
-func (c *sectorServiceClient) PrepareSharing(ctx context.Context, in *PrepareSharingRequest, opts ...grpc.CallOption) (*PrepareSharingResponse, error) {
-	out := new(PrepareSharingResponse)
-	err := c.cc.Invoke(ctx, "/blocktree.v1.SectorService/PrepareSharing", in, out, opts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
 func (c *sectorServiceClient) FindShares(ctx context.Context, in *FindSharesRequest, opts ...grpc.CallOption) (*FindSharesResponse, error) {
 	out := new(FindSharesResponse)
 	err := c.cc.Invoke(ctx, "/blocktree.v1.SectorService/FindShares", in, out, opts...)
@@ -489,13 +473,6 @@ type SectorServiceServer interface {
 	//
 	// For nodes only; changes state.
 	SetTask(context.Context, *SetTaskRequest) (*SetTaskResponse, error)
-	// Prepares the domain for its first shared folder or device; see docs/upgrades.md. Only for nodes with the service
-	// "sector". Retries are safe.
-	//
-	// Errors: NOT_LEADER; SHARING_REFUSED.
-	//
-	// For nodes only; changes state.
-	PrepareSharing(context.Context, *PrepareSharingRequest) (*PrepareSharingResponse, error)
 	// Finds the shared folders that the cluster stores at or below the caller's directory. Only for filesystem services.
 	//
 	// For nodes only; only reads.
@@ -567,9 +544,6 @@ func (UnimplementedSectorServiceServer) KeepLocks(context.Context, *KeepLocksReq
 }
 func (UnimplementedSectorServiceServer) SetTask(context.Context, *SetTaskRequest) (*SetTaskResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method SetTask not implemented")
-}
-func (UnimplementedSectorServiceServer) PrepareSharing(context.Context, *PrepareSharingRequest) (*PrepareSharingResponse, error) {
-	return nil, status.Errorf(codes.Unimplemented, "method PrepareSharing not implemented")
 }
 func (UnimplementedSectorServiceServer) FindShares(context.Context, *FindSharesRequest) (*FindSharesResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method FindShares not implemented")
@@ -877,24 +851,6 @@ func _SectorService_SetTask_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
-func _SectorService_PrepareSharing_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(PrepareSharingRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(SectorServiceServer).PrepareSharing(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: "/blocktree.v1.SectorService/PrepareSharing",
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(SectorServiceServer).PrepareSharing(ctx, req.(*PrepareSharingRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
 func _SectorService_FindShares_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(FindSharesRequest)
 	if err := dec(in); err != nil {
@@ -1022,10 +978,6 @@ var _SectorService_serviceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetTask",
 			Handler:    _SectorService_SetTask_Handler,
-		},
-		{
-			MethodName: "PrepareSharing",
-			Handler:    _SectorService_PrepareSharing_Handler,
 		},
 		{
 			MethodName: "FindShares",

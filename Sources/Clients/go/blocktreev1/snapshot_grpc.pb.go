@@ -17,17 +17,12 @@ const _ = grpc.SupportPackageIsVersion7
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 type SnapshotServiceClient interface {
-	// Receives a snapshot of the sender's store, item by item, and makes a new store of it, which replaces the receiver's
-	// own.
+	// Receives a snapshot of the sender's store, and makes a new store of it, which replaces the receiver's own. The
+	// receiver keeps the blocks that it has, in its store or from an interrupted transfer of any snapshot.
 	//
-	// The sender begins with a header. The receiver answers with the position to begin from, because it may have items of
-	// the same snapshot from an interrupted transfer. The sender then sends items in order, and ends the stream after the
-	// last one. The receiver regularly reports its progress. At most 8 MiB are in flight. The last response says that the
-	// new store is durable. Until then, the receiver keeps its old store.
-	//
-	// If the header offers differences and the first response accepts them, the receiver keeps the blocks that it has.
-	// Its responses then contain queries, which compare digests or ask for data. The sender answers each query with one
-	// item, in order, and ends the stream after `queries_ended`. Such a transfer continues with any later snapshot.
+	// The sender begins with a header. The receiver's responses contain queries, which compare digests or ask for data.
+	// The sender answers each query with one item, in order, and ends the stream after `queries_ended`. At most 8 MiB are
+	// in flight. The last response says that the new store is durable. Until then, the receiver keeps its old store.
 	//
 	// A node receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes from
 	// the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new streams
@@ -89,17 +84,12 @@ func (x *snapshotServiceInstallClient) Recv() (*InstallResponse, error) {
 // All implementations must embed UnimplementedSnapshotServiceServer
 // for forward compatibility
 type SnapshotServiceServer interface {
-	// Receives a snapshot of the sender's store, item by item, and makes a new store of it, which replaces the receiver's
-	// own.
+	// Receives a snapshot of the sender's store, and makes a new store of it, which replaces the receiver's own. The
+	// receiver keeps the blocks that it has, in its store or from an interrupted transfer of any snapshot.
 	//
-	// The sender begins with a header. The receiver answers with the position to begin from, because it may have items of
-	// the same snapshot from an interrupted transfer. The sender then sends items in order, and ends the stream after the
-	// last one. The receiver regularly reports its progress. At most 8 MiB are in flight. The last response says that the
-	// new store is durable. Until then, the receiver keeps its old store.
-	//
-	// If the header offers differences and the first response accepts them, the receiver keeps the blocks that it has.
-	// Its responses then contain queries, which compare digests or ask for data. The sender answers each query with one
-	// item, in order, and ends the stream after `queries_ended`. Such a transfer continues with any later snapshot.
+	// The sender begins with a header. The receiver's responses contain queries, which compare digests or ask for data.
+	// The sender answers each query with one item, in order, and ends the stream after `queries_ended`. At most 8 MiB are
+	// in flight. The last response says that the new store is durable. Until then, the receiver keeps its old store.
 	//
 	// A node receives one snapshot at a time. A new stream replaces the running one if it has a higher index, comes from
 	// the same sender, or the running one was idle for 10 seconds. The replaced stream ends with BUSY. Other new streams

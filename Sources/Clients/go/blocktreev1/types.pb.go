@@ -165,7 +165,7 @@ type SpaceLimit struct {
 	// does not apply.
 	Counting bool `protobuf:"varint,5,opt,name=counting,proto3" json:"counting,omitempty"`
 	// The inode number of the limited directory, in the generation of the answering cluster. 0 for the limit of an owner,
-	// for the limit of the directory that the cluster serves, and from earlier releases.
+	// and for the limit of the directory that the cluster serves.
 	DirectoryInode uint64 `protobuf:"varint,6,opt,name=directory_inode,json=directoryInode,proto3" json:"directory_inode,omitempty"`
 }
 
@@ -276,10 +276,10 @@ func (*SpaceLimit_Owner) isSpaceLimit_Scope() {}
 // and Copy, `version` is then 1, with the same effect. In other answers, only the token is a safe condition. If the
 // file is deleted, or the caller may no longer see it, the answer has its id, a `link_count` of 0 and a random token.
 //
-// An id stands for one request, including its data. From format level 3, a cluster refuses another request with
-// OPERATION_REUSED. A retry may divide its data into other messages, and may use another opening of the same file. It
-// may also change `lease_holder`, `forgotten_files`, `follows`, `is_first_attempt`, `WrittenAttributes.mode`, the
-// announced sizes, and a KnownFile beside a path.
+// An id stands for one request, including its data. A cluster refuses another request with OPERATION_REUSED. A retry
+// may divide its data into other messages, and may use another opening of the same file. It may also change
+// `lease_holder`, `forgotten_files`, `follows`, `is_first_attempt`, `WrittenAttributes.mode`, the announced sizes, and
+// a KnownFile beside a path.
 type OperationId struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache
@@ -557,8 +557,7 @@ type Share struct {
 	// Whether the share only keeps other users' files private, after the folder left a share or its share was ended. It
 	// has no members, and dissolves when its manager or the owner of the root directory brings it into another share.
 	IsAutomatic bool `protobuf:"varint,3,opt,name=is_automatic,json=isAutomatic,proto3" json:"is_automatic,omitempty"`
-	// For an automatic share: whether a task is still giving other users' files to the manager. Earlier releases do not
-	// run that task, and drop this field when they change the folder's attributes.
+	// For an automatic share: whether a task is still giving other users' files to the manager.
 	IsHandingOver bool `protobuf:"varint,4,opt,name=is_handing_over,json=isHandingOver,proto3" json:"is_handing_over,omitempty"`
 }
 

@@ -159,7 +159,7 @@ type StoredWebLink struct {
 	KeyId []byte `protobuf:"bytes,5,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
 	// The `ContentPart.content_id` of the target if it is a directory, otherwise of its directory.
 	FolderId []byte `protobuf:"bytes,6,opt,name=folder_id,json=folderId,proto3" json:"folder_id,omitempty"`
-	// For a file: its `LinksPart.lineage`, or the value that its next save gets. 0 in links of earlier releases.
+	// For a file: its `LinksPart.lineage`, or the value that its next save gets. 0 if the link was stored without it.
 	Lineage int64 `protobuf:"fixed64,7,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	// The highest `LinksPart.lineage` of the directories on the path, which another clock may have set.
 	LastRemovalNs int64 `protobuf:"fixed64,8,opt,name=last_removal_ns,json=lastRemovalNs,proto3" json:"last_removal_ns,omitempty"`
@@ -261,7 +261,8 @@ type MakeWebLinkRequest struct {
 
 	// The path of the target, at most 1,024 bytes, outside the trash.
 	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
-	// SHA-256 of the token, 32 bytes. docs/links.md specifies tokens and password hashes.
+	// SHA-256 of the token, 32 bytes. The documentation of the module BlocktreeClient specifies tokens and password
+	// hashes, under "Tokens of public links".
 	TokenDigest []byte `protobuf:"bytes,2,opt,name=token_digest,json=tokenDigest,proto3" json:"token_digest,omitempty"`
 	// The hash of the password, 32 bytes; empty for none.
 	PasswordHash []byte `protobuf:"bytes,3,opt,name=password_hash,json=passwordHash,proto3" json:"password_hash,omitempty"`

@@ -17,10 +17,10 @@ const _ = grpc.SupportPackageIsVersion7
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 type WebLinkServiceClient interface {
-	// Makes a link. The caller must be able to read the target without a key. Repeating the call changes nothing. Needs
-	// format level 3. Errors: NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory
-	// without a symbolic link; NO_KEY in a key-isolated directory; LIMIT_REACHED at 256 links of a user, or at the user's
-	// fair share of the domain's 2,048.
+	// Makes a link. The caller must be able to read the target without a key. Repeating the call changes nothing. Errors:
+	// NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory without a symbolic link;
+	// NO_KEY in a key-isolated directory; LIMIT_REACHED at 256 links of a user, or at the user's fair share of the
+	// domain's 2,048.
 	//
 	// For applications; changes state.
 	MakeWebLink(ctx context.Context, in *MakeWebLinkRequest, opts ...grpc.CallOption) (*MakeWebLinkResponse, error)
@@ -89,10 +89,10 @@ func (c *webLinkServiceClient) OpenWebLink(ctx context.Context, in *OpenWebLinkR
 // All implementations must embed UnimplementedWebLinkServiceServer
 // for forward compatibility
 type WebLinkServiceServer interface {
-	// Makes a link. The caller must be able to read the target without a key. Repeating the call changes nothing. Needs
-	// format level 3. Errors: NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory
-	// without a symbolic link; NO_KEY in a key-isolated directory; LIMIT_REACHED at 256 links of a user, or at the user's
-	// fair share of the domain's 2,048.
+	// Makes a link. The caller must be able to read the target without a key. Repeating the call changes nothing. Errors:
+	// NOT_FOUND; PERMISSION_DENIED; WRONG_TYPE unless the path leads to a file or directory without a symbolic link;
+	// NO_KEY in a key-isolated directory; LIMIT_REACHED at 256 links of a user, or at the user's fair share of the
+	// domain's 2,048.
 	//
 	// For applications; changes state.
 	MakeWebLink(context.Context, *MakeWebLinkRequest) (*MakeWebLinkResponse, error)
