@@ -11,7 +11,7 @@ SHIPPED_PACKAGES := $(BUILD_PACKAGES) binutils
 TEST_PACKAGES := gcc libprotobuf-c-dev libssl-dev openssl protobuf-c-compiler python3
 SYSTEM_TEST_PACKAGES := btrfs-progs cadaver chromium curl dnsmasq-base dpkg-dev e2fsprogs fio fuse3 \
 	golang-goprotobuf-dev groff-base iproute2 jq libgrpc++-dev libvips-tools litmus mount nftables nghttp2-client \
-	protobuf-compiler protobuf-compiler-grpc python3-venv rclone rsync ruby-grpc sqlite3 zsh
+	protobuf-compiler protobuf-compiler-grpc python3-venv rclone rsync ruby-grpc sqlite3 xz-utils zsh
 # For generating and compiling the Go client.
 GO_PACKAGES := golang-go golang-google-grpc-dev golang-google-protobuf-dev
 MOUNT_TEST_PACKAGES := bonnie++ dbench stress-ng
@@ -176,10 +176,10 @@ test-fresh: ## Runs `make demo` and `make test` of the last commit on a minimal 
 FORMER ?=
 
 .PHONY: test-upgrade
-test-upgrade: ## Upgrades three nodes of the previous release, whose programs are in FORMER=DIR, under load.
+test-upgrade: ## Upgrades a domain in use, node by node, from the programs of the previous release in FORMER=DIR.
 	@[ -x '$(FORMER)/btnode' ] && [ -x '$(FORMER)/btrpc' ] || \
 		{ echo 'make test-upgrade FORMER=DIR: the folder needs the btnode and btrpc of the previous release' >&2; exit 1; }
-	@scripts/install-packages $(BUILD_PACKAGES) $(TEST_PACKAGES) curl fuse3
+	@scripts/install-packages $(BUILD_PACKAGES) $(TEST_PACKAGES) fuse3
 	scripts/build-tests
 	BLOCKTREE_FORMER_PROGRAMS="$$(realpath '$(FORMER)')" scripts/test '^ClusterTests\.UpgradeTests'
 

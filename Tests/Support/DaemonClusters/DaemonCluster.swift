@@ -23,7 +23,7 @@ package final class DaemonCluster: LiveCluster {
   private let scratch: Scratch
   private let namespaces: Namespaces?
   private let disks: [Int: TestDisk]
-  private let state: Mutex<State>
+  private let state: Mutex<State> = Mutex(State())
 
   private struct State {
     /// The members of the root directory's cluster.
@@ -38,7 +38,6 @@ package final class DaemonCluster: LiveCluster {
     var sites: [String: [Int]] = [:]
     /// The paths of processes that ``DaemonCluster/path(_:)`` does not give.
     var paths: [Int: String] = [:]
-    var release: ReleasePrograms
   }
 
   /// Whether the members report metrics: see ``metric(_:of:_:)``.
@@ -47,10 +46,8 @@ package final class DaemonCluster: LiveCluster {
   private let settings: [String: String]
 
   private init(
-    scratch: Scratch, namespaces: Namespaces?, disks: [Int: TestDisk], hasMetrics: Bool, settings: [String: String],
-    release: ReleasePrograms
+    scratch: Scratch, namespaces: Namespaces?, disks: [Int: TestDisk], hasMetrics: Bool, settings: [String: String]
   ) {
-    self.state = Mutex(State(release: release))
     self.scratch = scratch
     self.namespaces = namespaces
     self.disks = disks
@@ -69,12 +66,10 @@ package final class DaemonCluster: LiveCluster {
   ///   - disks: the sizes in bytes of members' own disks.
   ///   - metrics: whether the members report metrics.
   ///   - settings: further environment variables of the members.
-  ///   - release: the release whose programs create the cluster; see ``use(_:)``.
   package static func with<Result>(
     _ count: Int = 1, on network: Network = .loopback, spare: Int = 0,
     _ placements: [Int: Namespaces.Placement] = [:], disks: [Int: Int] = [:], metrics: Bool = false,
-    settings: [String: String] = [:], release: ReleasePrograms = .present,
-    _ body: (DaemonCluster) async throws -> Result
+    settings: [String: String] = [:], _ body: (DaemonCluster) async throws -> Result
   ) async throws -> Result {
     let scratch = try Scratch()
     let made = try await TestDisk.make(disks, in: scratch.path)
@@ -85,8 +80,7 @@ package final class DaemonCluster: LiveCluster {
         case .namespaces: try await Namespaces.make(count + spare, placements)
         }
       let cluster = DaemonCluster(
-        scratch: scratch, namespaces: namespaces, disks: made, hasMetrics: metrics, settings: settings, release: release
-      )
+        scratch: scratch, namespaces: namespaces, disks: made, hasMetrics: metrics, settings: settings)
       let result = await cluster.run(count, body)
       await namespaces?.remove()
       for disk in made.values { await disk.remove() }
@@ -145,12 +139,10 @@ package final class DaemonCluster: LiveCluster {
   private func btrpc(_ arguments: [String]) async throws -> [String] {
     let all = arguments + ["--profile", self.profileDirectory]
     var end: Program.End?
-    let release = self.release
     // On a busy machine, connecting may time out. Nothing was requested yet, so try again.
-    let excuse = release == .present ? "no answer in time" : "can be reached"
     try await eventually("btrpc reaches a process") {
-      end = try await Program.run(release.program("btrpc"), all)
-      return end.map { $0.status == 0 || !$0.errors.contains(excuse) } ?? false
+      end = try await Program.run("btrpc", all)
+      return end.map { $0.status == 0 || !$0.errors.contains("no answer in time") } ?? false
     }
     let last = try #require(end)
     guard last.status == 0 else { throw TestError("btrpc \(all.joined(separator: " ")): \(last)") }
@@ -194,7 +186,7 @@ package final class DaemonCluster: LiveCluster {
   /// Runs `btnode` to its end. Fails unless it succeeds.
   @discardableResult
   package func btnode(_ arguments: String...) async throws -> Program.End {
-    try await Program.succeed(self.release.program("btnode"), arguments)
+    try await Program.succeed("btnode", arguments)
   }
 
   private func make(_ count: Int) async throws {
@@ -283,11 +275,10 @@ package final class DaemonCluster: LiveCluster {
   /// - Parameter options: further options of `btnode request`.
   private func certify(_ member: Int, services: String, replaces: Bool = false, _ options: String...) async throws {
     let (request, package) = ("\(self.scratch.path)/request-\(member)", "\(self.scratch.path)/package-\(member)")
-    try await Program.succeed(
-      self.release.program("btnode"), ["request", "--dir", self.directory(member)] + options
-    ).bytes.write(to: URL(filePath: request))
+    try await Program.succeed("btnode", ["request", "--dir", self.directory(member)] + options)
+      .bytes.write(to: URL(filePath: request))
     try await self.btrpc(
-      ["process", "add", self.path(of: member), "--services", services, "--request", request, "--output", package]
+      ["node", "add", self.path(of: member), "--services", services, "--request", request, "--output", package]
         + (replaces ? ["--replace"] : []))
     try await self.btnode("join", "--dir", self.directory(member), "--credential", package)
   }
@@ -340,7 +331,7 @@ package final class DaemonCluster: LiveCluster {
   /// Removes a process as a user does: removes its credential, waits until the other members go on without it, and
   /// stops it if it runs.
   package func remove(_ member: Int) async throws {
-    try await self.btrpc("process", "remove", Self.path(member))
+    try await self.btrpc("node", "remove", Self.path(member))
     self.state.withLock { $0.members.removeAll { $0 == member } }
     try await self.settle()
     if self.isRunning(member) { try await self.stop(member) }
@@ -413,20 +404,13 @@ package final class DaemonCluster: LiveCluster {
   package func start(_ member: Int, listeningOn address: String? = nil) async throws {
     guard !self.isRunning(member) else { throw TestError("member \(member) runs already") }
     let arguments = ["run", "--dir", self.directory(member)] + (address.map { ["--listen", $0] } ?? [])
-    let btnode = self.release.program("btnode")
-    let (program, all) = try self.namespaces?.command(of: member, btnode, arguments) ?? (btnode, arguments)
+    let (program, all) = try self.namespaces?.command(of: member, "btnode", arguments) ?? ("btnode", arguments)
     let settings = try self.environment(of: member, adding: self.settings, metrics: self.hasMetrics)
     let process = try Program(program, all, environment: settings, log: self.log(member), isStoppable: true)
     self.state.withLock { $0.processes[member] = process }
     try await process.ready()
     if let address { self.state.withLock { $0.addresses[member] = address } }
   }
-
-  /// The release whose programs are started.
-  private var release: ReleasePrograms { self.state.withLock { $0.release } }
-
-  /// Uses the programs of a release from now on, for ``btrpc(_:)`` and started members. Running members go on.
-  package func use(_ release: ReleasePrograms) { self.state.withLock { $0.release = release } }
 
   /// Sends SIGTERM: the member finishes its pending work. Fails unless it ends with status 0.
   package func stop(_ member: Int) async throws {

@@ -9,7 +9,7 @@ import Testing
 @Suite("Removing a site's nodes", .needsMake, .timeLimit(.minutes(15)), .timed)
 struct SiteRemovalTests {
   /// Shrinks a site of three nodes to one.
-  static func shrink(_ site: [Int], of cluster: DaemonCluster) async throws {
+  private static func shrink(_ site: [Int], of cluster: DaemonCluster) async throws {
     func remove(_ member: Int) async throws {
       try await cluster.btrpc("node", "remove", "--keys-only", cluster.path(of: member))
       await cluster.kill(member)

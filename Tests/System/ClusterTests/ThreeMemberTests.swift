@@ -75,7 +75,7 @@ struct ThreeMemberTests {
       try await cluster.start(behind)
       try await eventually("the leader sends a snapshot") { countSnapshots() > snapshotCount }
       _ = try await cluster.btrpc("mkdir", "/missed/below")
-      #expect(cluster.logText(behind).contains("received=differences"))
+      #expect(cluster.logText(behind).contains("replacing the store with a snapshot"))
       try await eventually("the two others can do without the store") {
         try await Program.run("btnode", discard).status == 0
       }

@@ -6,7 +6,7 @@ import Testing
 /// Each case sends bad input, checks the answer, and then stores and reads a file over a new connection. The node's log
 /// must show no internal fault at the end.
 @Suite(
-  "Bad input", .needsMake, .needs("python"), .serialized, .scene(["BLOCKTREE_LIMITS_HANDSHAKE_SECONDS": "10"]),
+  "Bad input", .needsMake, .needs("python"), .serialized, .scene(),
   .timeLimit(.minutes(15)))
 struct WireTests {
   static let messageChecks = [

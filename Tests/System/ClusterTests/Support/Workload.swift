@@ -18,34 +18,27 @@ struct Workload: Sendable {
   /// The clients' timeouts. With `failsNever`, they are longer than any fault, so that retries succeed.
   private let configuration: ClientConfiguration
 
-  /// Whether the clients also append to files and rename files.
-  private let doesMore: Bool
-
   private static let registers = ["a", "b", "c"]
-  private static let list = "list"
 
-  /// - Parameters:
-  ///   - failsNever: whether the test expects all operations to succeed, however long they take.
-  ///   - doesMore: whether the clients also append to files and rename files.
+  /// - Parameter failsNever: whether the test expects all operations to succeed, however long they take.
   init(
     _ cluster: any LiveCluster, seed: UInt64, in directory: String = "/histories", clientCount: Int = 4,
-    failsNever: Bool = false, doesMore: Bool = false
+    failsNever: Bool = false
   ) {
     self.cluster = cluster
     self.seed = seed
     self.directory = directory
     self.clientCount = clientCount
-    self.doesMore = doesMore
     let patience = Duration.seconds(failsNever ? 200 : 20)
     self.configuration = ClientConfiguration(
       timeout: patience, connectionPatience: patience, reconnectionPatience: patience)
   }
 
-  /// Creates the registers and lists. Call this once, before the clients run.
+  /// Creates the registers. Call this once, before the clients run.
   func prepare() async throws {
     try await withClient(self.cluster.profile, configuration: self.configuration) { client in
       try await HistoryClient(directory: self.directory, number: 0, client: client, recorder: self.recorder)
-        .prepare(registers: Self.registers, lists: self.doesMore ? [Self.list] : [])
+        .prepare(registers: Self.registers)
     }
   }
 
@@ -75,12 +68,9 @@ struct Workload: Sendable {
       while !isOver.isRaised {
         let register = Self.registers[Int.random(in: Self.registers.indices, using: &random)]
         do {
-          switch Int.random(in: 0..<(self.doesMore ? 13 : 8), using: &random) {
+          switch Int.random(in: 0..<8, using: &random) {
           case 0: try await client.makeFile()
           case 1...4: try await client.write(to: register)
-          case 8...9: try await client.append(to: Self.list)
-          case 10: try await client.readList(Self.list)
-          case 11...12: try await client.renameFile()
           default: try await client.read(register)
           }
         } catch let error as BlocktreeError {
@@ -111,8 +101,6 @@ struct Workload: Sendable {
     #expect(damaged == [], "BLOCKTREE_SEED=\(self.seed)")
     let verdict = self.verdict()
     #expect(verdict.isLinearizable, "BLOCKTREE_SEED=\(self.seed)\n\(verdict)")
-    let lists = check(self.recorder.lists, against: ListModel())
-    #expect(lists.isLinearizable, "BLOCKTREE_SEED=\(self.seed)\n\(lists)")
     #expect(self.recorder.acknowledgedCount > 0)
   }
 
@@ -124,7 +112,6 @@ struct Workload: Sendable {
       let client = HistoryClient(
         directory: self.directory, number: self.clientCount, client: client, recorder: self.recorder)
       for register in Self.registers { try await client.read(register) }
-      if self.doesMore { try await client.readList(Self.list) }
       return try await client.damagedFiles()
     }
   }
