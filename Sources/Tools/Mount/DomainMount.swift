@@ -154,7 +154,7 @@ package struct DomainMount: Sendable {
     do {
       try await client.setAttributes(path, changes)
     } catch let error as BlocktreeError where error.reason == .permissionDenied {
-      throw FUSEMountError.refused("\(path) does not belong to the profile's principal, who does everything there.")
+      throw FUSEMountError.refused("\(path) does not belong to the profile's user, who does everything there.")
     }
   }
 

@@ -44,7 +44,7 @@ struct LaterBackupTests {
       head -c 40 $(< first) > backups/2999-01-02T00-00-00Z.backup
       """)
     let said = try await self.restore("--profile me --readmit /bob")
-    #expect(said.contains("\n  /zoe  person, removed at ") && said.contains("--readmit"), "\(said)")
+    #expect(said.contains("\n  /zoe  user, removed at ") && said.contains("--readmit"), "\(said)")
     #expect(said.contains("warning: the later backup 2999-01-02T00-00-00Z cannot be read"), "\(said)")
     try await self.withRunningNode(
       """
@@ -55,7 +55,7 @@ struct LaterBackupTests {
       """)
     // The newest backup now has the readmitted user.
     let again = try await self.restore("--profile me")
-    #expect(again.contains("\n  /zoe  person, removed at ") && again.contains("\n  /bob  person, issued"), "\(again)")
+    #expect(again.contains("\n  /zoe  user, removed at ") && again.contains("\n  /bob  person, issued"), "\(again)")
   }
 
   @Test("each restore begins a later incarnation, and a replaced profile works again only if it is named")

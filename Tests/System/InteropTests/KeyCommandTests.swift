@@ -73,7 +73,7 @@ struct KeyCommandTests {
     try await self.owner.succeed("btrpc grant /granted /alice --permission rwx")
     try await self.alice.succeed("btrpc ls /granted && btrpc mkdir /granted/of-alice")
     let text = try await self.owner.succeed("btrpc stat /granted")
-    #expect(text.contains(/(?m)^access: +rwx principal \/alice$/) && text.contains(/(?m)^access: +r-x group \/$/))
+    #expect(text.contains(/(?m)^access: +rwx user \/alice$/) && text.contains(/(?m)^access: +r-x group \/$/))
     #expect(text.contains(/(?m)^key: +epoch 1$/) && !text.contains("readcap:"))
     try await self.owner.succeed("btrpc revoke /granted /alice && btrpc revoke /granted / --group")
     #expect(try await self.owner.run("btrpc --json stat /granted").json(File.self).access == [])
@@ -187,7 +187,7 @@ struct KeyCommandTests {
   func cutOff() async throws {
     try await self.owner.succeed("btrpc mkdir -m 0700 /cut && printf text | btrpc put - /cut/file")
     let lost = try await self.owner.run("btrpc revoke /cut --parent")
-    #expect(lost.status == 1 && lost.errors.contains("no other principal has the key"), "\(lost)")
+    #expect(lost.status == 1 && lost.errors.contains("no other user or node has the key"), "\(lost)")
     try await self.owner.succeed("btrpc grant /cut /alice --key")
     let cut = try await self.owner.run("btrpc --json revoke /cut --parent").json(Changed.self)
     #expect(cut.file.isCutOff == true && cut.task == nil)
@@ -197,7 +197,7 @@ struct KeyCommandTests {
     #expect(refused.status == 1 && refused.errors.contains("no key"), "\(refused)")
     let joining = try await self.owner.run("btrpc grant /cut --parent")
     #expect(joining.status == 1 && joining.errors.contains("no key"), "\(joining)")
-    #expect(try await self.owner.run("btrpc revoke /cut /alice").errors.contains("no other principal has the key"))
+    #expect(try await self.owner.run("btrpc revoke /cut /alice").errors.contains("no other user or node has the key"))
 
     // A process that has a readcap itself can put the key back.
     try await self.owner.succeed(

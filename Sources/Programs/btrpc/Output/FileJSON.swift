@@ -123,7 +123,7 @@ extension FileInfo {
     if let share { rows.append(["share:", Terminal.escaped(ShareJSON(share).text)]) }
     for entry in self.access {
       let bits = Format.mode(FileMode(rawValue: UInt16(entry.permission)), .file).suffix(3)
-      rows.append(["access:", "\(bits) \(entry.isGroup ? "group" : "principal") \(entry.path)"])
+      rows.append(["access:", "\(bits) \(entry.isGroup ? "group" : "user") \(entry.path)"])
     }
     if let epoch = self.keyEpoch {
       rows.append(["key:", "epoch \(epoch)" + (self.isCutOff ? ", cut off: in no directory" : "")])

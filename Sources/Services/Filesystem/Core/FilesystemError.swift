@@ -242,7 +242,7 @@ extension FilesystemError: StatusConvertible {
     case .moreReaders(let readers):
       .init(
         .failedPrecondition,
-        "More principals have the key of the new directory, and could read the file.", reason: "MORE_READERS",
+        "More users have the key of the new directory, and could read the file.", reason: "MORE_READERS",
         ["readers": readers.prefix(16).map(\.description).joined(separator: ",")])
     case .shareRefused(let cause): .init(.failedPrecondition, cause.sentence, reason: "SHARE_REFUSED", cause.metadata)
     case .noKey(let file):

@@ -26,6 +26,6 @@ struct RevokedConnectionCleanup: PeriodicService {
         guard let credential = identity.caller.credential else { return false }
         return self.revocationCheck.isExpiredOrRevoked(credential, at: now)
       } + self.reverseConnections.closeConnections { self.revocationCheck.isExpiredOrRevoked($0, at: now) }
-    if count > 0 { self.logger.info("closed connections of revoked principals", metadata: ["count": "\(count)"]) }
+    if count > 0 { self.logger.info("closed connections of removed users and nodes", metadata: ["count": "\(count)"]) }
   }
 }

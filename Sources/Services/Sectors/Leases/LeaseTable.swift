@@ -110,7 +110,7 @@ struct LeaseTable: Sendable {
         self.holders.count < LeaseLimits.holdersPerPrincipalMax
           || self.holders.values.count(where: { $0.principal == principal }) < LeaseLimits.holdersPerPrincipalMax
       else {
-        throw .limitReached("lease holders of a principal", limit: LeaseLimits.holdersPerPrincipalMax)
+        throw .limitReached("lease holders of a user", limit: LeaseLimits.holdersPerPrincipalMax)
       }
       self.holders[id] = Holder(expiry: now + LeaseLimits.duration)
     }

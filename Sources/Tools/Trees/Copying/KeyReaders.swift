@@ -16,7 +16,7 @@ extension Client {
     guard !people.isEmpty else { return }
     throw BlocktreeError(
       code: .failedPrecondition, reason: .moreReaders,
-      message: "More principals have the key of the new directory, and could read the file.",
+      message: "More users have the key of the new directory, and could read the file.",
       metadata: ["readers": people.prefix(16).joined(separator: ",")])
   }
 

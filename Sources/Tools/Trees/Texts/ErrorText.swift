@@ -94,7 +94,7 @@ package enum ErrorText {
         remedy: "to find one that does, use 'btrpc backup list TARGET PATH --versions'")
     case .moreReaders:
       Explanation(
-        "\(error.metadata["readers"] ?? "more principals") could read it there, whatever its mode, as they "
+        "\(error.metadata["readers"] ?? "more users") could read it there, whatever its mode, as they "
           + "have the key of the directory", remedy: "to allow that, its owner can use --accept-readers")
     case .formerPrincipal:
       Explanation(

@@ -371,7 +371,7 @@ struct LeaseTableTests {
   func limits() throws {
     var leader = try TestLeaseLeader(leasing: [10], to: ann)
     for number in 2...LeaseLimits.holdersPerPrincipalMax { try leader.attach(LeaseHolderID(number: number)) }
-    let error = SectorError.limitReached("lease holders of a principal", limit: LeaseLimits.holdersPerPrincipalMax)
+    let error = SectorError.limitReached("lease holders of a user", limit: LeaseLimits.holdersPerPrincipalMax)
     #expect(throws: error) { try leader.attach(LeaseHolderID(number: 0)) }
     try leader.attach(bob)
     try leader.attach(LeaseHolderID(number: 0), of: TreePath(parsing: "/other"))

@@ -88,7 +88,7 @@ struct Grant: ClientCommand {
   func validate() throws {
     if self.rejoinsParent {
       guard self.principal == nil, self.permission == nil, !self.key, !self.group else {
-        throw ValidationError("--parent takes no principal and no other options.")
+        throw ValidationError("--parent takes no user and no other options.")
       }
     } else if self.principal == nil {
       throw ValidationError("Name a user or program, or use --parent.")
@@ -186,7 +186,7 @@ struct Revoke: ClientCommand {
   func validate() throws {
     if self.cutsOffFromParent {
       guard self.principal == nil, !self.group, !self.taskWaitFlags.wait else {
-        throw ValidationError("--parent takes no principal and no other options.")
+        throw ValidationError("--parent takes no user and no other options.")
       }
     } else if self.principal == nil {
       throw ValidationError("Name a user or program, or use --parent.")
@@ -231,7 +231,7 @@ extension Revoke {
         let field = error.metadata["field"], field == "principal" || field == "is_cut_off"
       else { throw failure }
       throw CommandFailure(
-        "\(path): nothing was changed, as no other principal has the key, and all data would be "
+        "\(path): nothing was changed, as no other user or node has the key, and all data would be "
           + "lost; grant the key first")
     }
   }

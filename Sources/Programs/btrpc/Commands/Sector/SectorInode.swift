@@ -121,7 +121,7 @@ struct RecordJSON: Encodable {
       group: attributes.rules.group.description,
       access: attributes.rules.entries.map { entry in
         switch entry.subject {
-        case .principal(let path): "\(entry.permission) principal \(path)"
+        case .principal(let path): "\(entry.permission) user \(path)"
         case .group(let path): "\(entry.permission) group \(path)"
         }
       },
