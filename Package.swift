@@ -467,8 +467,8 @@ package.targets += folder(
       "ClusterTests",
       [
         "BlocktreeClient", "BlocktreeSchema", "ClientDriver", "DaemonClusters", "EmbeddedClusters", "Filesystem",
-        "Inodes", "Linearizability", "Node", "TestSupport", "Transport", "Trees", "Trust", "btnode", "btrpc", "hello",
-        .grpcCore, .nioCore, .nioPosix, .protobuf,
+        "Inodes", "Linearizability", "Links", "Node", "TestSupport", "Transport", "Trees", "Trust", "btnode", "btrpc",
+        "hello", .grpcCore, .nioCore, .nioPosix, .protobuf,
       ]),
     // The part of this folder that `make test` runs: real daemons, `btrpc` and the C client.
     tests(

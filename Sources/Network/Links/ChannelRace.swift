@@ -17,7 +17,7 @@ enum ChannelRace {
   /// drop packets.
   ///
   /// - Returns: nil if there are no attempts.
-  /// - Throws: the last failure, preferably one that has come from the target, or from a full relay.
+  /// - Throws: the last failure, preferably one that has come from the target or a full relay, or names an old node.
   static func run(_ attempts: [Attempt]) async throws -> BrokeredChannel? {
     try await withThrowingTaskGroup(of: Outcome.self) { group in
       defer { group.cancelAll() }
@@ -46,6 +46,7 @@ enum ChannelRace {
             targetFailure = error
           }
           if StatusDetails(describing: error).isRefusalByFullRelay { targetFailure = targetFailure ?? error }
+          if (error as? ConnectionError)?.outdatedNode != nil { targetFailure = targetFailure ?? error }
           if runningCount == 0 { throw targetFailure ?? error }
         case .made(let channel):
           group.cancelAll()

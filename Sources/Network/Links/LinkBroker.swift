@@ -116,7 +116,10 @@ package final class LinkBroker: ConnectionBroker {
       return try await self.channel(to: process, needsListener: false)
     } catch {
       // A full relay may have room at any moment, and each attempt must report that it is the cause.
-      if StatusDetails(describing: error).isRefusalByFullRelay { throw error }
+      // The same holds for an upgrade.
+      if StatusDetails(describing: error).isRefusalByFullRelay || (error as? ConnectionError)?.outdatedNode != nil {
+        throw error
+      }
       if !Task.isCancelled { self.state.withLock { $0.history.failed(process, now: .now, self.limits) } }
       throw error
     }
@@ -172,6 +175,9 @@ package final class LinkBroker: ConnectionBroker {
         return try await self.ask(connection, at: address, about: process, needsListener: needsListener)
       } catch let error as RPCError {
         let details: StatusDetails = StatusDetails(error)
+        if details.metadata == ["cause": "RELEASE", "process": "\(process)"] {
+          throw ConnectionError.olderRelease(process)
+        }
         self.state.withLock { $0.answers.record(details, from: connection.peer.path, about: process, now: .now) }
         // The connection may be dead, because an address has changed. Use a new one for the next request.
         if error.code == .deadlineExceeded { connection.beginGracefulShutdown() }

@@ -89,6 +89,17 @@ package final class LinkServiceHandler: Blocktree_V1_LinkService.SimpleServicePr
   package func connect(
     request: Blocktree_V1_ConnectRequest, context: ServerContext
   ) async throws -> Blocktree_V1_ConnectResponse {
+    do { return try await self.answer(request, context) } catch LinkError.notConnected(let target)
+      where request.hops == 0 && self.links.outdatedNodes.contains(target)
+    {
+      // Only this relay knows that the target runs. A recovery must not take it for lost.
+      throw ConnectionError.olderRelease(target)
+    }
+  }
+
+  private func answer(
+    _ request: Blocktree_V1_ConnectRequest, _ context: ServerContext
+  ) async throws -> Blocktree_V1_ConnectResponse {
     guard let sender = context.caller.credential else { throw LinkError.permissionDenied }
     let call = try ConnectCall(request)
     let signer = try call.signed.signer(self.linkContext.verifier, at: self.linkContext.now())

@@ -6,6 +6,7 @@ import DaemonClusters
 import EmbeddedClusters
 import Foundation
 import GRPCCore
+import Links
 import Logging
 import NIOPosix
 import SwiftProtobuf
@@ -84,6 +85,29 @@ struct ProtocolNumberTests {
       #expect(try await cluster.status(of: 0).nodesToUpgrade == older.map(cluster.path).sorted())
       try await cluster.start(older[0])
       #expect(try await cluster.status(of: 0).nodesToUpgrade == [cluster.path(of: older[1])])
+    }
+  }
+
+  @Test("a relay tells a caller that an unreachable node is outdated, and forgets a removed node")
+  func hiddenNode() async throws {
+    try await EmbeddedCluster.with { cluster in
+      let hidden = try await cluster.enroll(in: "/", services: ["filesystem"])
+      _ = try await Self.failures(at: 0, as: Self.older(hidden, in: cluster), in: cluster)
+      let path = try TreePath(parsing: cluster.path(of: hidden))
+      let owner = try cluster.profile(startingFrom: 0)
+      let caller = try #require(owner.caller)
+      let identity = TransportSecurity.Identity(chain: caller.credential.chain, key: caller.keys.signing)
+      let dialer = Dialer(
+        try TransportSecurity(root: owner.root, identity: identity), group: .singletonMultiThreadedEventLoopGroup)
+      let relay = LinkBroker.Helper(path: nil, addresses: [try cluster.networkAddress(of: 0)])
+      let broker = LinkBroker(
+        identity, dialer: dialer, nowMilliseconds: { UInt64(Date().timeIntervalSince1970 * 1_000) },
+        helpers: { _ in [relay] })
+      async let _ = broker.run()
+      let error = await #expect(throws: ConnectionError.self) { _ = try await broker.channel(to: path) }
+      #expect(error?.outdatedNode == path)
+      try await cluster.withClient { try await $0.removeCredential(cluster.path(of: hidden)) }
+      #expect(try await cluster.status(of: 0).nodesToUpgrade.isEmpty)
     }
   }
 

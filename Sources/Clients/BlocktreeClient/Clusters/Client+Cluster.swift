@@ -224,7 +224,7 @@ public struct ClusterClient: Sendable {
       }
       for await (member, answer) in tasks { answers[member] = answer }
     }
-    // An outdated member behind NAT cannot be reached through an upgraded relay, but the relay knows that it runs.
+    // An outdated member that this client cannot reach may still call the others.
     let outdated: [String] = answers.values.flatMap { (try? $0.get())?.nodesToUpgrade ?? [] }
     for member in members where outdated.contains(member.process) {
       guard case .failure? = answers[member.member], let path = try? TreePath(parsing: member.process) else { continue }

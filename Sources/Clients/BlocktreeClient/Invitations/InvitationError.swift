@@ -12,6 +12,8 @@ package enum InvitationError: Error, Hashable, Sendable {
   case notInCluster(NetworkAddress)
   /// The address cannot be reached, for the given reason.
   case unreachable(NetworkAddress, String)
+  /// The node at this path needs an upgrade.
+  case olderRelease(String)
   /// The certificate of the process has expired or is not valid yet, as the text explains. The clock of one of the two
   /// machines may be wrong.
   case wrongClock(NetworkAddress, String)
@@ -45,6 +47,7 @@ extension InvitationError: CustomStringConvertible {
         + "code made at another node"
     case .unreachable(let address, let why):
       "cannot reach \(address): \(why); is the node running there, and does its firewall let this machine in?"
+    case .olderRelease(let node): "\(node) runs an older release of Blocktree; upgrade it"
     case .wrongClock(let address, let why):
       "the certificate of the node at \(address) cannot be used: \(why); the code stays valid"
     case .unproved(let address):
@@ -77,6 +80,7 @@ extension InvitationError {
     self =
       switch error {
       case .unreachable(_, let failure): .unreachable(address, failure.text)
+      case .olderRelease(let node): .olderRelease("\(node)")
       // A wrong clock is enough to cause this. It does not prove an attack.
       case .untrustedPeer(.notYetValid): .wrongClock(address, TrustError.notYetValid.sentence)
       case .untrustedPeer(.expired):

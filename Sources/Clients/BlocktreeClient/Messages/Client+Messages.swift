@@ -440,6 +440,8 @@ extension Client {
             try Self.requireTransient(error)
           }
         }
+      } catch let error as BlocktreeError where error.isOlderRelease && !hasFoundProcess {
+        throw error
       } catch {
         try Self.requireTransient(error)
       }

@@ -98,6 +98,8 @@ struct DialOrBrokerRace {
     guard !Task.isCancelled, failures.brokered != nil || dialled.dialFailure != nil else {
       return .failure(dialled)
     }
+    // The process may be running behind this relay.
+    if let relay = (failures.brokered as? ConnectionError)?.outdatedNode { return .failure(.olderRelease(relay)) }
     var failure: DialFailure = DialFailure(dialled)
     failure.brokerError = failures.brokered.map { StatusDetails(describing: $0) }
     failure.relayAnswer = self.broker.relayAnswer(about: self.path)

@@ -36,6 +36,10 @@ package final class OutdatedNodes: Sendable {
   /// Call this when the node has connected with the present protocol.
   func forget(_ node: TreePath) { self.state.withLock { $0.lastRefusals[node] = nil } }
 
+  package func contains(_ node: TreePath, at now: ContinuousClock.Instant = .now) -> Bool {
+    self.state.withLock { $0.lastRefusals[node].map { now - $0 < Self.lifetime } ?? false }
+  }
+
   /// The first 64 nodes, sorted.
   package func paths(at now: ContinuousClock.Instant = .now) -> [TreePath] {
     let nodes: [TreePath] = self.state.withLock { $0.lastRefusals.filter { now - $0.value < Self.lifetime }.map(\.key) }

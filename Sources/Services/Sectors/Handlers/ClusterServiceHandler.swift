@@ -78,7 +78,10 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
     let showsErrors: Bool = (try? await self.cluster.roles.mayMaintain(caller)) ?? false
     if showsErrors, caller.kind == .user { await self.reportKeys(&response) }
     // Every caller can see the members, but not the nodes of other directories.
-    response.nodesToUpgrade = (self.outdatedNodes?.paths() ?? []).map(\.description).filter { node in
+    let outdated: [TreePath] = (self.outdatedNodes?.paths() ?? []).filter { node in
+      self.cluster.credentials.entry(node) != nil || self.cluster.credentials.former(node) == nil
+    }
+    response.nodesToUpgrade = outdated.map(\.description).filter { node in
       showsErrors || response.members.contains { $0.process == node }
     }
     response.failingJobs = failures.map { failure in

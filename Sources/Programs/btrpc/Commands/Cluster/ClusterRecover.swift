@@ -138,7 +138,10 @@ struct RecoveryTable {
         guard case .failure(let error)? = own, error.isOlderRelease else {
           return "\(process) may be running, and its log is unknown"
         }
-        return "\(process) is not lost, but runs an older release; upgrade it"
+        let node: String = error.metadata["process"] ?? process
+        return node == process
+          ? "\(process) is not lost, but runs an older release; upgrade it"
+          : "\(process) may be running behind \(node), which runs an older release; upgrade it"
       }
   }
 

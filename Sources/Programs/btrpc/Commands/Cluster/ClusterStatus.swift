@@ -160,7 +160,8 @@ struct ClusterReport: Encodable {
     var outdated: Set<String> = Set(overview.members.flatMap { (try? $0.own.get())?.nodesToUpgrade ?? [] })
     outdated.subtract(view.members.map(\.process))
     for member in overview.members {
-      if case .failure(let error) = member.own, error.isOlderRelease { outdated.insert(member.member.process) }
+      guard case .failure(let error) = member.own, error.isOlderRelease else { continue }
+      outdated.insert(error.metadata["process"] ?? member.member.process)
     }
     self.nodesToUpgrade = outdated.isEmpty ? nil : outdated.sorted()
   }
