@@ -55,7 +55,7 @@ struct LaterBackupTests {
       """)
     // The newest backup now has the readmitted user.
     let again = try await self.restore("--profile me")
-    #expect(again.contains("\n  /zoe  user, removed at ") && again.contains("\n  /bob  person, issued"), "\(again)")
+    #expect(again.contains("\n  /zoe  user, removed at ") && again.contains("\n  /bob  user, issued"), "\(again)")
   }
 
   @Test("each restore begins a later incarnation, and a replaced profile works again only if it is named")

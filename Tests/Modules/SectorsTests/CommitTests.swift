@@ -113,7 +113,7 @@ struct CommitTests {
         Issue.record("It was applied again.")
         return
       }
-      #expect(answer == result)
+      #expect(StoredResult(bytes: answer).result == result)
     }
     try await expectRepeated(first, [1])
     #expect(try await group.record(inode.fileID)?.version == 2)
@@ -128,7 +128,7 @@ struct CommitTests {
             for outcome in await group.perform([commit, commit], by: ann.credential) {
               switch try outcome.get() {
               case .applied: count += 1
-              case .repeated(let result): #expect(result == [UInt8(sequence)])
+              case .repeated(let result): #expect(StoredResult(bytes: result).result == [UInt8(sequence)])
               }
             }
             return count
@@ -143,7 +143,8 @@ struct CommitTests {
     // The store remembers the last 1,024 operations of a session.
     try await test.reopen(orderly: true)
     let reopened = try test.group
-    #expect(try await reopened.result(of: OperationID(session: session, sequence: 5), by: ann.path) == [5])
+    let stored = try await reopened.result(of: OperationID(session: session, sequence: 5), by: ann.path)
+    #expect(stored.map { StoredResult(bytes: $0).result } == [5])
     let far = operation(1_100, try inode.commit(writing: sector(1), by: ann), session: session)
     try await test.apply(far, by: ann)
     await expectRefused(.operationTooOld) { try await test.apply(first, by: ann) }

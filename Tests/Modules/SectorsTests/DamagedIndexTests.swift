@@ -25,7 +25,8 @@ struct DamagedIndexTests {
       let operation = try await self.commitOperation(in: group, by: owner)
       try await self.damageResult(in: group.store, at: "\(cluster.directory)/\(number + 1)")
       await #expect(throws: SectorError.notServing) { try await group.result(of: operation, by: owner.path) }
-      #expect(try await cluster.members[(number + 1) % 3].group.result(of: operation, by: owner.path) == Self.result)
+      let stored = try await cluster.members[(number + 1) % 3].group.result(of: operation, by: owner.path)
+      #expect(stored.map { StoredResult(bytes: $0).result } == Self.result)
 
       let place = DamagePlace.session(try #require(SessionID(operation.session)))
       #expect(group.store.knownDamage.places == [place])

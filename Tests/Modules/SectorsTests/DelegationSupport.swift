@@ -32,6 +32,15 @@ struct DelegatedCluster: Sendable {
   /// A process that only has the filesystem mark.
   let fs: TestPrincipal
 
+  /// Tells the cluster that Ann owns `/` and the home, and that both have the mode 0755.
+  func provideDirectoriesAbove() throws {
+    let rules = AccessRules(owner: self.domain.ann.path, group: .root, mode: Mode(truncating: 0o755))
+    let directories = [FileID.rootDirectory, Self.home.directory].map {
+      AttributesPart(fileID: $0, version: 1, type: .directory, rules: rules, changed: 1, created: 1)
+    }
+    try self.group.provideAncestorAttributes { directories }
+  }
+
   init() async throws {
     let domain = try InhabitedDomain()
     let nas = try domain.principal(.process, "/site-b/nas1", services: [.sector])

@@ -270,7 +270,7 @@ struct FrontDoorTests {
     }
   }
 
-  @Test("Below a delegated directory, only owners have access until the directories above are known")
+  @Test("Below a delegated directory, no user has access until the directories above are known")
   func delegated() async throws {
     let site = try await DelegatedCluster()
     let group = try site.group
@@ -288,22 +288,24 @@ struct FrontDoorTests {
       let commit = try inode.commit(writing: sector(1), by: principal)
       try await site.apply(commit, by: principal)
     }
-    func expectClosed(_ comment: Comment) async throws {
-      let before = inode
-      await expectRefused(.permissionDenied, comment) { try await write(by: bob) }
-      inode = before
-      try await write(by: ann)
+    func expectClosed(_ comment: Comment, to users: [TestPrincipal]) async throws {
+      for user in users {
+        let before = inode
+        await expectRefused(.permissionDenied, comment) { try await write(by: user) }
+        inode = before
+      }
     }
-    try await expectClosed("not known")
+    try await expectClosed("not known", to: [ann, bob])
     let home = DelegatedCluster.home.directory
     group.provideAncestorAttributes { [attributes(0o755, .rootDirectory), attributes(0o755, home)] }
     try await write(by: bob)
     for modes in [(0o700, 0o755), (0o755, 0o700)] as [(UInt32, UInt32)] {
       group.provideAncestorAttributes { [attributes(modes.0, .rootDirectory), attributes(modes.1, home)] }
-      try await expectClosed("\(modes)")
+      try await expectClosed("\(modes)", to: [bob])
+      try await write(by: ann)
     }
     group.provideAncestorAttributes { nil }
-    try await expectClosed("not known any more")
+    try await expectClosed("not known any more", to: [ann, bob])
   }
 
   @Test(

@@ -164,6 +164,7 @@ struct NodeMeasurementsTests {
     }
     try await site.apply(directory.commit(by: site.fs), by: site.fs)
     // Below the home, normal rules apply.
+    try site.provideDirectoriesAbove()
     var below = try await site.inode(in: directory.fileID, by: ann)
     try await site.apply(below.commit(by: ann), by: ann)
     let made = below

@@ -376,6 +376,7 @@ struct SiteServiceTests {
     let (ann, bob, node) = (site.domain.ann, site.domain.bob, site.domain.node)
     for principal in [ann, bob] { try site.confirm(principal) }
     try site.confirm(node, services: [.filesystem])
+    try site.provideDirectoriesAbove()
     var secret = try await site.inode(mode: 0o600, in: DelegatedCluster.home.directory)
     try secret.write([0: sector(1)])
     try await site.apply(secret.commit(by: site.fs), by: site.fs)

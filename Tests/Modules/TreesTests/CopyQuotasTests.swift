@@ -9,7 +9,6 @@ import Testing
 struct CopyQuotasTests {
   /// `/q` keeps its trash, and `/t` has 600 KiB like the local `t`. `refused` expects that a copy does not begin.
   private static let preparation: String = """
-    btrpc cluster raise-format
     btrpc mkdir /q; btrpc trash keep /q 1d
     mkdir -p t/sub; head -c 102400 /dev/urandom > part; cat part part part part part > large
     for name in 1 2 3 sub/4 sub/5 sub/6; do cp part t/$name; done
@@ -23,7 +22,7 @@ struct CopyQuotasTests {
       defer { withExtendedLifetime(scratch) {} }
       let shell: Shell = Shell(directory: scratch.path, profile: cluster.profileDirectory)
       if !services.isEmpty {
-        try await shell.succeed("btrpc cluster raise-format; btrpc mkdir /site")
+        try await shell.succeed("btrpc mkdir /site")
         try await cluster.add(to: "/site", services: services)
       }
       try await shell.succeed(Self.preparation + "\n" + script)

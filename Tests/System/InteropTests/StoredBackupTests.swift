@@ -102,9 +102,10 @@ struct StoredBackupTests {
       let made = try await self.make()
       #expect(made.newBytes > 100_000 && made.readBytes <= made.newBytes, "\(made)")
     }
-    // This damage shows only when the piece is read for the digest of all items, or in its turn.
+    // This damage shows only when the piece is read.
     try await self.shell.succeed(
       "\(choose); touch -r $piece time; \(overwrite); touch -r time $piece; echo new | btrpc put - /new")
+    _ = try await self.verify(1)
     #expect(try await self.make().newBytes > 100_000)
     let last = try await self.make("full")
     #expect(last.readBytes >= first.readBytes)

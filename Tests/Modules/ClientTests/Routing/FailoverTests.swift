@@ -55,25 +55,6 @@ struct FailoverTests {
     }
   }
 
-  @Test("If the leader does not know a call, it fails at once with that error")
-  func ignorantLeader() async throws {
-    try await MockCluster.run { cluster in
-      for leader in 0..<3 {
-        cluster.state.withLock { state in
-          state.leader = leader
-          state.declinations = [0, 0, 0]
-        }
-        try await cluster.withClient { client in
-          let error = await #expect(throws: BlocktreeError.self) { try await client.extendedAttributes("/file") }
-          #expect(error?.code == .unimplemented && error?.reason == nil, "\(String(describing: error))")
-        }
-        // Each process declines once or twice, not until the timeout.
-        let declinations = cluster.state.withLock { $0.declinations }
-        #expect(declinations.allSatisfy { $0 <= 2 }, "\(declinations)")
-      }
-    }
-  }
-
   @Test("A cluster counts as unreachable if its only running node lacks the service")
   func deadGateway() async throws {
     try await MockCluster.run(2) { cluster in

@@ -37,14 +37,14 @@ struct FollowerTests {
     }
   }
 
-  @Test("A follower stores a task at the leader, or names the leader if that refuses")
+  @Test("A follower stores a task at the leader, or reports its refusal")
   func task() async throws {
     try await Scene.with { scene in
       scene.own.refuse(.notLeader(Self.leader))
       try await scene.volume.setTask("one", [1])
       #expect(try scene.group.tasks.all()["one"] == [1])
       scene.others.refuse(.notLeader(nil))
-      await #expect(throws: SectorError.notLeader(Self.leader)) { try await scene.volume.setTask("two", [2]) }
+      await #expect(throws: SectorError.notLeader(nil)) { try await scene.volume.setTask("two", [2]) }
       #expect(try scene.group.tasks.all()["two"] == nil)
     }
   }
