@@ -15,8 +15,8 @@ package struct Audience: Hashable, Sendable {
   /// Random, so that no access list can name it.
   private static let unusedName: PathComponent? = try? PathComponent(String(UInt64.random(in: 0...UInt64.max)))
 
-  /// Outside shares: whether a principal or group may pass. Unlisted principals count as their innermost listed group.
-  package private(set) var passage: [AccessEntry.Subject: Bool] = [.group(.root): true]
+  /// Outside shares: the way of each principal or group. Unlisted principals count as their innermost listed group.
+  package private(set) var passage: [AccessEntry.Subject: PathAccess.Way] = [.group(.root): PathAccess.start.way]
   private var isOpenToAnonymous: Bool = true
   package private(set) var share: Share?
   /// The depth of the shared folder.
@@ -66,12 +66,13 @@ package struct Audience: Hashable, Sendable {
   /// - Parameter subject: nil for anonymous callers.
   package func access(of subject: AccessEntry.Subject?) -> PathAccess {
     if let share = self.share { return .inside(share, for: subject.map(Self.caller) ?? .anonymous) }
-    guard let subject else { return self.isOpenToAnonymous ? .open : .belowClosedDirectory }
-    return self.passage[subject] ?? self.passageOfGroup(around: subject) ? .open : .belowClosedDirectory
+    if let subject { return .unshared(self.passage[subject] ?? self.passageOfGroup(around: subject)) }
+    guard self.isOpenToAnonymous else { return .belowClosedDirectory }
+    return self.passage[.group(.root)] == .start ? .start : .open
   }
 
-  private func passageOfGroup(around subject: AccessEntry.Subject) -> Bool {
-    Self.group(around: subject, among: self.passage.keys).flatMap { self.passage[$0] } ?? false
+  private func passageOfGroup(around subject: AccessEntry.Subject) -> PathAccess.Way {
+    Self.group(around: subject, among: self.passage.keys).flatMap { self.passage[$0] } ?? .closed
   }
 
   package mutating func enter(_ directory: some AccessAttributes, isCutOff: Bool) {
@@ -92,9 +93,9 @@ package struct Audience: Hashable, Sendable {
       (self.passage, self.isPartial) = ([:], true)
       return
     }
-    var passage: [AccessEntry.Subject: Bool] = [:]
+    var passage: [AccessEntry.Subject: PathAccess.Way] = [:]
     for subject in subjects {
-      passage[subject] = self.access(of: subject).entering(directory, for: Self.caller(for: subject)).isOpen
+      passage[subject] = self.access(of: subject).entering(directory, for: Self.caller(for: subject)).way
     }
     self.passage = passage
     self.passage = passage.filter { $0.value != self.passageOfGroup(around: $0.key) }
@@ -108,12 +109,12 @@ package struct Audience: Hashable, Sendable {
   }
 
   /// The part for a caller that may not see the directories on the way, and is no member of their share.
-  package func limited(to caller: CallerIdentity, isOpen: Bool) -> Audience {
+  package func limited(to caller: CallerIdentity, way: PathAccess.Way) -> Audience {
     var audience: Audience = self.withKeysOnly
     (audience.isPartial, audience.depth) = (true, 0)
     audience.keyHolders = self.keyHolders.filter { caller.usesKey(of: $0.key) }.mapValues { _ in 0 }
     if self.share != nil { audience.share = PathAccess.unknown.share }
-    if isOpen, let path = caller.path { audience.passage[.principal(path)] = true }
+    if way != .closed, let path = caller.path { audience.passage[.principal(path)] = way }
     return audience
   }
 
@@ -124,7 +125,8 @@ package struct Audience: Hashable, Sendable {
     self.passage = [:]
     for entry in message.passage {
       let path: TreePath = try TreePath(field: "passage", entry.path)
-      self.passage[entry.isGroup ? .group(path) : .principal(path)] = entry.permission != 0
+      guard let way = PathAccess.Way(rawValue: entry.permission) else { throw .contradiction("passage") }
+      self.passage[entry.isGroup ? .group(path) : .principal(path)] = way
     }
     for key in message.keys { self.keyHolders[try TreePath(field: "keys", key.holder)] = Int(key.depth) }
     if message.hasShare { self.share = try Share(message.share) }
@@ -134,10 +136,10 @@ package struct Audience: Hashable, Sendable {
 
   package var message: Blocktree_V1_Audience {
     var message: Blocktree_V1_Audience = Blocktree_V1_Audience()
-    for (subject, mayPass) in self.passage.sorted(by: { $0.key.path < $1.key.path }) {
+    for (subject, way) in self.passage.sorted(by: { $0.key.path < $1.key.path }) {
       let isGroup: Bool = subject == .group(subject.path)
       message.passage.append(
-        .with { ($0.path, $0.isGroup, $0.permission) = (subject.path.description, isGroup, mayPass ? 1 : 0) })
+        .with { ($0.path, $0.isGroup, $0.permission) = (subject.path.description, isGroup, way.rawValue) })
     }
     for (holder, depth) in self.keyHolders.sorted(by: { $0.key < $1.key }) {
       message.keys.append(.with { ($0.holder, $0.depth) = (holder.description, UInt32(clamping: depth)) })

@@ -151,7 +151,7 @@ package struct DiscoveryResponder: Sendable {
       return true
     }
     do throws(FilesystemError) {
-      _ = try await filesystem.core.stat(path, follow: false, for: credential.identity)
+      try await filesystem.discovery.requireVisible(path, to: credential.identity)
     } catch {
       switch error {
       case .notFound: break

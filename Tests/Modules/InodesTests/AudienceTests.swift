@@ -25,7 +25,7 @@ struct AudienceTests {
     let callers: [CallerIdentity] = people.map { .principal($0) } + [.anonymous]
     for _ in 0..<200 {
       var audience: Audience = Audience()
-      var walks: [PathAccess] = callers.map { _ in .open }
+      var walks: [PathAccess] = callers.map { _ in .start }
       for _ in 0..<5 {
         let rules: AccessRules = AccessRules(
           owner: people[random.number(0...4)], group: groups[random.number(0...3)],

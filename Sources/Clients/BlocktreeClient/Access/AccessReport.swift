@@ -131,6 +131,20 @@ package struct AccessReport: Sendable {
 
   package var anonymous: AccessHolder { self.holder(nil) }
 
+  /// The command that makes the mode count for all users; nil if the mode gives them nothing that they lack.
+  package var grantForMode: String? {
+    let (caller, access) = (Audience.caller(for: .group(.root)), self.audience.access(of: .group(.root)))
+    // Users list the root directory by its mode, although the listing is filtered.
+    let wanted: [Permission] = self.treePath.isRoot ? [.write] : [.read, .write]
+    let isIdle: Bool = wanted.contains {
+      access.byModes.permits($0, by: self.file, for: caller) && !access.permits($0, by: self.file, for: caller)
+    }
+    guard isIdle, !self.isInTrash else { return nil }
+    // Only the grant counts for a file. For a directory, it also makes the mode count.
+    let writes: Bool = self.info.type != .directory && access.byModes.permits(.write, by: self.file, for: caller)
+    return "btrpc grant \(ShellWord.quoted(self.path)) / --group" + (writes ? " --permission rw" : "")
+  }
+
   /// Sentences about the access that ``holders`` does not show.
   package var notes: [String] {
     var notes: [String] = []
@@ -149,6 +163,9 @@ package struct AccessReport: Sendable {
           : "The files inside have their own permissions. Their owners and grantees need no access to this directory.")
     }
     if let owner = self.rootOwner { notes.append("\(owner) owns /, and can change all permissions.") }
+    if let command = self.grantForMode {
+      notes.append("The mode alone opens nothing to other users. To open this to all of them, run: \(command)")
+    }
     return notes
   }
 

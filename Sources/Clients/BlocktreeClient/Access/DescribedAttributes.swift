@@ -13,7 +13,7 @@ struct DescribedAttributes: AccessAttributes, Sendable {
   /// Nil if the process described the file with invalid values.
   init?(_ info: FileInfo) {
     guard let rules = AccessRules(info) else { return nil }
-    self.type = info.type == .directory ? .directory : .file
+    self.type = info.type == .directory ? .directory : info.type == .credential ? .credential : .file
     self.rules = rules
     do {
       self.share = try info.share.map { try Share($0.message) }

@@ -292,6 +292,12 @@ extension Client {
     return credential.isEmpty ? nil : credential
   }
 
+  /// Whether a path is known to have no credential. Unlike `stat`, this works in directories that the caller only
+  /// passes.
+  package func lacksCredential(at path: String) async -> Bool {
+    (try? await self.credentialAnswer(at: path))?.credential.isEmpty == true
+  }
+
   func credentialAnswer(at path: String, levels: Int = 0) async throws -> Blocktree_V1_CredentialAnswer {
     let path = try self.treePath(path)
     guard let parsed = try? TreePath(parsing: path) else { throw BlocktreeError.invalidPath("malformed", path: path) }

@@ -19,7 +19,8 @@ package struct DiscoveryPermissions: Sendable {
   /// Decides whether a caller may ask which processes exist at a scope.
   ///
   /// A caller may ask if it may read the scope, or has a readcap for the scope or a directory above it. Everyone may
-  /// ask if all directories from the scope to the root are readable by everyone.
+  /// ask if all directories from the scope to the root are readable by everyone. Mode bits count in a private domain,
+  /// too.
   ///
   /// Symbolic links are not followed. A missing scope is treated as if it were in the deepest existing directory on the
   /// way. A missing scope takes as many reads as an existing one, so the duration of a refusal reveals nothing.
@@ -31,7 +32,7 @@ package struct DiscoveryPermissions: Sendable {
     _ scope: TreePath, by caller: CallerIdentity
   ) async throws(FilesystemError) -> DiscoveryPermissionDecision {
     // Anonymous callers have the permissions of everyone, which are checked later if they matter.
-    let access: PathAccess = caller == .anonymous ? .open : try await self.core.accessAboveHome(for: caller)
+    let access: PathAccess = caller == .anonymous ? .open : try await self.core.accessAboveHome(for: caller).byModes
     var walk = DiscoveryPermissionWalk(caller: caller, access: access, holdsKey: self.core.holdsAncestorReadcap(caller))
     var lookCount = 0
     var state = self.core.homeDirectory
@@ -70,6 +71,18 @@ package struct DiscoveryPermissions: Sendable {
     case nil: isPermitted = false
     }
     return DiscoveryPermissionDecision(isPermitted: isPermitted, recordReadCount: lookCount)
+  }
+
+  /// Requires that a caller may know the file at a path. Mode bits count in a private domain, too, so that users can
+  /// tell a removed user from a hidden one.
+  ///
+  /// - Throws: the errors of `stat`.
+  package func requireVisible(_ path: TreePath, to caller: CallerIdentity) async throws(FilesystemError) {
+    let file: Filesystem.ResolvedFile = try await self.core.retryingPathLookup {
+      () throws(FilesystemError) -> Filesystem.ResolvedFile? in
+      try await self.core.attemptFileLookup(path, for: caller, follow: false, byModes: true)
+    }
+    try self.core.requirePermission([], of: file.known.record, at: file.place, for: caller)
   }
 
   /// The entry with this name; nil if it does not exist, or its cluster cannot be reached.
@@ -113,7 +126,7 @@ package struct DiscoveryPermissions: Sendable {
   ///
   /// - Throws: `parentUnreachable` when the permissions of these directories are unknown.
   package func ancestorsPermitTraversal(_ caller: CallerIdentity) async throws(FilesystemError) -> Bool {
-    try await self.core.accessAboveHome(for: caller).isOpen
+    try await self.core.accessAboveHome(for: caller).mayPass
   }
 }
 

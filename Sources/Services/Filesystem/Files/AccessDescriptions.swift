@@ -62,7 +62,7 @@ struct AccessDescriptions: Sendable {
         context.trash = rule.message
       }
     } else {
-      audience = audience.limited(to: caller, isOpen: place.access.isOpen)
+      audience = audience.limited(to: caller, way: place.access.way)
     }
     context.audience = audience.message
     if !context.path.isEmpty, let share = await self.actingShare(audience.share, root: way.first) {
@@ -132,7 +132,7 @@ struct AccessDescriptions: Sendable {
 
   /// Whether the caller could get the attributes of all these directories with `stat`.
   private static func isVisible(_ way: [InodeRecord], to caller: CallerIdentity) -> Bool {
-    var (access, holdsKey): (PathAccess, Bool) = (.open, false)
+    var (access, holdsKey): (PathAccess, Bool) = (.start, false)
     for directory in way.lazy.map(\.attributes.part) {
       holdsKey = holdsKey && !directory.isCutOff || access.holdsKey(of: directory, caller)
       guard holdsKey || access.reveals(directory, to: caller) else { return false }

@@ -68,7 +68,7 @@ struct ShareReview: Sendable {
       guard let records = try await self.way(to: parent) else { continue }
       if records.contains(where: { $0.links.part.lastShared >= use.checkedAt }) { wasShared = true }
       let way: [AttributesPart] = records.map(\.attributes.part)
-      var (access, hasKey): (PathAccess, Bool) = (.open, false)
+      var (access, hasKey): (PathAccess, Bool) = (.start, false)
       for directory in way {
         hasKey = hasKey && !directory.isCutOff || access.holdsKey(of: directory, use.caller)
         access = await StandIn(self.core, for: use.caller).applied(to: access, meeting: directory.share)

@@ -106,7 +106,7 @@ struct WebLinkTarget: Sendable {
   }
 
   private func access(of person: TreePath, entersLast: Bool = false) -> PathAccess {
-    self.records.dropLast(entersLast ? 0 : 1).reduce(.open) { access, record in
+    self.records.dropLast(entersLast ? 0 : 1).reduce(.start) { access, record in
       // A login reads for the link, and logins have no keys.
       var directory: AttributesPart = record.attributes.part
       directory.readcaps = []

@@ -30,7 +30,8 @@ extension SectorCluster {
   /// A caller's access to an inode, for each directory in which it has a name. Never empty.
   func accesses(to record: InodeRecord, _ accessCache: inout PathAccessCache) async throws(SectorError) -> [PathAccess]
   {
-    if record.fileID == .rootDirectory || record.fileID.inode == .superblock { return [.open] }
+    if record.fileID == .rootDirectory { return [.start] }
+    if record.fileID.inode == .superblock { return [.open] }
     var accesses: [PathAccess] = []
     for directory in CommitPolicy.parentDirectories(of: record) {
       accesses.append(try await self.access(in: directory, &accessCache))
@@ -67,7 +68,7 @@ extension SectorCluster {
         let record = try await self.directoryRecord(file, accessCache.validationContext)
       {
         walk.append(record)
-        if file == .rootDirectory { top = .open }
+        if file == .rootDirectory { top = .start }
         next = record.links.part.parents.first ?? record.links.part.pending?.directory
       }
     }
@@ -101,7 +102,7 @@ extension SectorCluster {
 
   /// A caller's access to the inodes directly in the home of a delegated cluster.
   private func pathAccessInHome(for caller: CallerIdentity) async -> PathAccess {
-    await self.ancestorAttributes.withLock({ $0 })?()?.reduce(PathAccess.open) { $0.entering($1, for: caller) }
+    await self.ancestorAttributes.withLock({ $0 })?()?.reduce(PathAccess.start) { $0.entering($1, for: caller) }
       ?? .unknown
   }
 

@@ -50,7 +50,8 @@ struct SectorReader: Sendable {
     let accesses: [PathAccess] = try await self.cluster.accesses(to: record, &accessCache)
     if accesses.contains(where: { $0.hasOwnerRights(for: attributes, self.caller.identity) }) { return true }
     // Any caller that can reach a credential file may read it.
-    if attributes.type == .credential, accesses.contains(where: \.isOpen) { return true }
+    if attributes.type == .credential, accesses.contains(where: \.mayPass) { return true }
+    if accesses.contains(where: { $0.onlyPasses(attributes, for: self.caller.identity) }) { return true }
     if self.grantsPermission(anyOf: [.read, .write, .execute], record, accesses) { return true }
     return try await self.holdsReadcapAbove(record)
   }

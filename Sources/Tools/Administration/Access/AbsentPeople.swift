@@ -28,7 +28,9 @@ package struct AbsentPeople: Sendable {
       for (path, result) in zip(batch, results) {
         switch result {
         case .success(let info) where info.type == .credential: found.append((path, info.id))
-        case .failure(let error) where LookupFailure(error) != .absent: break
+        case .failure(let error) where LookupFailure(error) != .absent:
+          guard (error as? BlocktreeError)?.reason == .permissionDenied, ContinuousClock.now < deadline else { break }
+          if await limited.lacksCredential(at: path.text) { self.absences[path] = .removed }
         default: self.absences[path] = .removed
         }
       }

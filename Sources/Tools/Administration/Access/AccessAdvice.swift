@@ -86,7 +86,8 @@ package struct AccessAdvice: Sendable {
     return "the new owner \(name) is not a user or program of the domain; see 'btrpc user list'"
   }
 
-  package func afterModeChange(_ path: String) async -> [Explanation] {
+  /// - Parameter opens: whether the change was to let the group or others read or write.
+  package func afterModeChange(_ path: String, opens: Bool = false) async -> [Explanation] {
     await self.checking(path) { report in
       if report.isShared, report.holders.contains(where: { $0.has(.otherName) }) {
         return [
@@ -98,6 +99,9 @@ package struct AccessAdvice: Sendable {
       }
       if report.path == "/", report.anonymous.mayEnter {
         return ["anonymous callers can read every file that its mode and its directories leave open to others"]
+      }
+      if opens, let command = report.grantForMode {
+        return [Explanation("the mode alone opens nothing to other users", remedy: "to open it to all: \(command)")]
       }
       guard report.info.mode.rawValue & 0o077 == 0 else { return [] }
       let others: [AccessHolder] = report.holders.filter {
@@ -299,7 +303,7 @@ package struct AccessAdvice: Sendable {
     } catch let error as BlocktreeError where error.reason == .notFound || error.reason == .notDirectory {
       return "\(name) does not exist"
     } catch {
-      return nil
+      return await !isGroup && self.client.lacksCredential(at: name) ? "\(name) is not a user" : nil
     }
   }
 

@@ -15,8 +15,8 @@ struct Chmod: ClientCommand {
         btrpc chmod 0600 /home/ann/diary.txt
         btrpc chmod -R go-rwx /home/ann/private
 
-      A mode is an octal number such as 0644, or a change such as u=rw,g-w,o=,+X. To give access to particular users, \
-      use 'btrpc share add' or 'btrpc grant'.
+      A mode is an octal number such as 0644, or a change such as u=rw,g-w,o=,+X. In a private domain, a mode alone \
+      opens nothing to other users: use 'btrpc share add' or 'btrpc grant'.
 
       DETAILS:
       Put -- before a mode that begins with a dash. Modes work as in GNU chmod, with two differences: there is no \
@@ -39,9 +39,10 @@ struct Chmod: ClientCommand {
     try await AttributeChange(options: self.options, recursive: self.recursive).run(client, self.paths) {
       AttributeChanges(mode: mode.applied(to: $0.mode, isDirectory: $0.type == .directory))
     }
+    let opens: Bool = mode.applied(to: FileMode(rawValue: 0), isDirectory: false).rawValue & 0o066 != 0
     // Each check costs a call, and a long list usually names files of one directory.
     for path in self.paths.prefix(8).map(\.text) {
-      for warning in await AccessAdvice(client).afterModeChange(path) {
+      for warning in await AccessAdvice(client).afterModeChange(path, opens: opens) {
         CommandOutput.printNote(warning.description, about: path)
       }
     }

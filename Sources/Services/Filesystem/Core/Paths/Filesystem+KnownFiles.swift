@@ -45,6 +45,8 @@ extension Filesystem {
     var follow: Bool
     let entersLastEvenIfDelegated: Bool
     let needsMember: Bool
+    /// Whether mode bits count as in a public domain.
+    var byModes: Bool = false
   }
 
   /// Finds a file by its path or id. Tries the path where the caller last saw the file first, because files seldom

@@ -15,8 +15,8 @@ struct ResolvedPath: Sendable {
   var nameWithinHome: PathComponent?
   /// The file at the path; nil when it does not exist.
   var found: Found?
-  /// The caller's access by the directories on the way. If it is not open, the caller can still reach files that grant
-  /// it a permission of its own. For all other names, path resolution throws the same error, whether they exist or not.
+  /// The caller's access by the directories on the way. If it is not open, the caller can still reach the files that it
+  /// reveals. For all other names, path resolution throws the same error, whether they exist or not.
   var access: PathAccess
   /// The directories from the home to the parent; for the home itself, only the home.
   var way: [InodeState]
@@ -125,8 +125,9 @@ extension Filesystem {
     try await self.requireNoPendingSwitchOver()
     // Only the processes that serve a path can check permissions for it.
     guard self.home.path.isSameOrAncestor(of: path) else { throw self.parentRedirection(upTo: nil) }
+    let above: PathAccess = try await self.accessToHome(for: caller)
     var way = PathWalk(
-      path, root: self.homeDirectory, home: self.home.path, access: try await self.accessToHome(for: caller),
+      path, root: self.homeDirectory, home: self.home.path, access: walk.byModes ? above.byModes : above,
       isUnlimited: expectedTarget.known != nil)
     if self.holdsAncestorReadcap(caller) { way.setCallerHoldsKey() }
     /// The entry of the current directory, and the directory that holds the entry.
@@ -143,22 +144,22 @@ extension Filesystem {
       if self.holdsReadcap(caller, record) { way.setCallerHoldsKey() }
       way.setRecord(record)
       access = access.entering(record.attributes.part, for: caller)
-      if !mayFollow { access.isOpen = false }
+      if !mayFollow { access.way = .closed }
       if !access.isOpen, caller == .anonymous { throw .permissionDenied }
       let mayKnowNames = access.isOpen || way.callerHoldsKey
       // A caller with a permission of its own for this directory may know the names in it.
       return (mayKnowNames, mayKnowNames || access.permits(.execute, by: record.attributes.part, for: caller))
     }
-    func follow(_ target: [UInt8]?, mayKnowNames: Bool) throws(FilesystemError) {
-      (mayFollow, step) = (mayKnowNames, nil)
+    func follow(_ target: [UInt8]?, mayPass: Bool) throws(FilesystemError) {
+      (mayFollow, step) = (mayPass, nil)
       guard let outside = try way.follow(target) else { return }
       // Do not reveal the target of a link that lies in a directory closed to the caller.
-      throw mayKnowNames ? self.parentRedirection(upTo: try Self.path(outside)) : .permissionDenied
+      throw mayPass ? self.parentRedirection(upTo: try Self.path(outside)) : .permissionDenied
     }
     while true {
       let directory = way.directory
       var access: PathAccess = way.accessToDirectory
-      if !mayFollow { access.isOpen = false }
+      if !mayFollow { access.way = .closed }
       let (names, isLast) = (way.position.names, way.position.isAtLastName)
       // Without the directory's key, the names before ".." cannot be looked up.
       if way.position.willAscend, names.isEmpty || directory.key == nil {
@@ -168,8 +169,8 @@ extension Filesystem {
         }
         access = await standIn.applied(to: access, meeting: record.attributes.part.share)
         let (mayKnowNames, isLetIn) = try pass(record, &access)
-        guard isLetIn else { throw .permissionDenied }
-        try follow(nil, mayKnowNames: mayKnowNames)
+        guard isLetIn || access.mayPass else { throw .permissionDenied }
+        try follow(nil, mayPass: mayKnowNames || access.mayPass)
         continue
       }
       guard let name = names.first else {
@@ -201,16 +202,17 @@ extension Filesystem {
         name: step.flatMap { $0.entry.fileID == directory.fileID ? ($0.parent, $0.entry.name) : nil })
       if let share = looked.record.attributes.part.share { access = await standIn.applied(to: access, meeting: share) }
       let (mayKnowNames, isLetIn) = try pass(looked.record, &access)
+      let mayPass: Bool = mayKnowNames || access.mayPass
       if isLast { try expectedTarget.checkParent(directory.fileID, mayKnowNames: mayKnowNames) }
       if way.position.willAscend, self.isServedElsewhere(looked.record),
         let generation = looked.record.attributes.part.servedByGeneration
       {
-        guard mayKnowNames else { throw .permissionDenied }
+        guard mayPass else { throw .permissionDenied }
         self.volumes.note(generation, serving: try way.path(), directory.fileID)
         way.hasDeferredRedirect = true
       } else if !isLast || !walk.entersLastEvenIfDelegated {
         // Credential files are stored where the directory itself is stored, so do not redirect for them.
-        if way.position.linkCount > 0 || !expectedTarget.isNamed, !mayKnowNames, self.isServedElsewhere(looked.record) {
+        if way.position.linkCount > 0 || !expectedTarget.isNamed, !mayPass, self.isServedElsewhere(looked.record) {
           throw .permissionDenied
         }
         try await self.redirectIfServedElsewhere(
@@ -257,7 +259,7 @@ extension Filesystem {
           try await self.requireEntryRemoved(entry, from: directory)
           return nil
         }
-        try follow(target, mayKnowNames: mayKnowNames)
+        try follow(target, mayPass: mayPass)
       default:
         guard isLast, entry.type == .directory || !way.position.needsDirectory else {
           throw mayKnowNames ? .notDirectory : .permissionDenied
@@ -306,7 +308,7 @@ extension Filesystem {
     _ access: PathAccess, needsMember: Bool
   ) async throws(FilesystemError) {
     guard let known = try await self.newestVersion(directory) else { return }
-    let isLetIn = access.entering(known.record.attributes.part, for: caller).isOpen
+    let isLetIn = access.entering(known.record.attributes.part, for: caller).mayPass
     guard isLetIn || self.holdsReadcap(caller, known.record) else { throw .permissionDenied }
     // Clients take another path in a redirect for a symbolic link, and then refuse a rename.
     let path: TreePath = try Self.path(way.walkedComponents + names)
@@ -349,7 +351,7 @@ extension Filesystem {
   /// The caller's access by the directories above the home. Refuses an anonymous caller that may not pass them.
   private func accessToHome(for caller: CallerIdentity) async throws(FilesystemError) -> PathAccess {
     let access: PathAccess = try await self.accessAboveHome(for: caller)
-    if !access.isOpen, caller == .anonymous { throw .permissionDenied }
+    if !access.mayPass, caller == .anonymous { throw .permissionDenied }
     return access
   }
 
@@ -435,9 +437,10 @@ extension Filesystem {
   /// be resolved again.
   func attemptFileLookup(
     _ path: some FileReferenceConvertible, for caller: CallerIdentity, follow: Bool, needsMember: Bool = false,
-    rotating keys: PathKeysToRotate = .none
+    rotating keys: PathKeysToRotate = .none, byModes: Bool = false
   ) async throws(FilesystemError) -> ResolvedFile? {
-    let walk = WalkOptions(caller: caller, follow: follow, entersLastEvenIfDelegated: false, needsMember: needsMember)
+    let walk = WalkOptions(
+      caller: caller, follow: follow, entersLastEvenIfDelegated: false, needsMember: needsMember, byModes: byModes)
     guard var place = try await self.attemptResolution(of: path.fileReference, walk, rotating: keys) else { return nil }
     guard let found = place.found else { throw .notFound }
     try await self.hooks.requireAccess(at: place, for: caller, in: self)

@@ -41,7 +41,7 @@ struct KeptNote: Hashable, Sendable {
     }
     for subject in subjects {
       let caller: CallerIdentity = Audience.caller(for: subject)
-      let access: PathAccess = way.reduce(.open) { $0.entering($1, for: caller) }
+      let access: PathAccess = way.reduce(.start) { $0.entering($1, for: caller) }
       var rights: Permission = []
       // The owner of a read-only directory could have changed its mode.
       if access.permitsRemoving(item, from: directory, for: caller) || access.hasOwnerRights(for: directory, caller) {

@@ -256,7 +256,7 @@ extension Filesystem {
   ///
   /// - Throws: `parentUnreachable` or a similar error if no records are cached, and they cannot be read.
   func accessAboveHome(for caller: CallerIdentity) async throws(FilesystemError) -> PathAccess {
-    if self.home.path.isRoot { return .open }
+    if self.home.path.isRoot { return .start }
     if self.ancestors.use() != .usable {
       // Only one task reads the records. The others wait for the result.
       let outcome = await self.ancestors.refreshQueue.runExclusively { () async -> Result<Void, FilesystemError> in
@@ -272,6 +272,6 @@ extension Filesystem {
       if self.ancestors.ancestorRecords == nil { try outcome.get() }
     }
     guard let ancestors = self.ancestors.ancestorRecords else { return .unknown }
-    return await StandIn(self, for: caller).entering(ancestors.reversed(), from: .open)
+    return await StandIn(self, for: caller).entering(ancestors.reversed(), from: .start)
   }
 }
