@@ -123,7 +123,9 @@ class Cluster:
             )
             member.btnode("join", "--credential", credential)
         else:
-            member.btnode("init", *addresses)
+            # Releases without --public make such a domain by default.
+            has_option = "--public" in member.btnode("init", "--help")
+            member.btnode("init", *addresses, *(["--public", "--trash-days", "0"] if has_option else []))
         self.members.append(member)
         return member
 

@@ -13,11 +13,11 @@ struct Init: AsyncParsableCommand {
     discussion: """
       EXAMPLES:
         btnode init --dir home --listen 127.0.0.1:7777
-        btnode init --dir home --listen 0.0.0.0:7777 --user ann --trash-days 30
+        btnode init --dir home --listen 0.0.0.0:7777 --user ann --trash-days 7
 
       Use this in scripts, or for options that 'btnode setup' lacks. The directory of --dir must be empty or not exist \
       yet. The owner's profile, which btrpc uses to connect, is created in DIR/profile. Afterwards, start the node \
-      with 'btnode run'.
+      with 'btnode run'. As with 'btnode setup', the domain is private, and keeps deleted files in a trash.
 
       DETAILS:
       If the command fails, it leaves nothing behind. After a crash, a directory .NAME.incomplete may remain beside \
@@ -51,9 +51,9 @@ struct Init: AsyncParsableCommand {
   var dns: String?
 
   @Flag(
-    name: .customLong("closed"),
-    help: "Refuse callers without a credential of the domain, until you run 'btrpc chmod o=rx /'.")
-  var refusesAnonymousCallers = false
+    name: .customLong("public"),
+    help: "Let anyone who reaches a node read files with the default mode, even without a certificate.")
+  var isPublic: Bool = false
 
   @Option(
     help: ArgumentHelp("Bytes in a sector: a power of two from 4096 to 65536.", valueName: "bytes"),
@@ -67,7 +67,7 @@ struct Init: AsyncParsableCommand {
     help: ArgumentHelp(
       "How many days to keep deleted and replaced files; 0 deletes them at once. 'btrpc trash keep' can change this.",
       valueName: "days"))
-  var trashDays = 0
+  var trashDays: Int = DomainCreation.defaultTrashDays
 
   @OptionGroup var rootKey: RootKeyDestination
 
@@ -75,8 +75,7 @@ struct Init: AsyncParsableCommand {
     let directory = NodeDirectory(self.directoryOption.directory)
     var creation = DomainCreation(
       listen: self.listen, advertise: self.advertise, processName: self.name, userName: self.user,
-      sectorSize: self.sectorSize, dns: self.dns, isClosed: self.refusesAnonymousCallers,
-      trashDays: self.trashDays)
+      sectorSize: self.sectorSize, dns: self.dns, isPublic: self.isPublic, trashDays: self.trashDays)
     creation.rootKeyPath = self.rootKey.path
     let options = [
       "name": "--name", "user": "--user", "sector-size": "--sector-size", "dns": "--dns", "trash-days": "--trash-days",

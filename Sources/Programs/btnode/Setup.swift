@@ -138,15 +138,16 @@ struct Setup: AsyncParsableCommand {
       """)
     try await self.startOrPrintCommand(directory)
     let words =
-      ["btnode", "init", "--closed", "--trash-days", "\(NodeSetup.trashDays)", "--dir", directory.path]
+      ["btnode", "init", "--dir", directory.path]
       + outcome.addressOptions + (self.rootKey.path.map { ["--root-key-to", $0] } ?? [])
     let names = (self.name.map { ["--name", $0] } ?? []) + (self.user.map { ["--user", $0] } ?? [])
+    let days: Int = DomainCreation.defaultTrashDays
     Output.line(
       """
       Add a machine:       btrpc node invite /node2
       Add a user:          btrpc user invite /ann
       Use a browser:       btrpc web    (for phones, see 'btrpc help login')
-      Restore a file:      btrpc versions PATH    (kept for \(NodeSetup.trashDays) days; see 'btrpc help trash')
+      Restore a file:      btrpc versions PATH    (kept for \(days) days; see 'btrpc help trash')
       Share a folder:      btrpc share add FOLDER /ann    (for outsiders, see 'btrpc help share link')
       By hand, this was:   \(Self.command(words + names))
       """)

@@ -50,8 +50,8 @@ struct ServiceRouteTests {
   func slowUpload() async throws {
     let (node, scratch, host) = (try NodeUnderTest(), try Scratch(), NodeUnderTest.newHost())
     let way = try await SlowWay(to: (host, 7777), rate: 100_000)
-    try await Program.succeed(
-      "btnode", ["init", "--dir", node.directory, "--listen", "\(host):7777", "--advertise", way.address])
+    try await NodeUnderTest.makePublicDomain(
+      ["--dir", node.directory, "--listen", "\(host):7777", "--advertise", way.address])
     let process = try await node.start()
     defer { process.killAll() }
     let (profile, server) = (try Profile(contentsOf: "\(node.directory)/profile"), NamingServer("first", in: scratch))

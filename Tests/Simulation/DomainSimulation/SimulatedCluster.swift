@@ -41,10 +41,8 @@ final class SimulatedCluster: Sendable {
     (self.program, self.clientProgram) = (program, clientProgram)
     self.environment = defect.map { ["\(DefectNames.variable)=\($0)"] } ?? []
     self.processes = Mutex([])
-    // These are the settings of `btnode setup`.
-    let settings: [String] = ["--closed", "--trash-days", "30"]
     try Self.run(
-      [program, "init", "--dir", "node1", "--listen", "\(Self.addresses[0]):7777"] + settings, at: Self.addresses[0])
+      [program, "init", "--dir", "node1", "--listen", "\(Self.addresses[0]):7777"], at: Self.addresses[0])
     try Self.copyProfile(from: "node1/profile")
     try await self.start(0)
     for member in 1..<Self.memberCount {

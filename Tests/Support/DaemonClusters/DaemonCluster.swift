@@ -191,7 +191,7 @@ package final class DaemonCluster: LiveCluster {
 
   private func make(_ count: Int) async throws {
     let first = self.nextMember()
-    try await self.btnode("init", "--dir", self.directory(first), "--listen", self.listenAddress(first))
+    try await NodeUnderTest.makePublicDomain(["--dir", self.directory(first), "--listen", self.listenAddress(first)])
     try self.learnAddress(first)
     self.state.withLock { $0.members.append(first) }
     try await self.start(first)

@@ -53,7 +53,8 @@ package final class EmbeddedCluster: LiveCluster {
     let cluster = try EmbeddedCluster(hasMetrics: metrics, settings: settings)
     do {
       let first = cluster.reserve(in: "/")
-      _ = try await DomainCreation(listen: cluster.listenAddress(first)).run(at: cluster.directory(first))
+      let creation = DomainCreation(listen: cluster.listenAddress(first), isPublic: true, trashDays: 0)
+      _ = try await creation.run(at: cluster.directory(first))
       try await cluster.start(first, in: "/")
       try await cluster.add(count - 1, to: "/")
       try await body(cluster)

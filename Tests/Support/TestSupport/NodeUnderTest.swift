@@ -16,10 +16,16 @@ package struct NodeUnderTest: Sendable {
   /// Makes the surrounding folder only: the node's directory does not exist yet.
   package init() throws { self.scratch = try Scratch() }
 
-  /// Initializes a domain whose process listens on a free port. No other test takes that port.
+  /// Runs `btnode init` for a public domain without a trash. There, modes alone decide about access, and a removal
+  /// frees its space at once.
+  package static func makePublicDomain(_ options: [String]) async throws {
+    try await Program.succeed("btnode", ["init", "--public", "--trash-days", "0"] + options)
+  }
+
+  /// Initializes a public domain whose process listens on a free port. No other test takes that port.
   package static func initialized() async throws -> NodeUnderTest {
     let node = try NodeUnderTest()
-    try await Program.succeed("btnode", ["init", "--dir", node.directory, "--listen", "\(Self.newHost()):0"])
+    try await Self.makePublicDomain(["--dir", node.directory, "--listen", "\(Self.newHost()):0"])
     return node
   }
 

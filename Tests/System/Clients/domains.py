@@ -100,7 +100,7 @@ class Domain:
 
     def _init(self, *options: str) -> None:
         self._folder.mkdir()
-        self.run("btnode", "init", *self._assign_address("/node1"), "--trash-days", 30, *options)
+        self.run("btnode", "init", *self._assign_address("/node1"), "--public", *options)
         self._start("/node1")
 
     def _join(self, process: str, *options: str, services: str = "sector,filesystem") -> None:

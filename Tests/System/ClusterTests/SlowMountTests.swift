@@ -30,8 +30,8 @@ struct SlowMountTests {
     let node = try NodeUnderTest()
     let (host, port) = (NodeUnderTest.newHost(), 7777)
     let way = try await SlowWay(to: (host, port), rate: Self.rate)
-    try await Program.succeed(
-      "btnode", ["init", "--dir", node.directory, "--listen", "\(host):\(port)", "--advertise", way.address])
+    try await NodeUnderTest.makePublicDomain(
+      ["--dir", node.directory, "--listen", "\(host):\(port)", "--advertise", way.address])
     let process = try await node.start()
     let scratch = try Scratch()
     let (folder, data) = ("\(scratch.path)/folder", "\(scratch.path)/data")

@@ -45,8 +45,8 @@ struct WalkingMountTests {
     let (node, scratch) = (try NodeUnderTest(), try Scratch())
     let (host, port, profile) = (NodeUnderTest.newHost(), 7777, "\(node.directory)/profile")
     let way = try await SlowWay(to: (host, port), rate: .max, delay: .milliseconds(30))
-    try await Program.succeed(
-      "btnode", ["init", "--dir", node.directory, "--listen", "\(host):\(port)", "--advertise", way.address])
+    try await NodeUnderTest.makePublicDomain(
+      ["--dir", node.directory, "--listen", "\(host):\(port)", "--advertise", way.address])
     let process = try await node.start()
     let shell = Shell(directory: scratch.path, profile: profile)
     try await shell.succeed(Self.preparation)

@@ -44,6 +44,19 @@ struct NodeCommandTests {
     #expect(end.status == 1 && end.errors == "btnode: the setting threads must be from 1 to 64\n", "\(end)")
   }
 
+  @Test("a domain from init has a trash, and admits anonymous callers only with --public", arguments: [false, true])
+  func defaults(isPublic: Bool) async throws {
+    let node = try NodeUnderTest()
+    let words = ["init", "--dir", node.directory, "--listen", "\(NodeUnderTest.newHost()):0"]
+    try await Program.succeed("btnode", words + (isPublic ? ["--public"] : []))
+    let process = try await node.start()
+    defer { process.killAll() }
+    let shell = Shell(directory: node.scratch.path, profile: "\(node.directory)/profile")
+    try await shell.succeed("echo text | btrpc put - /note && btrpc rm /note && btrpc trash restore /note")
+    let end = try await shell.run("btrpc --anonymous cat /note")
+    #expect(end.status == (isPublic ? 0 : 1), "\(end)")
+  }
+
   @Test("btnode fails with status 1 and one line that says what to do")
   func failures() async throws {
     for (line, text) in [

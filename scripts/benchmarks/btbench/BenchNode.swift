@@ -12,13 +12,18 @@ struct BenchNode: Sendable {
 
   private static let processTimeout = Duration.seconds(30)
 
+  /// The arguments that make a domain for measurements. It has no trash, like the systems that it is compared with.
+  static func initArguments(home: String) -> [String] {
+    ["init", "--public", "--trash-days", "0", "--dir", home, "--listen", "127.0.0.1:0"]
+  }
+
   /// Makes a domain, and starts its process.
   ///
   /// - Parameters:
   ///   - home: the process's directory; must not exist.
   ///   - log: the file for its standard error.
   static func start(_ executable: String, home: String, log: String) async throws -> BenchNode {
-    _ = try await ExternalProgram.run(executable, ["init", "--dir", home, "--listen", "127.0.0.1:0"], log: log)
+    _ = try await ExternalProgram.run(executable, Self.initArguments(home: home), log: log)
     let process = try ExternalProgram.start(executable, ["run", "--dir", home], log: log)
     guard let line = try await process.line(within: self.processTimeout), line.hasPrefix("ready ") else {
       throw BenchFailure("the node did not become ready")

@@ -21,8 +21,7 @@ struct NodePrograms: Sendable {
 
   /// Creates a domain with its first process. The caller must start the process.
   func makeDomain(in directory: String) async throws {
-    _ = try await ExternalProgram.run(
-      self.btnodePath, ["init", "--dir", directory, "--listen", "127.0.0.1:0"], log: self.log)
+    _ = try await ExternalProgram.run(self.btnodePath, BenchNode.initArguments(home: directory), log: self.log)
   }
 
   /// Adds a process to the domain, and gives it its credential. The caller must start the process.

@@ -10,7 +10,7 @@ internal import Support
 package import Transport
 package import Trust
 
-/// Makes a new domain with its first process and its first user, for `btnode init`.
+/// Makes a new domain with its first process and its first user, for `btnode init` and `btnode setup`.
 package struct DomainCreation: Sendable {
   package var listen: ListenAddress
   /// The address that other processes dial; nil for the address where the process listens.
@@ -22,22 +22,24 @@ package struct DomainCreation: Sendable {
   package var sectorSize: Int
   /// The domain's name in DNS, for the user's profile.
   package var dns: String?
-  /// Whether the domain refuses callers without a credential.
-  package var refusesAnonymousCallers: Bool
+  /// Whether others may read and enter `/`. That includes callers without a credential.
+  package var isPublic: Bool
   /// How many days to keep removed and replaced files; 0 to delete them at once. Owners can change this later.
   package var trashDays: Int
   /// A new file for the root key; nil for one in the node's directory.
   package var rootKeyPath: String?
 
+  package static let defaultTrashDays: Int = 30
   /// The longest time that ``trashDays`` accepts.
   package static let trashDaysMax = Int(TrashName.keptSecondsMax) / 86_400
 
   package init(
     listen: ListenAddress, advertise: NetworkAddress? = nil, processName: String = "node1", userName: String = "owner",
-    sectorSize: Int = 4_096, dns: String? = nil, isClosed: Bool = false, trashDays: Int = 0
+    sectorSize: Int = 4_096, dns: String? = nil, isPublic: Bool = false,
+    trashDays: Int = DomainCreation.defaultTrashDays
   ) {
     self.trashDays = trashDays
-    self.refusesAnonymousCallers = isClosed
+    self.isPublic = isPublic
     self.listen = listen
     self.advertise = advertise
     self.processName = processName
@@ -182,7 +184,7 @@ package struct DomainCreation: Sendable {
         signatures: signatures, now: WallClock.nanoseconds)
       let format = DomainInitializer(
         process: node.file, person: person.file, root: root.agreement.publicKey, domain: authority.domain,
-        time: WallClock.nanoseconds(), isClosed: self.refusesAnonymousCallers,
+        time: WallClock.nanoseconds(), isClosed: !self.isPublic,
         trash: self.trashDays == 0 ? nil : try TrashRule(keptSeconds: UInt32(self.trashDays) * 86_400))
       try await format.commit(
         to: sectors, as: identity,

@@ -43,11 +43,7 @@ package struct NodeSetup: Sendable {
 
   // MARK: A new domain
 
-  /// How many days a new domain keeps removed and replaced files.
-  package static let trashDays = 30
-
-  /// Makes a domain that refuses callers without a credential, and keeps removed and replaced files for
-  /// ``trashDays``.
+  /// Makes a private domain with a trash.
   package func createDomain(
     _ processName: String, user: String, dns: String?, rootKeyPath: String? = nil
   ) async throws -> (Outcome, DomainCreation.Result) {
@@ -56,8 +52,7 @@ package struct NodeSetup: Sendable {
     try ExistingNode.requireNone(in: directory)
     let own: ProcessAddresses = try self.chooseAddresses(connectedFrom: nil)
     var creation = DomainCreation(
-      listen: own.listen, advertise: own.advertised, processName: processName, userName: user, dns: dns, isClosed: true,
-      trashDays: Self.trashDays)
+      listen: own.listen, advertise: own.advertised, processName: processName, userName: user, dns: dns)
     (creation.detected, creation.rootKeyPath) = (own.detected, rootKeyPath)
     let result = try await creation.run(at: directory)
     return (Outcome(directory: directory, listen: own.listen, address: own.advertised), result)

@@ -41,7 +41,7 @@ struct SetTrashRetention: ClientCommand {
       Only the owner of the directory or of / can do this.
 
       DETAILS:
-      In a domain from 'btnode init' without --trash-days, the trash is off until you set a time.
+      A new domain keeps files for 30 days, unless you give 'btnode init' another time with --trash-days.
       """)
 
   @OptionGroup var options: GlobalOptions
