@@ -125,8 +125,10 @@ struct ClosedRootTests {
       await #expect(throws: FilesystemError.permissionDenied) {
         try await filesystem.statFilesystem(.root, for: .anonymous)
       }
-      // All principals of the domain have access, and so does a process on its own behalf.
+      // A grant to the group `/` admits all users, but no process on its own behalf.
       try await filesystem.put("/f", [1], mode: 0o644)
+      _ = try await filesystem.grantPermission(
+        path("/"), to: .group(.root), [.read, .execute], withKey: false, filesystem.asOwner)
       #expect(try await filesystem.get("/f", as: .principal(path("/ann"))) == [1])
       await #expect(throws: FilesystemError.permissionDenied) {
         try await filesystem.get("/f", as: .process(path("/vault/disk1")))

@@ -14,7 +14,8 @@ struct Mkdir: ClientCommand {
         btrpc mkdir /home/ann/photos
         btrpc mkdir -p -m 0700 /home/ann/private/keys
 
-      New directories have mode 755, so other users can list them. Use -m 0700 for a private directory.
+      New directories have mode 755. In a private domain, other users can use them only if you share or grant them, \
+      or a directory above. Use -m 0700 to keep out users who were granted a directory above.
       """)
 
   @OptionGroup var options: GlobalOptions

@@ -42,10 +42,12 @@ struct Grant: ClientCommand {
       EXAMPLES:
         btrpc grant /projects/x /people/bob --permission rwx
         btrpc grant /projects/x/notes.txt /people --group
+        btrpc grant /handbook / --group
         btrpc grant /projects/x /people/bob --key
 
-      The command adds an entry to the file's ACL, or replaces the existing entry. A grant on a directory does not \
-      apply to the files in it. To let users work on a whole folder together, use 'btrpc share add' instead.
+      The command adds an entry to the file's ACL, or replaces the existing entry. After a grant on a directory, the \
+      modes of the files in it decide what the user can do with them. The group / contains all users. To let users \
+      work on a whole folder together, use 'btrpc share add' instead.
 
       With --key, the user also gets the encryption key. The user can then fetch the file, or everything below the \
       directory, from any node that stores it, and decrypt it locally; see --sealed in 'btrpc help cat'.
