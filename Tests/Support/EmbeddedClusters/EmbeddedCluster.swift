@@ -44,8 +44,9 @@ package final class EmbeddedCluster: LiveCluster {
   /// - Parameters:
   ///   - metrics: whether the members report metrics.
   ///   - settings: further settings of the members, by the names of their environment variables.
+  ///   - hasDefaults: whether the domain is private and has a trash, as for users. If not, it is public and has none.
   package static func with(
-    _ count: Int = 1, metrics: Bool = false, settings: [String: String] = [:],
+    _ count: Int = 1, metrics: Bool = false, settings: [String: String] = [:], hasDefaults: Bool = false,
     _ body: (EmbeddedCluster) async throws -> Void
   ) async throws {
     // The nodes of all running tests share this process's descriptors.
@@ -53,7 +54,8 @@ package final class EmbeddedCluster: LiveCluster {
     let cluster = try EmbeddedCluster(hasMetrics: metrics, settings: settings)
     do {
       let first = cluster.reserve(in: "/")
-      let creation = DomainCreation(listen: cluster.listenAddress(first), isPublic: true, trashDays: 0)
+      var creation = DomainCreation(listen: cluster.listenAddress(first))
+      if !hasDefaults { (creation.isPublic, creation.trashDays) = (true, 0) }
       _ = try await creation.run(at: cluster.directory(first))
       try await cluster.start(first, in: "/")
       try await cluster.add(count - 1, to: "/")

@@ -41,6 +41,15 @@ final class Domain: Sendable {
     case gateway
   }
 
+  enum Kind: Sendable {
+    /// Modes alone decide about access.
+    case publicDomain
+    /// The domain has the defaults of `btnode setup`. Only `/drop` is granted to all users.
+    case defaultDomain
+    /// As in ``defaultDomain``, but `/shop` is a site, whose node is the front door.
+    case defaultDomainAtSite
+  }
+
   /// The certificates that a caller shows to TLS, and the key that it signs with.
   struct Identity: Sendable {
     let path: String
@@ -92,13 +101,18 @@ final class Domain: Sendable {
   /// - Parameters:
   ///   - members: the number of processes in the root directory's cluster.
   ///   - isSharing: whether the domain has devices and shared folders.
-  static func with(members: Int = 1, isSharing: Bool = false, _ body: () async throws -> Void) async throws {
-    try await EmbeddedCluster.with(members) { cluster in
+  static func with(
+    members: Int = 1, isSharing: Bool = false, kind: Kind = .publicDomain, _ body: () async throws -> Void
+  ) async throws {
+    try await EmbeddedCluster.with(members, hasDefaults: kind != .publicDomain) { cluster in
       try await cluster.withClient { rootOwner in
         for path in ["/drop", "/safe", "/shop", "/site", "/vault"] { try await rootOwner.makeDirectory(path) }
         let vault = try await cluster.add(1, to: "/vault", services: ["sector"])
         let neighbour = try #require(try await cluster.add(1, to: "/site").first)
         let gateway = try await cluster.addGateway()
+        var front = 0
+        if kind == .defaultDomainAtSite { front = try await cluster.add(1, to: "/shop")[0] }
+        if kind != .publicDomain { try await rootOwner.grant("/drop", to: "/", isGroup: true, permission: 7) }
         try await rootOwner.makeDirectory("/site/people")
         let people = try await People(
           in: cluster, gateway: gateway, neighbour: neighbour, hasDevices: isSharing, by: rootOwner)
@@ -115,7 +129,7 @@ final class Domain: Sendable {
           }
           let domain = try Domain(
             cluster, people, rootOwner: rootOwner, directoryOwner: directoryOwner,
-            doors: [.front: 0, .vault: try #require(vault.first), .gateway: gateway])
+            doors: [.front: front, .vault: try #require(vault.first), .gateway: gateway])
           if isSharing { try await SharedFolderCalls.prepare(domain) }
           try await domain.running { try await Self.$open.withValue(domain) { try await body() } }
         }

@@ -61,9 +61,13 @@ struct Row: Sendable {
   }
 
   /// Describes how an outcome differs from the table; nil if it does not.
-  func complaint(about outcome: Outcome, for party: Party, by way: Way, of call: SchemaCall) -> String? {
+  ///
+  /// - Parameter expected: a cell to use instead of the table's.
+  func complaint(
+    about outcome: Outcome, for party: Party, by way: Way, of call: SchemaCall, expected: Cell? = nil
+  ) -> String? {
     if case .noSuchWay = outcome.answer { return nil }
-    guard let cell = self.cell(for: party, of: call) else {
+    guard let cell = expected ?? self.cell(for: party, of: call) else {
       switch outcome.answer {
       case .shutOut where outcome.hasChanged != true: return nil
       // Where another cluster stores the credential, the process asks that cluster at the first call, after the

@@ -53,7 +53,7 @@ struct TableTests {
     }
   }
 
-  private static func attempt(
+  static func attempt(
     _ entry: TableCase, as party: Party, by way: Way, in domain: Domain
   ) async throws -> Outcome {
     let use = "\(entry.testDescription), \(way)"
