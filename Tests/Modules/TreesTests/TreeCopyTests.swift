@@ -4,6 +4,7 @@ import BlocktreeClient
 import DaemonClusters
 import EmbeddedClusters
 import Synchronization
+import TestSupport
 import Testing
 
 @testable import Trees
@@ -40,6 +41,34 @@ struct TreeCopyTests {
         #expect(try await client.readBytes("/new").bytes == [1])
         #expect(try await self.copy(client, ("/other", "/link"), isRecursive: false) == [])
         #expect(try await client.readBytes("/d/f").bytes == [2])
+      }
+    }
+  }
+
+  @Test("No copy changes the mode or group of /, by any name")
+  func rootDirectory() async throws {
+    try await EmbeddedCluster.with { cluster in
+      let scratch = try Scratch()
+      defer { withExtendedLifetime(scratch) {} }
+      try await Shell(directory: scratch.path, profile: cluster.profileDirectory).succeed(
+        "for mode in 700 770 777; do mkdir -m $mode $mode; echo text > $mode/f$mode; done")
+      try await cluster.withClient { client in
+        try await client.makeSymbolicLink("/top", to: "/")
+        try await client.makeDirectory("/d", mode: 0o700)
+        let before = try await client.stat("/")
+        for (mode, destination) in [("700", "/"), ("770", "/top"), ("777", "/")] {
+          let copy = UploadCopy(
+            client: client, results: CopyResults(note: { _ in }, failed: { Issue.record($0) }),
+            progress: ProgressLine("", total: nil, isQuiet: true), isRecursive: true, keepsAttributes: true,
+            selection: CopySelection())
+          let pair = UploadCopy.Pair(
+            local: "\(scratch.path)/\(mode)", remote: RemotePath(text: destination), isDestinationExplicit: true)
+          try await copy.run([pair])
+          #expect(try await client.stat("/f\(mode)").size == 5)
+        }
+        #expect(try await self.copy(client, ("/d", "/")) == [])
+        let after = try await client.stat("/")
+        #expect(after.mode == before.mode && after.group == before.group)
       }
     }
   }

@@ -29,6 +29,9 @@ extension FileID {
   package init(_ file: Inodes.FileID) {
     self.init(generation: file.generation.rawValue, inode: file.inode.rawValue)
   }
+
+  /// Whether this is the id of `/`, whose mode and group decide who may use the domain.
+  package var isRootDirectory: Bool { self == Self(Inodes.FileID.rootDirectory) }
 }
 
 extension FileType {

@@ -236,7 +236,9 @@ package struct TreeCopy: Sendable {
       copy = present
       inside.shares = item.shares.entering(existing: present)
       inside.becomesPrivate = present.opensEntries(of: info)
-      if (present.mode.rawValue | info.mode.rawValue) & 0o200 == 0, present.owner == self.client.profile.person {
+      if (present.mode.rawValue | info.mode.rawValue) & 0o200 == 0, present.owner == self.client.profile.person,
+        !present.id.isRootDirectory
+      {
         try await self.setMode(FileMode(rawValue: present.mode.rawValue | 0o200), of: item.destination)
         isOpened = true
       }

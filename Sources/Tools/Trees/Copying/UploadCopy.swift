@@ -216,7 +216,10 @@ package struct UploadCopy: Sendable {
         changes.mode = mode
         // A file has its time already, unless it was edited since. Such an edit must not look old.
         if item.description.kind == .file { changes.modified = nil }
-        if mode != mode.withoutGroupOnlyPermissions {
+        if info?.id.isRootDirectory == true {
+          // Another mode or group could open the domain, or lock its users out.
+          changes.mode = nil
+        } else if mode != mode.withoutGroupOnlyPermissions {
           let present = if let info { info } else { try await self.client.stat(path, followsLink: follows) }
           changes.group = present.changes(toMode: mode).group
         }
@@ -371,7 +374,7 @@ package struct UploadCopy: Sendable {
   /// callers may be permitted to write already.
   private func open(_ present: FileInfo, for item: Item) async -> FileInfo {
     let open = FileMode(rawValue: present.mode.rawValue & (item.description.mode.rawValue | 0o7000) | 0o700)
-    guard open != present.mode else { return present }
+    guard open != present.mode, !present.id.isRootDirectory else { return present }
     let changed = try? await self.client.setAttributes(
       item.remote.text, AttributeChanges(mode: open), followsLink: item.pair.isDestinationExplicit)
     if changed != nil, item.pair.isDestinationExplicit, present.mode.rawValue & ~open.rawValue & 0o077 != 0 {
