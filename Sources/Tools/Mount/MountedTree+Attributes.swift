@@ -196,7 +196,9 @@ extension MountedTree {
   }
 
   /// Handles `chmod`, `chown`, `truncate` and `utimensat`.
-  func changeAttributes(_ node: FUSENode, _ change: FUSEAttributeChange, by thread: UInt32) async throws -> FUSEReply {
+  func changeAttributes(_ node: FUSENode, _ wanted: FUSEAttributeChange, by thread: UInt32) async throws -> FUSEReply {
+    var change: FUSEAttributeChange = wanted
+    if node == .root { change = try await self.restrictedForTopDirectory(wanted) }
     if self.isOpen(node, inProcessOf: thread), let bufferedReply = await self.bufferAttributeChange(change, of: node) {
       return bufferedReply
     }
@@ -238,6 +240,35 @@ extension MountedTree {
     let changed = if let info { info } else { try await self.describe(node) }
     self.timedLeases?.recordChange(changed, asked: asked)
     return try await self.reply(changed, node, asked: asked)
+  }
+
+  /// The part of a change that applies to the mounted directory itself. Logs the rest.
+  ///
+  /// `rsync -a` and `tar` give their destination the mode and group of the source. That must not let more users in,
+  /// and for `/`, it must not lock users out either. An error would make these programs fail.
+  private func restrictedForTopDirectory(_ wanted: FUSEAttributeChange) async throws -> FUSEAttributeChange {
+    // With local owners, the mode and group in the domain stay anyway.
+    guard !self.options.storesLocalOwners, wanted.mode != nil || wanted.gid != nil else { return wanted }
+    let present: FileInfo = try await self.describe(.root)
+    let path: String = self.pathForLog(of: .root, nil)
+    var change: FUSEAttributeChange = wanted
+    if let bits = wanted.mode {
+      let mode: FileMode = FileMode(rawValue: UInt16(truncatingIfNeeded: bits & 0o7777))
+      let isDomainRoot: Bool = self.options.mountedDirectory.isRoot || present.id.isRootDirectory
+      let narrowed: FileMode = FileMode(rawValue: mode.rawValue & (present.mode.rawValue | 0o7700))
+      let result: FileMode = isDomainRoot ? present.mode : narrowed
+      change.mode = isDomainRoot ? nil : UInt32(narrowed.rawValue)
+      if result != mode {
+        self.log(
+          "chmod \(path): ignored the mode \(mode) for the top directory, which has \(result); use 'btrpc chmod'")
+      }
+    }
+    let (_, gid) = self.options.ownership.ownerIDs(of: present)
+    if let number = wanted.gid, number != gid {
+      change.gid = nil
+      self.log("chgrp \(path): ignored the group \(number) for the top directory; use 'btrpc chown'")
+    }
+    return change
   }
 
   /// Clears the set-id bits of a file after it was truncated. In the domain, only the owner may do that. For other

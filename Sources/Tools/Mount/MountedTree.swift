@@ -105,7 +105,7 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
   let freeSpace: FreeSpaceMonitor
   /// Progress of the requests that are not answered yet.
   private let progress = Mutex<[UInt64: AwaitedTransferProgress]>([:])
-  private let log: @Sendable (String) -> Void
+  let log: @Sendable (String) -> Void
 
   /// - Parameters:
   ///   - backgroundWork: finishes work that programs do not wait for.
