@@ -49,6 +49,7 @@ struct CopyCall: Sendable {
     let reader: FileReader = try await self.openSource()
     guard reader.info.fileID.generation == upload.fileID.generation else { throw FilesystemError.crossGeneration }
     upload.announcedByteCount = reader.info.size - min(reader.info.holeBytes, reader.info.size)
+    if header.mode == 0, !header.hasExactMode, !header.hasPrepared { upload.copiedAccess = CopiedAccess(reader.info) }
     // The source can be an item in the trash.
     upload.request.protectedFile = reader.info.fileID
     // A retry begins anew. The pieces of a failed node would fill its quota, or make it displace the trash.

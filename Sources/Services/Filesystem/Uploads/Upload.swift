@@ -53,6 +53,8 @@ package struct Upload: Sendable {
   let startTime: Int64
   /// The modification time that the file gets when it gets its name; nil for the time of that commit.
   var modificationTime: FileTime?
+  /// The permissions of a copy's source, which count instead of `mode`.
+  var copiedAccess: CopiedAccess?
   /// Must get all bytes that are sealed; nil if the replaced file is known to differ, or is not kept.
   var replacedContent: ContentComparison?
   /// The replaced content, if the complete upload has the same bytes and time.

@@ -18,6 +18,8 @@ enum UploadNaming {
     let prepared: PreparedFile? = upload.request.preparedFile
     var rules = AccessRules(
       owner: owner, group: prepared?.group ?? parentRules.group, mode: prepared?.mode ?? upload.mode)
+    let copied: AccessRules? = upload.copiedAccess?.rules(ownedBy: owner, in: upload.access)
+    if let copied { rules = copied }
     var extendedAttributes = ExtendedAttributes()
     extendedAttributes.unix = try edit.newFileUnixAttributes(upload.unix, .file, in: upload.parent)
     var readcaps: [Readcap] = []
@@ -35,15 +37,21 @@ enum UploadNaming {
       // A file that the edit has just changed has a newer version than the caller can have read.
       try upload.replaced?.requireUnchanged(present.fileID, stored: old.old, lastChange: oldContent.plainVersion)
       // Another file may have taken the name since the path was resolved.
-      if isLink || !upload.access.permits(.write, by: oldAttributes, for: edit.caller) {
-        guard isLink || upload.takesName && oldRules.owner == owner else { throw .permissionDenied }
+      let mayWrite: Bool = !isLink && upload.access.permits(.write, by: oldAttributes, for: edit.caller)
+      guard mayWrite || isLink || upload.takesName && oldRules.owner == owner else { throw .permissionDenied }
+      // The permissions of the replaced file could reveal the copy of a private file.
+      let isPrivateCopy: Bool = copied?.permissionsOfEveryCaller.contains(.read) == false
+      if !mayWrite || isPrivateCopy {
         // Replacing the name needs the same permissions as a rename.
         try edit.requirePermission([.write, .execute], in: upload.parent, upload.access)
         try await EntryRemoval.checkSticky(present.fileID, in: upload.parent, upload.access, &edit)
       }
       // The new file keeps the permissions, key holders and extended attributes of the replaced one.
-      let next: AttributesPart = upload.takesOwnership ? OwnerChange.transfer(oldAttributes, to: owner) : oldAttributes
-      if !isLink {
+      var next: AttributesPart = upload.takesOwnership ? OwnerChange.transfer(oldAttributes, to: owner) : oldAttributes
+      if isPrivateCopy {
+        next.rules = rules
+        next.readcaps = []
+      } else if !isLink {
         (rules, readcaps) = (next.rules, next.readcaps)
         extendedAttributes = try await Self.preservedExtendedAttributes(of: present, &edit)
       }

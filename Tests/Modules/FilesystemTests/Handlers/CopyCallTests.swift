@@ -79,6 +79,44 @@ struct CopyCallTests {
     }
   }
 
+  @Test("Without a mode, a copy is as private as its source, also in place of a readable file")
+  func permissions() async throws {
+    try await RequestSender.with { _, one, _ in
+      let filesystem = one.filesystem
+      func copy(_ source: String, to name: String, mode: UInt32 = 0) async throws -> AccessRules {
+        let request = Blocktree_V1_CopyRequest.with {
+          ($0.source, $0.header.path, $0.header.writeMode, $0.header.mode) = (source, name, .replace, mode)
+        }
+        let call = try CopyCall(one.handler, request, by: InProcessDomain.owner)
+        return try await call.run(isForLeader: true, report: { _ in }).rules
+      }
+      try await filesystem.put("/secret", [1], mode: 0o600)
+      try await filesystem.put("/readable", [2], mode: 0o644)
+      try await filesystem.put("/old", [3], mode: 0o666)
+      var change = AttributeChange()
+      change.group = path("/team")
+      change.access = [AccessEntry(.principal(path("/ann")), .read)]
+      let secret = try await filesystem.setAttributes(path("/secret"), follow: true, change, filesystem.asOwner).rules
+      #expect(try await copy("/secret", to: "/new") == secret)
+      let chosen = try await copy("/secret", to: "/chosen", mode: 0o644)
+      #expect(chosen.mode.rawValue == 0o644 && chosen.entries.isEmpty)
+      #expect(try await copy("/readable", to: "/old").mode.rawValue == 0o666)
+      #expect(try await copy("/secret", to: "/old") == secret)
+    }
+  }
+
+  @Test("A copy that leaves a share keeps only the grants that had an effect")
+  func leavingShare() {
+    let (ann, bob) = (path("/ann"), path("/bob"))
+    let guest = AccessEntry(.principal(path("/guest")), .read)
+    let entries = [AccessEntry(.group(.root), .read), AccessEntry(.principal(ann), .read), guest]
+    let rules = AccessRules(owner: ann, group: .root, mode: Mode(truncating: 0o4466), entries: entries)
+    var source = FileInfo(nameless: .rootDirectory, type: .file, size: 0, rules: rules, at: 0)
+    source.sharePermission = .read
+    let copy = CopiedAccess(source).rules(ownedBy: bob, in: .open)
+    #expect(copy == AccessRules(owner: bob, group: .root, mode: Mode(truncating: 0o600), entries: [guest]))
+  }
+
   @Test("Holes stay holes")
   func sparse() async throws {
     try await RequestSender.with { _, one, _ in
