@@ -100,6 +100,7 @@ package struct Diagnosis: Sendable {
       ("recovery.md#one-node-is-bad", self.failedStores(facts)),
       ("recovery.md#damaged-data", self.storageDamage(facts)),
       ("recovery.md#restore", facts.keylessDirectories.compactMap { $0.finding(facts) }),
+      ("sharing.md#permissions", facts.lockedRoot?.findings ?? []),
       ("backups-reference.md#users-who-were-removed-after-the-backup", MisplacedKeys.strayKeys(in: clusters)),
       ("operating.md#renew-certificates", self.certificates(facts) + EndingCredential.findings(facts)),
       ("disks.md#too-little-space-to-catch-up", self.membersWithoutRoom(facts, clusters)),

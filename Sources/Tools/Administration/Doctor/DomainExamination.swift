@@ -110,6 +110,9 @@ package struct DomainExamination: Sendable {
     facts.earlyDeletions = await deletions.items ?? []
     omissions += await spaceLimits.omissions + deletions.omissions + tasks.omissions
     facts.credentials = await stored.credentials
+    if let info = await root?.info, let rules = AccessRules(info) {
+      facts.lockedRoot = LockedRoot(rules, callers: facts.credentials.map(\.identity))
+    }
     if gap == nil, let unread = await stored.gap { omissions.append("not all certificates were checked: \(unread)") }
     facts.gaps = omissions
     facts.isRestricted = await isRestricted

@@ -92,6 +92,8 @@ package struct DomainFacts: Sendable {
   package var dnsProblem: String?
   /// Whether callers without a credential may enter `/`.
   package var isOpenToAnonymous: Bool = false
+  /// Nil if users can pass `/`, or if that is unknown.
+  package var lockedRoot: LockedRoot?
   package var staleAddresses: [StaleAddress] = []
   /// Sentences about the checks that have failed.
   package var gaps: [String] = []
