@@ -57,10 +57,11 @@ struct RenderingTests {
     #expect(try listing([listed("a")]).contains(">2023-11-14 22:13 UTC</time>"))
   }
 
-  @Test("Sharing with everyone includes the group, and its end includes the group of all principals")
+  @Test("Sharing with everyone is a grant, and its end includes the group of all principals")
   func sharing() {
-    #expect(info(mode: 0o600).modeOpenToAll == 0o644)
-    #expect(info(.directory, mode: 0o2700).modeOpenToAll == 0o2755)
+    #expect(info(mode: 0o644).grantToAll == nil && info(mode: 0o644).grantOpenToAll == 4)
+    #expect(info(.directory).grantOpenToAll == 5)
+    #expect(info(access: [AccessEntry(path: "/", isGroup: true, permission: 2)]).grantOpenToAll == 6)
     #expect(info(mode: 0o644, group: "/").modeClosedToAll == 0o600)
     #expect(info(.directory, mode: 0o2775, group: "/").modeClosedToAll == 0o2700)
     #expect(info(mode: 0o664, group: "/people").modeClosedToAll == 0o660)

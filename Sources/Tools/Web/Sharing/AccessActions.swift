@@ -60,15 +60,25 @@ struct AccessActions: Sendable {
     )
     let advice = AccessAdvice(client)
     switch action {
-    case .open, .close:
-      let info: FileInfo = try await client.stat(path)
-      let mode: FileMode = action == .open ? info.modeOpenToAll : info.modeClosedToAll
-      try await client.setAttributes(path, AttributeChanges(mode: mode))
-      if action == .open, let report = try? await client.access(to: path), !report.isShared, report.coversDirectories,
+    case .open:
+      let permission: UInt8 = try await client.stat(path).grantOpenToAll
+      _ = try await client.grant(path, to: "/", isGroup: true, permission: permission)
+      if let report = try? await client.access(to: path), !report.isShared, report.coversDirectories,
         report.holder(at: "/", isGroup: true)?.mayRead == false
       {
         return ["not everyone can read it, as a directory above is private; share its folder, or create a link"]
       }
+      return await advice.afterGrant(path, to: "/", isGroup: true, permission: permission)
+    case .close:
+      let info: FileInfo = try await client.stat(path)
+      if info.grantToAll != nil {
+        _ = try await client.revoke(path, from: "/", isGroup: true)
+        // A stricter mode would also keep users from passing a directory, so set it only if it is needed.
+        guard try await client.access(to: path).isOpenToAll else {
+          return await advice.afterRevoke(path, from: "/", isGroup: true, before: info)
+        }
+      }
+      try await client.setAttributes(path, AttributeChanges(mode: info.modeClosedToAll))
       return await advice.afterModeChange(path)
     case .grant:
       let typed: Substring = self.typedName("principal")

@@ -19,19 +19,24 @@ struct AccessSection: Sendable {
   }
 
   private var forms: HTML {
-    guard self.report.isShared else { return .all(self.modeForms, self.entries, self.grantForm) }
+    guard self.report.isShared else { return .all(self.formsForAll, self.entries, self.grantForm) }
     // In a shared folder, modes and the access lists of directories have no effect.
     return self.info.type == .directory ? .none : .all(self.entries, self.grantForm)
   }
 
-  /// Has both buttons if only some callers can read the file, such as everyone with a credential.
-  private var modeForms: HTML {
-    // Below a closed directory, an open mode shares nothing.
-    let isOpen: Bool = self.report.holders.contains { $0.has(.mode) }
+  /// The buttons that give and end access for every user.
+  private var formsForAll: HTML {
+    let all: AccessHolder? = self.report.holder(at: "/", isGroup: true)
+    let isReadByAll: Bool = all?.mayRead == true && (self.info.type != .directory || all?.mayEnter == true)
+    let mayOpen: Bool = !isReadByAll && self.info.grantToAll != self.info.grantOpenToAll
+    let isGranted: Bool = self.info.grantToAll != nil
+    let mayClose: Bool = isGranted || self.info.mode != self.info.modeClosedToAll
+    // In a private domain, and below a closed directory, an open mode shares nothing.
+    let isOpen: Bool = isGranted || self.report.isOpenToAll
     return .all(
-      self.info.mode == self.info.modeOpenToAll ? .none : .form("open", [self.path], .button("Let everyone read")),
-      self.info.mode == self.info.modeClosedToAll
-        ? .none : .form("close", [self.path], .button(isOpen ? "Stop sharing with everyone" : "Make its mode private")))
+      mayOpen ? .form("open", [self.path], .button("Let everyone read")) : .none,
+      mayClose
+        ? .form("close", [self.path], .button(isOpen ? "Stop sharing with everyone" : "Make its mode private")) : .none)
   }
 
   private var entries: HTML {
@@ -67,8 +72,18 @@ struct AccessSection: Sendable {
       HTML("label", [:], HTML("input", ["type": "checkbox", "name": "group"]), "is a group (a directory of users)"),
       HTML("label", [:], "may", HTML("select", ["name": "permission"], .all(options))),
       self.site.audience == .localUser ? key : .none, .button("Grant"))
-    let note: String = "The files in this folder do not inherit a grant. To work on them together, share the folder."
+    let note: String =
+      "A grant opens this folder, and the files in it as far as their modes allow. "
+      + "To work on them together, share the folder."
     return HTML(
       "details", [:], HTML("summary", [:], "Grant access"), self.info.type == .directory ? .hint(note) : .none, form)
+  }
+}
+
+extension AccessReport {
+  /// Whether all users, or anonymous callers, can read or write the file.
+  var isOpenToAll: Bool {
+    let all: AccessHolder? = self.holder(at: "/", isGroup: true)
+    return self.anonymous.mayRead || all?.mayRead == true || all?.mayWrite == true
   }
 }
