@@ -84,7 +84,6 @@ package struct DomainMount: Sendable {
       isReadOnly: options.isReadOnly, cacheTime: self.cacheTime, cacheSize: self.cacheSize)
     (treeOptions.storesLocalOwners, treeOptions.obeysSetID) = (self.storesLocalOwners, self.obeysSetID)
     treeOptions.decryptsLocally = self.decryptsLocally
-    treeOptions.credentialHolder = { await client.credentialHolder($0, at: $1.description) }
     treeOptions.closesBeforeStoring = self.closesBeforeStoring || self.defersNewFiles
     if !treeOptions.isReadOnly {
       // While other folders show the same files, a program may overwrite a file with itself, and lose its contents. So

@@ -44,6 +44,8 @@ package struct MountErrno: Error, Hashable, Sendable {
   private static func number(for error: BlocktreeError) -> Int32 {
     if error.reason == .invalidPath { return self.pathErrno(forRule: error.metadata["rule"]) }
     if error.exceededSpaceLimit != nil { return EDQUOT }
+    // After EINVAL, `mv` would report a move into itself.
+    if error.concernsCredential { return EPERM }
     // With this error, programs such as `mv` copy the files instead.
     if error.isMoveBetweenSpaceLimits { return EXDEV }
     // A copy belongs to the caller and has one name, so it needs no consent.
@@ -83,7 +85,7 @@ package struct MountErrno: Error, Hashable, Sendable {
   private static let reasonNamesByErrno: [(Int32, String)] = [
     (EACCES, "PERMISSION_DENIED CREDENTIAL_REFUSED PROFILE OFFER_REFUSED"),
     (EAGAIN, "LOCKED"),
-    (EBUSY, "LAST_OWNER LEADER_WITHOUT_KEYS"),
+    (EBUSY, "LAST_OWNER LEADER_WITHOUT_KEYS SITE_UNCONFIRMED"),
     (EBUSY, "BUSY CONFLICT FILE_CHANGED FILE_OPEN LAST_PROCESS PROCESS_NEEDED RELEASE_REFUSED DELEGATED DRAIN_REFUSED"),
     (EEXIST, "ALREADY_EXISTS"),
     (EFBIG, "OUT_OF_RANGE"),

@@ -55,7 +55,7 @@ extension MountedTree {
     let attributes = self.attributesForReply(info, linkTarget: linkTarget)
     let node = self.state.withLock {
       let node = $0.nodes.registerLookup(
-        info.id, isDirectory: info.type == .directory, isCredential: info.type == .credential, mode: attributes.mode,
+        info.id, isDirectory: info.type == .directory, mode: attributes.mode,
         byteCount: info.size, linkTarget: linkTarget, at: place)
       $0.nodes.recordAttributes(attributes, of: node)
       $0.nodes.recordIdentity(info)

@@ -30,8 +30,6 @@ package struct MountedTreeOptions: Sendable {
   package var cacheSize: MemoryCacheSize
   /// Other mounts that show the same files; nil for a read-only mount.
   package var mountsOfSameFiles: SiblingMounts?
-  /// Finds out whom a credential file stands for, for the log.
-  var credentialHolder: (@Sendable (FileID, TreePath) async -> CredentialHolder)?
 
   package init(
     root: TreePath, folder: [UInt8], ownership: Ownership, isReadOnly: Bool = false, cacheTime: Duration = .zero,
@@ -275,7 +273,6 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
 
   private func performAfterBarriers(_ request: FUSERequest) async throws -> FUSEReply {
     if self.options.isReadOnly, request.operation.changesSomething { throw MountErrno(EROFS) }
-    if let credentialGuard = CredentialGuard(self, request) { throw await credentialGuard.refusal() }
     try self.refuseSelfReplacement(from: request)
     if case .write(let write) = request.operation, !write.isFromCache {
       self.recordWriter(of: write.handle, request)

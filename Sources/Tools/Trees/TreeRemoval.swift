@@ -23,8 +23,6 @@ package struct TreeRemoval: Sendable {
     package let path: RemotePath
     package let kind: RemovalKind
     package var withContents: Bool = false
-    /// The file, if it is a credential.
-    package var credential: FileID?
   }
 
   /// Nothing was removed, because this directory has its own cluster.
@@ -59,21 +57,13 @@ package struct TreeRemoval: Sendable {
     (self.removesLostNames, self.removeOne, self.report) = (removesLostNames, removeOne, report)
   }
 
-  /// - Parameter lookup: the result of a `stat` that has not followed a final link, if the caller has just made one.
-  package func run(
-    _ path: RemotePath, directories: RemovableDirectories, lookup: Result<FileInfo, any Error>? = nil
-  ) async throws -> Outcome {
+  package func run(_ path: RemotePath, directories: RemovableDirectories) async throws -> Outcome {
     // The trash can take a whole directory in one step.
     let isWhole: Bool = directories == .all && !self.isPermanent
-    var step = Step(path: path, kind: directories == .empty || isWhole ? .any : .file, withContents: isWhole)
+    let step: Step = Step(path: path, kind: directories == .empty || isWhole ? .any : .file, withContents: isWhole)
     do {
-      do {
-        let info: FileInfo =
-          if let lookup { try lookup.get() } else { try await self.client.stat(path.text, followsLink: false) }
-        if info.type == .credential { step.credential = info.id }
-      } catch let error as BlocktreeError where error.affectsOneFile && self.removesLostNames {
-        // The removal reports this error. Stop only if no process answers, to avoid waiting for a second timeout.
-      }
+      // The lookup fails if the inode is lost.
+      if !self.removesLostNames { _ = try await self.client.stat(path.text, followsLink: false) }
       return .removed(try await self.removeOne(step))
     } catch let error as BlocktreeError {
       guard [.isDirectory, .notEmpty].contains(error.reason) else { throw PathFailure(path: path.text, error: error) }
@@ -140,8 +130,7 @@ package struct TreeRemoval: Sendable {
       if case .incomplete = outcome { isIncomplete.set() }
     }
     try await Parallel.forEach(entries.filter { $0.type != .directory }, limit: self.taskCountMax) { file in
-      let step = Step(
-        path: path.appending(file.name), kind: .file, credential: file.type == .credential ? file.id : nil)
+      let step: Step = Step(path: path.appending(file.name), kind: .file)
       if try await !self.attempt(step.path, { _ = try await self.removeOne(step) }) { isIncomplete.set() }
     }
     var item: TrashItem?

@@ -205,7 +205,7 @@ struct DiscoveryServiceTests {
             try await Task.sleep(for: .milliseconds(20))
           }
           _ = try await tree.site.filesystem.removals.remove(
-            path("/site/deep/bob"), expecting: .any, OperationContext(caller: .principal(TwoClusters.owner)))
+            path("/site/deep/bob"), expecting: .credential, OperationContext(caller: .principal(TwoClusters.owner)))
           let deadline = ContinuousClock.now + .seconds(60)
           while look() == 0 {
             try #require(ContinuousClock.now < deadline, "The connection was not closed.")

@@ -328,14 +328,14 @@ struct DirectoryChangeTests {
       try await filesystem.makeDirectory("/people")
       let ann = try domain.principal(.user, "/people/ann")
       try await filesystem.add(ann)
-      await #expect(throws: FilesystemError.wrongType) {
+      await #expect(throws: FilesystemError.containsCredential) {
         try await filesystem.rename(path("/people"), to: path("/humans"), noReplace: false, filesystem.asOwner)
       }
-      await #expect(throws: FilesystemError.wrongType) {
+      await #expect(throws: FilesystemError.self) {
         try await filesystem.rename(path("/people/ann"), to: path("/people/bob"), noReplace: false, filesystem.asOwner)
       }
       #expect(filesystem.isConfirmed(ann.credential))
-      try await filesystem.remove(path("/people/ann"), expecting: .file, filesystem.asOwner)
+      try await filesystem.remove(path("/people/ann"), expecting: .credential, filesystem.asOwner)
       #expect(!filesystem.isConfirmed(ann.credential))
     }
   }
@@ -904,7 +904,7 @@ struct TakeoverTests {
     try await InProcessDomain.withFilesystem { (domain: InProcessDomain, filesystem: Filesystem) async throws in
       let bob = try domain.principal(.user, "/bob")
       try await filesystem.add(bob)
-      try await filesystem.remove(path("/bob"), expecting: .file, filesystem.asOwner)
+      try await filesystem.remove(path("/bob"), expecting: .credential, filesystem.asOwner)
       await #expect(throws: FilesystemError.permissionDenied) {
         try await filesystem.addCredential(bob.file.bytes, self.ann)
       }

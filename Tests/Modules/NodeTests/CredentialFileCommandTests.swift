@@ -23,29 +23,28 @@ struct CredentialFileCommandTests {
       mkdir -p photos t; echo 1 > small; seq 99999 > large; echo 1 > t/bob; btrpc put small /
       for arguments in 'put -r photos /bob' 'put small /bob' 'put large /bob' 'put t/bob /' 'cp /small /bob' \\
         'mv /small /bob' 'mv /bob /other'; do
-        fails_with '/bob is a user.*another path' btrpc $arguments
+        fails_with '/bob is a user.*not an ordinary file' btrpc $arguments
       done
       btrpc --profile profile ls /
       btrpc mkdir /staff; btrpc user add /staff/ann --create-profile ann
-      fails_with '/staff contains a user' btrpc mv /staff /team
+      fails_with 'contains a user' btrpc mv /staff /team
       """)
   }
 
-  @Test("rm asks before it removes a user, but only at a terminal", .needs("script"))
+  @Test("rm and the plain call keep a user, and name the command")
   func removal() async throws {
     try await self.succeed(
       """
       btrpc mkdir /staff; echo 1 | btrpc put - /staff/note
-      for name in a b c d; do btrpc user add /staff/$name --create-profile $name; done
-      answer() { echo "$1" | script -qec "btrpc rm $2" /dev/null > said; }
-      (! answer '' /staff/a)
-      grep '/staff/a is a user' said
-      answer y /staff/b
-      answer n '-f /staff/c'
-      btrpc rm /staff/d
-      (! answer n '-r /staff')
+      btrpc user add /staff/a --create-profile a
+      for arguments in /staff/a '-f /staff/a' '--permanent /staff/a' '-r /staff' '-r --permanent /staff'; do
+        fails_with "/staff/a is a user.*'btrpc user remove'" btrpc rm $arguments
+      done
+      fails_with 'btrpc user remove' btrpc rpc FilesystemService/Remove '{"path": "/staff/a"}'
       test "$(btrpc ls /staff)" = a
       btrpc --profile a ls /
+      btrpc rpc FilesystemService/Remove '{"path": "/staff/a", "kind": "REMOVE_KIND_CREDENTIAL"}'
+      btrpc rm -r /staff
       """)
   }
 }

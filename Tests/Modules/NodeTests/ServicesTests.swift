@@ -142,7 +142,7 @@ struct ServicesTests {
         do {
           let filesystem = Blocktree_V1_FilesystemService.Client(wrapping: connection.client)
           _ = try await filesystem.stat(.with { $0.path = "/" })
-          try await withClient(owner) { client in try await client.remove("/guest") }
+          try await withClient(owner) { client in try await client.removeCredential("/guest") }
         } catch {
           Issue.record(error)
           connection.close()

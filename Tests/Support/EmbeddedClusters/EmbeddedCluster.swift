@@ -238,7 +238,7 @@ package final class EmbeddedCluster: LiveCluster {
   /// Removes the credential of a member, and waits until the other members go on without it. The node keeps running.
   package func revoke(_ member: Int) async throws {
     guard let home = self.state.withLock({ $0[member].home }) else { throw TestError("\(member) is not a member") }
-    try await self.withClient { try await $0.removeCredential(self.path(of: member)) }
+    try await self.withClient { try await $0.removeCredential(self.path(of: member), force: true) }
     self.state.withLock { $0[member].home = nil }
     try await self.settle(home)
   }

@@ -85,7 +85,7 @@ struct ClusterMembershipTests {
           return try await cluster.status(of: leader).members.contains { $0.progress.silenceMs > 1_000 }
         }
         try await eventuallyRefused("it is needed", { $0.reason == .processNeeded }) {
-          try await cluster.withClient { _ = try await $0.remove(DaemonCluster.path(needed)) }
+          try await cluster.withClient { try await $0.removeCredential(DaemonCluster.path(needed)) }
         }
         try await load.progress(by: 20)
         // The killed process is still a member.

@@ -295,7 +295,7 @@ struct ClusterRecoveryTests {
     try await DaemonCluster.with(1) { cluster in
       await #expect(throws: TestError.self) { try await cluster.btrpc("node", "remove", DaemonCluster.path(0)) }
       try await cluster.withClient { client in
-        await Self.expect(.lastProcess) { _ = try await client.remove(DaemonCluster.path(0)) }
+        await Self.expect(.lastProcess) { try await client.removeCredential(DaemonCluster.path(0)) }
         _ = try await client.makeDirectory("/still")
       }
     }

@@ -133,7 +133,9 @@ struct DelegatedClusterTests {
         try await client.write([1], to: "/site/file")
         // Of the last two processes, one can be removed, but not both.
         try await cluster.revoke(site[1])
-        let error = await #expect(throws: BlocktreeError.self) { try await client.remove(cluster.path(of: site[0])) }
+        let error = await #expect(throws: BlocktreeError.self) {
+          try await client.removeCredential(cluster.path(of: site[0]), force: true)
+        }
         #expect(error?.reason?.rawValue == "DELEGATED", "\(String(describing: error))")
         #expect(try await client.readAll("/site/file").bytes == [1])
       }

@@ -73,7 +73,7 @@ struct RevokedLeaderTests {
       let profile = try cluster.profile(cluster.profile, startingFrom: [leader] + others + [0])
       try await withClient(profile) { client in
         try await client.write([1], to: "/site/file")
-        try await client.remove(cluster.path(of: leader))
+        try await client.removeCredential(cluster.path(of: leader), force: true)
         try await eventually("it serves nobody any more") {
           do {
             _ = try await cluster.withConnection(to: leader) { connection in

@@ -31,17 +31,21 @@ struct SiteRemovalTests {
     try await cluster.btrpc("mkdir", "/site/work/after")
   }
 
-  @Test("the command keeps the site's quorum and its only copy, unless it is forced")
+  @Test("a removal keeps the site's quorum and its only copy, unless it is forced")
   func guarded() async throws {
     try await DaemonCluster.with(1) { cluster in
       try await cluster.btrpc("mkdir", "/site")
       try await Self.shrink(cluster.add(3, to: "/site"), of: cluster)
       let last = cluster.site("/site")[0]
-      await expectError("the last node") { try await cluster.btrpc("node", "remove", cluster.path(of: last)) }
+      await expectError("last node") { try await cluster.btrpc("node", "remove", cluster.path(of: last)) }
 
       // The new node has no data, because it has never run.
       let new = try await cluster.enroll(in: "/site")
-      await expectError("needs this node now") { try await cluster.btrpc("rm", "-f", cluster.path(of: last)) }
+      await expectError("btrpc node remove") { try await cluster.btrpc("rm", "-f", cluster.path(of: last)) }
+      let error = await #expect(throws: BlocktreeError.self) {
+        try await cluster.withClient { try await $0.removeCredential(cluster.path(of: last)) }
+      }
+      #expect(error?.reason == .processNeeded)
 
       let gateway = try await cluster.enroll(in: "/site", services: "filesystem")
       await cluster.kill(last)

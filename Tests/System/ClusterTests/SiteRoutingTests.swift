@@ -62,7 +62,7 @@ struct SiteRoutingTests {
         try await cluster.withClient { owner in
           let task: BackgroundTask = try await owner.drain("/site")
           try await eventually("the site is drained") { try await owner.task(task)?.state == .finished }
-          try await owner.removeCredential(cluster.path(of: node))
+          try await owner.removeCredential(cluster.path(of: node), force: true)
         }
         try await eventually("the node knows of its removal") {
           do {

@@ -23,15 +23,14 @@ struct FormerPrincipalCommandTests {
     let backup = "\(self.directory)/backup"
     try await self.succeed(["cluster", "backup", backup])
 
-    let removed = try await self.call(["rm", "/zoe"])
-    #expect(removed.status == 0 && removed.errors.contains("the next user with this path inherits them"), "\(removed)")
+    try await self.succeed(["user", "remove", "/zoe"])
     let again = try await self.call(["user", "add", "/zoe", "--create-profile", self.profile("new")])
     #expect(again.status == 1 && again.errors.contains("--replace"), "\(again)")
     #expect(!FileManager.default.fileExists(atPath: self.profile("new")))
     let meant = try await self.call(["user", "add", "/zoe", "--replace", "--create-profile", self.profile("new")])
     #expect(meant.status == 0 && meant.errors.contains("/zoe"), "\(meant)")
     #expect(try await self.mayCall("new"))
-    try await self.succeed(["rm", "/zoe"])
+    try await self.succeed(["user", "remove", "/zoe"])
     try await node.stop()
     node = try await self.node.start()
     for name in ["zoe", "new"] { #expect(try await !self.mayCall(name), "\(name)") }
@@ -46,8 +45,8 @@ struct FormerPrincipalCommandTests {
     node = try await self.node.start()
     #expect(try await self.mayCall("ann"))
     #expect(try await !self.mayCall("zoe"))
-    // The backup contained her credential file, which can be removed like any other file.
-    try await self.succeed(["rm", "/zoe"])
+    // The backup contained her credential file, which can still be removed.
+    try await self.succeed(["user", "remove", "/zoe"])
     try await node.stop()
 
     // No list of removed users is left, so `restore` names all users of the backup, and the operator decides.

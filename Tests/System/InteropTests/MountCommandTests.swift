@@ -257,8 +257,8 @@ struct MountCommandTests {
       fails_with 'not permitted' cp /etc/passwd m/$user
       fails_with 'not permitted' rm -f m/node1
       btrpc --profile $user ls /
-      grep -r "/$user is a user.*'btrpc user remove /$user'" state
-      grep -r "/node1 is a node.*'btrpc node remove /node1'" state
+      grep -r "/$user is a user.*'btrpc user remove'" state
+      grep -r "/node1 is a node.*'btrpc node remove'" state
       btrpc user remove /$user
       """)
   }

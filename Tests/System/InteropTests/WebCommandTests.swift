@@ -75,6 +75,7 @@ struct WebCommandTests {
       curl --silent --user "$user:$password" --request DELETE ${dav}staff/
       test "$(btrpc ls /staff)" = bob
       btrpc --profile bob ls /staff
+      btrpc user remove /staff/bob
       btrpc rm -r /staff
       """)
   }

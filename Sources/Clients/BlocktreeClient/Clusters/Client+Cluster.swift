@@ -104,15 +104,6 @@ public struct ClusterClient: Sendable {
     }
   }
 
-  /// Makes a node leave a site's cluster, before its credential is removed.
-  ///
-  /// - Returns: whether the site still has the node's credential, so that the node can join again.
-  package func removeMember(_ path: TreePath) async throws -> Bool {
-    try await self.cluster.call(timeout: self.timeout) { connection, options in
-      try await connection.cluster.removeMember(.with { $0.process = path.description }, options: options)
-    }.mayReturn
-  }
-
   /// The leader's status; nil if no leader answers. Usually faster than ``overview()``, which waits for every member.
   package func leaderStatus() async throws -> Blocktree_V1_ClusterServiceGetStatusResponse? {
     let first: Blocktree_V1_ClusterServiceGetStatusResponse = try await self.status()

@@ -163,4 +163,7 @@ extension BlocktreeError.Reason {
   public static let lastProcess = BlocktreeError.Reason(rawValue: "LAST_PROCESS")
   /// Without this process, the cluster would lose its majority. Metadata: `process`.
   public static let processNeeded = BlocktreeError.Reason(rawValue: "PROCESS_NEEDED")
+  /// A site has not confirmed the removal of its node. Metadata: `directory`, and `cause`, which is `NO_ANSWER` if the
+  /// credential stays, and `STILL_MEMBER` if it is removed.
+  public static let siteUnconfirmed = BlocktreeError.Reason(rawValue: "SITE_UNCONFIRMED")
 }

@@ -304,7 +304,8 @@ extension FileOperations {
       })
   }
 
-  /// Removes a name. A symbolic link at the end is not followed.
+  /// Removes a name. A symbolic link at the end is not followed. Refuses a user or a node: see
+  /// ``Client/removeCredential(_:force:)``.
   public func remove(_ path: String, _ kind: RemovalKind = .file) async throws {
     let path = try self.treePath(path)
     _ = try await self.perform(

@@ -108,23 +108,28 @@ extension Client {
     return package
   }
 
-  /// Removes a credential file. Its owner loses all access within seconds.
+  /// Removes a user, device, login or node, which loses all access within seconds. No other removal accepts a
+  /// credential file.
   ///
   /// The request goes to the processes above the credential's directory, because a process that has just lost its own
   /// credential could not answer.
-  public func removeCredential(_ path: String) async throws {
-    try await self.removeCredential(path, keysOnly: false)
+  ///
+  /// - Parameter force: whether to remove a site's node without asking the site, which can lose its quorum or the only
+  ///   copy of its files.
+  public func removeCredential(_ path: String, force: Bool = false) async throws {
+    try await self.removeCredential(path, keysOnly: false, force: force)
   }
 
   /// Removes a credential file.
   ///
   /// - Parameter keysOnly: for a process: whether to replace its keys without encrypting existing data again.
-  package func removeCredential(_ path: String, keysOnly: Bool) async throws {
+  package func removeCredential(_ path: String, keysOnly: Bool, force: Bool) async throws {
     _ = try await self.callWithOperationID(path, levels: 2) { path, id, service, options in
       try await service.remove(
         .with {
           $0.path = path
-          $0.kind = RemovalKind.file.message
+          $0.kind = .credential
+          $0.force = force
           $0.keysOnly = keysOnly
           if let id { $0.operation = id }
         }, options: options)

@@ -34,6 +34,14 @@ package enum FilesystemError: Error, Hashable, Sendable {
   case noSuchAttribute
   /// The operation does not support files of this type.
   case wrongType
+  /// The operation would remove, move or change a credential file like an ordinary file.
+  case isCredential(CredentialHolder)
+  /// The directory cannot move, because a credential is valid only at its path.
+  case containsCredential
+  /// This site has not answered whether it can do without its node. The node's credential stays.
+  case siteDoesNotAnswer(TreePath)
+  /// The node's credential is removed, but this site has not confirmed that the node has left for good.
+  case nodeMayStayInSite(TreePath)
   /// A field of the request is malformed. Contains the field's name.
   case invalid(field: String)
   /// A value exceeds a limit.
@@ -185,7 +193,10 @@ extension FilesystemError: StatusConvertible {
     case .notEmpty: .init(.failedPrecondition, "The directory has entries.", reason: "NOT_EMPTY")
     case .notEmptyForTrash(let cause):
       .init(
-        .failedPrecondition, "The directory has entries, and cannot be put into the trash as a whole.",
+        .failedPrecondition,
+        cause == "CREDENTIALS"
+          ? "The directory contains a user or a node; only 'btrpc user remove' and 'btrpc node remove' remove those."
+          : "The directory has entries, and cannot be put into the trash as a whole.",
         reason: "NOT_EMPTY", ["trash": cause])
     case .permissionDenied: .init(.permissionDenied, "You may not do this.", reason: "PERMISSION_DENIED")
     case .loop: .init(.failedPrecondition, "The path has a loop, or too many symbolic links.", reason: "LOOP")
@@ -195,6 +206,25 @@ extension FilesystemError: StatusConvertible {
         "The change spans two clusters; copy the file instead, or in a site's top directory, work in a subfolder.",
         reason: "CROSS_GENERATION")
     case .wrongType: .init(.failedPrecondition, "The file is of another type.", reason: "WRONG_TYPE")
+    case .isCredential(let holder):
+      .init(.failedPrecondition, holder.refusalMessage, reason: "WRONG_TYPE", ["cause": "CREDENTIAL"])
+    case .containsCredential:
+      .init(
+        .failedPrecondition,
+        "The directory contains a user or a node, whose path cannot change; move the other files singly.",
+        reason: "WRONG_TYPE", ["cause": "CONTAINS_CREDENTIAL"])
+    case .siteDoesNotAnswer(let site):
+      .init(
+        .failedPrecondition,
+        "The site has not confirmed that it can do without this node, which is not locked out; "
+          + "see 'btrpc doctor', or 'btrpc node remove --force' for a stolen node.",
+        reason: "SITE_UNCONFIRMED", ["directory": "\(site)", "cause": "NO_ANSWER"])
+    case .nodeMayStayInSite(let site):
+      .init(
+        .failedPrecondition,
+        "The node's credential is removed, but its site may still accept it, or need it for a quorum; "
+          + "keep it running until 'btrpc cluster status --path' no longer lists it for the site.",
+        reason: "SITE_UNCONFIRMED", ["directory": "\(site)", "cause": "STILL_MEMBER"])
     case .noSuchAttribute:
       .init(.notFound, "The file has no such extended attribute.", reason: "NO_SUCH_ATTRIBUTE")
     case .invalid(let field): SectorError.invalid(field: field).status

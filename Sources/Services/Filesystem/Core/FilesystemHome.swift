@@ -84,6 +84,9 @@ package struct RemoteLookups: Sendable {
   package var history: @Sendable (TreePath) async throws -> CredentialHistory
   /// The bytes that another node can still store; nil if it does not answer.
   package var freeByteCount: @Sendable (KnownProcess) async -> UInt64?
+  /// Makes a node leave the cluster of a site, given the site's generation and directory. Returns whether the site
+  /// still has the node's credential, so that the node can join again.
+  package var leaveSite: @Sendable (TreePath, Generation, FileID) async throws -> Bool
   /// For gateways: the processes with services whose credentials lie directly in a directory of this process's cluster,
   /// or in the home; empty when no process that stores them can be reached.
   package var processes: @Sendable (TreePath) async -> [KnownProcess]
@@ -96,6 +99,7 @@ package struct RemoteLookups: Sendable {
     confirmsAbsence: @escaping @Sendable (TreePath) async throws -> Bool = { _ in false },
     history: @escaping @Sendable (TreePath) async throws -> CredentialHistory = { _ in (nil, false, []) },
     freeByteCount: @escaping @Sendable (KnownProcess) async -> UInt64? = { _ in nil },
+    leaveSite: @escaping @Sendable (TreePath, Generation, FileID) async throws -> Bool = { _, _, _ in false },
     processes: @escaping @Sendable (TreePath) async -> [KnownProcess] = { _ in [] },
     confirms: @escaping @Sendable (VerifiedCredential) -> Bool = { _ in false }
   ) {
@@ -104,6 +108,7 @@ package struct RemoteLookups: Sendable {
     self.confirmsAbsence = confirmsAbsence
     self.history = history
     self.freeByteCount = freeByteCount
+    self.leaveSite = leaveSite
     self.processes = processes
     self.confirms = confirms
   }

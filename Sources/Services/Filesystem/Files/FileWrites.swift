@@ -53,7 +53,7 @@ package struct FileWrites: Sendable {
       else { return nil }
       try self.core.requirePermission(.write, of: known.record, at: place, for: request.caller)
       guard state.type != .directory else { throw .isDirectory }
-      guard state.type == .file else { throw .wrongType }
+      guard state.type == .file else { throw .notRegularFile(known.record) }
       guard file == nil || file == state.fileID else {
         throw .fileChanged
       }

@@ -186,10 +186,12 @@ extension FilesystemServiceHandler {
     case .unspecified, .file: kind = .file
     case .directory: kind = .directory
     case .any: kind = .any
+    case .credential: kind = .credential
     case .unchanged: kind = .unchanged(try request.expectedFile)
     case .UNRECOGNIZED: throw .invalid(field: "kind")
     }
     guard !request.hasExpected || request.kind == .unchanged else { throw .invalid(field: "expected") }
+    guard !request.force || kind == .credential else { throw .invalid(field: "force") }
     guard request.toTrash || !request.withContents else { throw .invalid(field: "with_contents") }
     let goesToTrash = request.toTrash || request.prefersTrash || request.minimumAgeSeconds > 0
     let keeping: TrashPolicy =
@@ -204,9 +206,9 @@ extension FilesystemServiceHandler {
     var item: TrashItem?
     do throws(FilesystemError) {
       item = try await self.parts.removals.remove(
-        file, expecting: kind, keeping: keeping, keysOnly: request.keysOnly, asked)
+        file, expecting: kind, keeping: keeping, keysOnly: request.keysOnly, isForced: request.force, asked)
     } catch {
-      guard error == .permissionDenied, kind == .file || kind == .any, !request.keysOnly else { throw error }
+      guard error == .permissionDenied, kind == .credential, !request.keysOnly else { throw error }
       try await self.parts.credentials.own.removeDevice(file.path, asked)
     }
     return .with {

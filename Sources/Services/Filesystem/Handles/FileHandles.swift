@@ -20,7 +20,7 @@ struct FileHandles: Sendable {
   {
     let (place, state, known, _) = try await self.core.resolveExistingFile(path, for: caller, follow: true)
     guard state.type != .directory else { throw .isDirectory }
-    guard state.type == .file else { throw .wrongType }
+    guard state.type == .file else { throw .notRegularFile(known.record) }
     var permitted: Permission = []
     for single in [Permission.read, .write] {
       do throws(FilesystemError) {

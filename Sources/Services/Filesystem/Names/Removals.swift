@@ -17,11 +17,12 @@ package struct Removals: Sendable {
   ///   - keeping: which files go to the trash, if one is in use. A directory that contains only its own trash always
   ///     goes there.
   ///   - keysOnly: for the credential of a process: whether existing data keeps the former keys.
+  ///   - isForced: for the credential of a site's node: whether to remove it without asking the site.
   /// - Returns: the new item in the trash; nil if nothing was moved there.
   @discardableResult
   package func remove(
     _ path: some FileReferenceConvertible, expecting kind: ExpectedFileType, keeping: TrashPolicy = .nothing,
-    keysOnly: Bool = false, _ request: OperationContext
+    keysOnly: Bool = false, isForced: Bool = false, _ request: OperationContext
   ) async throws(FilesystemError) -> TrashItem? {
     _ = try request.writingPrincipal()
     // A retried removal no longer finds the name. Look for its result before resolving the path.
@@ -51,6 +52,7 @@ package struct Removals: Sendable {
       }
       if found.state.type == .credential, request.caller.isLogin { throw .permissionDenied }
       if place.isClosedInTrash { throw .permissionDenied }
+      if kind == .credential, found.state.type != .credential { throw .wrongType }
       if keysOnly, try await !self.keys.isProcess(place) { throw .invalid(field: "keys_only") }
       let policy: TrashPolicy = name.isInTrash ? .nothing : keeping
       let displacement = await self.trash.displacement(at: place, Retention(.removal, policy, request), request)
@@ -69,11 +71,9 @@ package struct Removals: Sendable {
         guard let entry = try await edit.entry(name, in: parent) else { throw .notFound }
         // Another file has this name now. Resolve the path again, because that file may have to go to the trash.
         if keeping != .nothing, entry.fileID != found.state.fileID { throw .keyOutdated(entry.fileID) }
-        if entry.type == .credential, found.state.type != .credential { throw .keyOutdated(entry.fileID) }
-        if entry.type == .credential {
-          try await place.access.requireManagerIfShared(
-            of: edit.attributes(of: parent.fileID), request.caller, in: edit.filesystem)
-          try await RemainingFullNode.require(losing: entry.fileID, &edit)
+        if entry.type == .credential || found.state.type == .credential {
+          guard entry.fileID == found.state.fileID else { throw .keyOutdated(entry.fileID) }
+          try await Self.requireRemovable(credential: entry.fileID, in: parent, place.access, expecting: kind, &edit)
         }
         try await Self.requireUnchanged(entry, if: kind, &edit)
         if try await EntryRemoval.removeDanglingEntry(entry, from: parent, &edit) { return nil }
@@ -85,12 +85,24 @@ package struct Removals: Sendable {
       }
       return try await self.core.nilIfRemoved([parent]) { () throws(FilesystemError) -> TrashItem? in
         if found.state.type == .credential {
+          // Check before the site is asked and keys are replaced, so that a refused request has no effect.
+          var check: Edit = Edit(self.core, caller: request.caller)
+          try await check.openDirectory(parent)
+          try check.requirePermission([.write, .execute], in: parent, place.access)
+          let file: FileID = found.state.fileID
+          try await Self.requireRemovable(credential: file, in: parent, place.access, expecting: kind, &check)
+          var departure: SiteDeparture?
+          if !isForced, let record = try await check.originalRecord(file) {
+            departure = SiteDeparture(of: record, in: try check.originalRecord(of: parent), self.core.remoteLookups)
+          }
+          try await departure?.begin()
           try await self.keys.removeCredentialAndRekey(place.path, in: parent, keysOnly: keysOnly) {
             () throws(FilesystemError) in
             _ = try await self.core.commitDirectoryChange(parent, removal)
           }
           // If this fails, the task that replaces the person's keys does it later.
           try? await DeviceCredentials(keys: self.keys).removeOrphans(of: place.path)
+          try await departure?.confirm()
           return nil
         }
         let result: DirectoryChangeResult = try await displacement.run { () throws(FilesystemError) in
@@ -107,6 +119,19 @@ package struct Removals: Sendable {
     }
     if path.fileReference.isInTrash { await self.trash.ledger.requestScan() }
     return item
+  }
+
+  /// Applies the rules for removing a credential file. A name without an inode locks no holder out, so a removal of any
+  /// kind may take it.
+  private static func requireRemovable(
+    credential file: FileID, in parent: InodeState, _ access: PathAccess, expecting kind: ExpectedFileType,
+    _ edit: inout Edit
+  ) async throws(FilesystemError) {
+    try await access.requireManagerIfShared(of: edit.attributes(of: parent.fileID), edit.caller, in: edit.filesystem)
+    guard let record = try await edit.originalRecord(file) else { return }
+    try await EntryRemoval.checkSticky(file, in: parent, access, &edit)
+    guard kind == .credential else { throw .isCredential(CredentialHolder(record)) }
+    try await RemainingFullNode.require(losing: file, &edit)
   }
 
   /// Resolves the path of a file to be removed. Credential files are stored by the cluster that stores their directory,
@@ -149,6 +174,8 @@ package struct Removals: Sendable {
 /// The type of file that a removal expects.
 package enum ExpectedFileType: Hashable, Sendable {
   case file, directory, any
+  /// A credential file, which all other cases refuse.
+  case credential
   /// Any type, but only this file, with unchanged content and attributes.
   case unchanged(ExpectedFile)
 }

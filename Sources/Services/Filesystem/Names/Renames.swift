@@ -137,7 +137,7 @@ package struct Renames: Sendable {
     try edit.requirePermission([.write, .execute], in: rename.from, rename.sourceAccess)
     try edit.requirePermission([.write, .execute], in: rename.to, rename.targetAccess)
     guard var entry = try await edit.entry(rename.fromName, in: rename.from) else { throw .notFound }
-    guard entry.type != .credential else { throw .wrongType }
+    guard entry.type != .credential else { throw .notRegularFile(try await edit.originalRecord(entry.fileID)) }
     try await EntryRemoval.checkSticky(entry.fileID, in: rename.from, rename.sourceAccess, &edit)
     // Read the record, which is the result if nothing needs to change.
     _ = try await edit.draft(entry.fileID)
@@ -182,7 +182,7 @@ package struct Renames: Sendable {
     _ entry: DirectoryEntry, with other: DirectoryEntry, _ rename: Rename, _ displacement: Displacement,
     _ scan: ConsentScan, _ edit: inout Edit
   ) async throws(FilesystemError) {
-    guard other.type != .credential else { throw .wrongType }
+    guard other.type != .credential else { throw .notRegularFile(try await edit.originalRecord(other.fileID)) }
     try await EntryRemoval.checkSticky(other.fileID, in: rename.to, rename.targetAccess, &edit)
     let effect: CrossingEffect = try await self.requireMovable(entry, rename, scan, &edit)
     let otherEffect: CrossingEffect = try await self.requireMovable(other, rename.reversed, scan, &edit)
@@ -222,7 +222,7 @@ package struct Renames: Sendable {
     } else if (entry.type == .directory) != (target.type == .directory) {
       throw entry.type == .directory ? .notDirectory : .isDirectory
     }
-    guard target.type != .credential else { throw .wrongType }
+    guard target.type != .credential else { throw .notRegularFile(try await edit.originalRecord(target.fileID)) }
     // The renamed file is inside the directory that it would replace.
     guard target.fileID != rename.from.fileID, !rename.sourceAncestors.contains(target.fileID) else { throw .notEmpty }
     return true
@@ -238,7 +238,7 @@ package struct Renames: Sendable {
     // Read the record first. If another request then adds a credential below, the directory gets a new version, and
     // this commit fails.
     _ = try await edit.draft(entry.fileID)
-    if try await self.core.containsCredential(entry) { throw .wrongType }
+    if try await self.core.containsCredential(entry) { throw .containsCredential }
     return effect
   }
 

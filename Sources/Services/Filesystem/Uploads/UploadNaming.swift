@@ -28,7 +28,10 @@ enum UploadNaming {
     if let present {
       guard !upload.mustBeNew else { throw .alreadyExists }
       let isLink = upload.takesName && present.type == .symbolicLink
-      guard present.type == .file || isLink else { throw present.type == .directory ? .isDirectory : .wrongType }
+      guard present.type != .directory else { throw .isDirectory }
+      guard present.type == .file || isLink else {
+        throw .notRegularFile(try await edit.originalRecord(present.fileID))
+      }
       let old = try await edit.draft(present.fileID)
       guard let oldAttributes = old.currentAttributes, let oldContent = old.currentContent else {
         throw .dataLoss(present.fileID, .record)

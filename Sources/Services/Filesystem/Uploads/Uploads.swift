@@ -99,7 +99,9 @@ package struct Uploads: Sendable {
       guard place.access.isOpen else { throw .permissionDenied }
       return try await self.requireNameChangePermission(in: parent, place.access, request.caller)
     }
-    guard found.state.type == .file else { throw .wrongType }
+    guard found.state.type == .file else {
+      throw .notRegularFile(try await self.core.newestRecord(found.state.fileID))
+    }
     guard let known = try await self.core.newestVersion(found.state) else {
       if let entry = found.entry { try await self.core.requireEntryRemoved(entry, from: parent) }
       return false

@@ -168,7 +168,12 @@ extension Node {
           guard let read = network.knownProcesses.readHistory else { throw SectorError.notServing }
           return try await read($0)
         },
-        freeByteCount: { await network.freeByteCount(of: $0) }),
+        freeByteCount: { await network.freeByteCount(of: $0) },
+        leaveSite: { node, generation, directory in
+          // A key-isolated site removes the credentials of its nodes itself.
+          if generation == sectors.generation { return try await sectors.removeSiteMember(node) }
+          return try await network.volumes.removeSiteMember(node, of: generation, directory: directory)
+        }),
       now: WallClock.nanoseconds)
     if let home = context.home {
       await self.parentCache(of: home, context).restore(to: filesystem)

@@ -120,14 +120,16 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
     let caller: VerifiedCredential = try self.cluster.roles.caller(context)
     // Only the leader is sure to know the present owners.
     try await self.cluster.requireLeadingTerm()
-    guard try await self.cluster.roles.isOwner(caller) else { throw SectorError.permissionDenied }
+    // Such a node can remove the member's credential anyway.
+    let isNodeAbove: Bool =
+      self.cluster.roles.isAncestorFilesystemService(caller) && self.cluster.roles.hostsSectorsAnywhere(caller)
+    let isOwner: Bool = try await self.cluster.roles.isOwner(caller)
+    guard isOwner || isNodeAbove else { throw SectorError.permissionDenied }
     guard self.cluster.generation != .root, let path = try? TreePath(parsing: request.process),
       path.parent == self.cluster.home.path
     else { throw SectorError.invalid(field: "process") }
-    try await self.cluster.members.removeSiteMember(path)
-    // The leader has left itself, and its successor does not know that the node must stay out.
-    guard path != self.cluster.memberPath else { throw SectorError.notLeader(self.cluster.members.leader) }
-    return .with { $0.mayReturn = self.cluster.credentials.entry(path) != nil }
+    let mayReturn: Bool = try await self.cluster.removeSiteMember(path)
+    return .with { $0.mayReturn = mayReturn }
   }
 
   package func setQuota(

@@ -113,9 +113,6 @@ package struct ClientTree: DomainTree, PreparedFileTree {
     } catch let error as BlocktreeError where MountErrno(error).errorNumber == EXDEV {
       try await MoveByCopy(client: self.client, source: path, target: newPath.path).requireHarmless()
       throw error
-    } catch let error as BlocktreeError where error.reason == .wrongType {
-      // The directory contains a credential. After EINVAL, `mv` would report a move into itself.
-      throw MountErrno(EPERM)
     }
   }
 

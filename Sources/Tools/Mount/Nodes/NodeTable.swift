@@ -36,7 +36,6 @@ package struct NodeTable: Sendable {
     let file: FileID
     /// Whether this is a directory, which has only one name.
     let isDirectory: Bool
-    var isCredential: Bool = false
     /// When the file was created; nil until it is stored.
     var created: Timestamp?
     var kernelSize: KernelFileSize
@@ -86,8 +85,6 @@ package struct NodeTable: Sendable {
   package func file(_ node: FUSENode) -> FileID? { self.nodes[node]?.file }
 
   package func isDirectory(_ node: FUSENode) -> Bool { node == .root || self.nodes[node]?.isDirectory ?? false }
-
-  func isCredential(_ node: FUSENode) -> Bool { self.nodes[node]?.isCredential ?? false }
 
   /// The size of a file at the last lookup.
   package func lastKnownByteCount(of node: FUSENode) -> UInt64? { self.nodes[node]?.byteCount }
@@ -179,7 +176,7 @@ package struct NodeTable: Sendable {
 
   /// Notes that the kernel is told about a file at a place. Returns the file's number.
   package mutating func registerLookup(
-    _ file: FileID, isDirectory: Bool, isCredential: Bool = false, mode: UInt32 = 0, byteCount: UInt64 = 0,
+    _ file: FileID, isDirectory: Bool, mode: UInt32 = 0, byteCount: UInt64 = 0,
     linkTarget: [UInt8]? = nil, at place: EntryName
   ) -> FUSENode {
     if let known = self.nodesByName[place], self.nodes[known]?.file != file { self.removeName(place) }
@@ -195,7 +192,6 @@ package struct NodeTable: Sendable {
     self.nodes[node]?.lookupCount += 1
     self.nodes[node]?.byteCount = byteCount
     self.nodes[node]?.mode = mode
-    self.nodes[node]?.isCredential = isCredential
     if let linkTarget { self.nodes[node]?.linkTarget = linkTarget }
     self.add(place, to: node)
     return node

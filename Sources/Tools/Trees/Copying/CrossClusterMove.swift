@@ -37,11 +37,9 @@ package struct CrossClusterMove: Sendable {
     info: FileInfo, isCopy: Bool
   ) {
     do {
-      let info: FileInfo = try await self.client.namingCredentials(at: [source.text, destination.text]) {
-        try await self.client.rename(
-          source.text, to: destination.text, replaces: self.replaces, acceptsReaders: acceptsReaders,
-          inheriting: self.inheritance)
-      }
+      let info: FileInfo = try await self.client.rename(
+        source.text, to: destination.text, replaces: self.replaces, acceptsReaders: acceptsReaders,
+        inheriting: self.inheritance)
       if let note = info.automaticShareNote { self.note("\(destination): \(note)") }
       return (info, false)
     } catch let error as BlocktreeError

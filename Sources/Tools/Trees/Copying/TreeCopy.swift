@@ -309,9 +309,7 @@ package struct TreeCopy: Sendable {
     guard present.id != info.id, present.id != linked?.id else {
       throw CommandFailure("\(source) and \(destination) are the same file")
     }
-    if present.type == .credential {
-      throw CommandFailure(await self.client.credentialHolder(present.id, at: destination.text).changeRefusal.message)
-    }
+    if present.type == .credential { throw BlocktreeError.destinationIsCredential(destination.text) }
     guard present.type == .file || present.type == .symbolicLink else {
       let error: BlocktreeError = BlocktreeError(
         code: .failedPrecondition, reason: present.type == .directory ? .isDirectory : .wrongType,

@@ -359,9 +359,7 @@ package struct UploadCopy: Sendable {
       return (try await self.client.setAttributes(path, AttributeChanges(group: group)), true)
     } catch let error as BlocktreeError where error.reason == .alreadyExists {
       let present = try await self.client.stat(path, followsLink: item.pair.isDestinationExplicit)
-      if present.type == .credential {
-        throw CommandFailure(await self.client.credentialHolder(present.id, at: path).changeRefusal.message)
-      }
+      if present.type == .credential { throw BlocktreeError.destinationIsCredential(path) }
       guard present.type == .directory else {
         throw CommandFailure(
           "\(path): a file with this name exists, which is not a directory; remove it, or choose another name")
@@ -496,9 +494,7 @@ package struct UploadCopy: Sendable {
 
   /// Runs a write with the item's condition, and adds the destination to its errors.
   private func writing(_ item: Item, _ write: (CopyCondition?) async throws -> Copied) async throws -> Copied {
-    try await self.client.namingCredentials(at: [item.remote.text]) {
-      try await withErrorPath(item.remote.text, isNew: true) { try await write(self.condition(for: item)) }
-    }
+    try await withErrorPath(item.remote.text, isNew: true) { try await write(self.condition(for: item)) }
   }
 
   /// Nil if the copy may replace any file.

@@ -96,6 +96,8 @@ package enum ErrorText {
       Explanation(
         "\(error.metadata["readers"] ?? "more users") could read it there, whatever its mode, as they "
           + "have the key of the directory", remedy: "to allow that, its owner can use --accept-readers")
+    case .wrongType where error.concernsCredential: self.explanation(inMessage: error.message)
+    case .siteUnconfirmed: self.explanation(inMessage: error.message)
     case .formerPrincipal:
       Explanation(
         "this path belonged to a removed user, whose files and permissions a new user would inherit",
@@ -107,6 +109,13 @@ package enum ErrorText {
         "the cluster needs this node now, as other nodes do not run", remedy: "see 'btrpc cluster status'")
     default: nil
     }
+  }
+
+  /// Splits a node's message of the form "Fact; remedy." at its last semicolon, because a path can contain one, too.
+  private static func explanation(inMessage message: String) -> Explanation {
+    let text: String = message.prefix(1).lowercased() + String(message.dropFirst().dropLast())
+    guard let end = text.lastIndex(of: ";") else { return Explanation(text) }
+    return Explanation(String(text[..<end]), remedy: String(text[end...].dropFirst(2)))
   }
 
   private static func text(for error: BlocktreeError) -> String {

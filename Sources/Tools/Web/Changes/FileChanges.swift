@@ -178,9 +178,7 @@ struct FileChanges: Sendable {
       // A save keeps the stored spelling, because versions and links belong to it.
       return (self.saves.formerFiles?.spelling(of: path) ?? path, nil)
     }
-    if conflict == .replace, present.type == .credential {
-      throw await self.client.credentialHolder(present.id, at: path.text).changeRefusal
-    }
+    if conflict == .replace, present.type == .credential { throw BlocktreeError.destinationIsCredential(path.text) }
     if conflict == .replace { return (path, present) }
     guard conflict == .keepBoth, let name = path.name else { throw ChangeError.nameTaken }
     for number in 2...Self.nameNumberMax {

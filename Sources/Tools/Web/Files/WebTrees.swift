@@ -64,7 +64,6 @@ struct WebTrees: Sendable {
     let first = Mutex<PathFailure?>(nil)
     let removal = TreeRemoval(self.client, isPermanent: isPermanent, removesLostNames: false, taskCountMax: 16) {
       step in
-      if let id = step.credential { throw await self.client.credentialHolder(id, at: step.path.text).removalRefusal }
       do {
         if !isPermanent {
           try await ShorteningRemoval(client: self.client).discard(

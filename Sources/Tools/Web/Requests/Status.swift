@@ -22,6 +22,7 @@ extension HTTPResponse.Status {
       switch error.reason {
       case .notFound: .notFound
       case .permissionDenied, .credentialRefused, .noKey, .moreReaders, .delegated: .forbidden
+      case .wrongType where error.concernsCredential: .forbidden
       case .locked: Self.locked
       case .fileChanged: .preconditionFailed
       // Programs repeat a request after this status, but not after a conflict.

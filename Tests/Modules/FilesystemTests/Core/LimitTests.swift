@@ -143,7 +143,7 @@ struct RequestTests {
         $0.operations = [.with { $0.stat = .with { $0.path = "/" } }]
       }
       #expect(try session.operations(in: request).count == 1)
-      try await filesystem.remove("/ann")
+      try await filesystem.removeCredential("/ann")
       #expect(throws: FilesystemError.permissionDenied) { try session.operations(in: request) }
       #expect(throws: FilesystemError.permissionDenied) {
         try FilesystemSession(self.handler(filesystem), .credential(credential))

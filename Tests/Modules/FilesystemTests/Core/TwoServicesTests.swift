@@ -115,7 +115,7 @@ struct TwoServicesTests {
       _ = try await one.performRename(rename, Displacement(keepingNothing: one.parts.trash, one.asOwner), &edit)
       try await other.add(domain.principal(.user, "/site/people/ann"))
       #expect(try await one.commit(&edit) == nil)
-      await #expect(throws: FilesystemError.wrongType) { try await one.move("/site", to: "/place") }
+      await #expect(throws: FilesystemError.containsCredential) { try await one.move("/site", to: "/place") }
       #expect(
         try await one.stat(path("/site/people/ann"), follow: false, for: InProcessDomain.owner).type == .credential)
     }

@@ -29,7 +29,7 @@ struct RootOwnerTests {
       for principal in [bob, try domain.device("pc", of: bob), try domain.principal(.process, "/program")] {
         try await filesystem.add(principal)
       }
-      await #expect(throws: self.refusal) { try await filesystem.remove("\(owner)") }
+      await #expect(throws: self.refusal) { try await filesystem.removeCredential("\(owner)") }
       await #expect(throws: self.refusal) {
         try await filesystem.add(domain.principal(.process, "\(owner)", serial: 2))
       }
@@ -43,9 +43,9 @@ struct RootOwnerTests {
       }
       try await give(to: "/bob")
       let asBob = OperationContext(caller: bob.credential.identity)
-      try await filesystem.parts.removals.remove(owner, expecting: .file, asBob)
+      try await filesystem.parts.removals.remove(owner, expecting: .credential, asBob)
       await #expect(throws: self.refusal) {
-        try await filesystem.parts.removals.remove(bob.path, expecting: .file, asBob)
+        try await filesystem.parts.removals.remove(bob.path, expecting: .credential, asBob)
       }
     }
   }

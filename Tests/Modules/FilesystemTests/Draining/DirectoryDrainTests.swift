@@ -78,7 +78,7 @@ struct DirectoryDrainTests {
         #expect(try await filesystem.get("/site/d/up") == [1, 2, 3])
       }
       // The directory's process can be removed now.
-      try await site.rootFilesystem.remove("/site/nas1")
+      try await site.rootFilesystem.removeCredential("/site/nas1")
       #expect(try await !site.rootFilesystem.names("/site").contains("nas1"))
       await #expect(throws: FilesystemError.drainRefused(.notDelegated)) {
         try await site.rootFilesystem.checkDrain(DelegatedSite.path, for: InProcessDomain.owner)

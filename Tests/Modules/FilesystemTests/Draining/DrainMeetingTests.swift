@@ -32,7 +32,7 @@ struct DrainMeetingTests {
       #expect(!site.site.roles.isAuthoritativeForCredential(credential.path) && !site.site.roles.confirms(credential))
       // The retired cluster still knows its own processes, as stored by the cluster above.
       #expect(site.site.credentials.entry(path("/site/nas1")) != nil)
-      try await site.rootFilesystem.remove(credential.path, expecting: .file, site.rootFilesystem.asOwner)
+      try await site.rootFilesystem.remove(credential.path, expecting: .credential, site.rootFilesystem.asOwner)
       #expect(!site.root.roles.confirms(credential) && !site.site.roles.confirms(credential))
     }
   }

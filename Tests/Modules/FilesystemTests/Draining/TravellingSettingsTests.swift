@@ -170,7 +170,7 @@ struct TravellingSettingsTests {
       try await InheritedTrashRules(filesystem: root).update(atOrBelow: .root)
       #expect(try await rule(site) == 200)
       try await scene.drain()
-      try await root.remove("/site/nas1")
+      try await root.removeCredential("/site/nas1")
       try await keep("/", 300, root)
       #expect(try await rule(root) == 300)
     }

@@ -19,7 +19,7 @@ struct FormerPrincipalTests {
     try await InProcessDomain.withFilesystem { domain, filesystem in
       let bob = try domain.principal(.user, "/bob", serial: 20)
       try await filesystem.add(bob)
-      try await filesystem.remove("/bob")
+      try await filesystem.removeCredential("/bob")
       for serial: UInt64 in [20, 3] {
         let old = serial == 20 ? bob : try domain.principal(.user, "/bob", serial: serial)
         await #expect(throws: FilesystemError.sector(.credentialOutdated(path("/bob"), refused: 20))) {
@@ -42,7 +42,7 @@ struct FormerPrincipalTests {
     try await InProcessDomain.withFilesystem { domain, filesystem in
       let keys = PrincipalKeys()
       try await filesystem.add(domain.principal(.user, "/bob", keys: keys, serial: 2))
-      try await filesystem.remove("/bob")
+      try await filesystem.removeCredential("/bob")
       let new = try domain.principal(.user, "/bob", serial: 3)
       await #expect {
         try await filesystem.addCredential(new.file.bytes, filesystem.asOwner, refusesFormerPath: true)
@@ -61,14 +61,14 @@ struct FormerPrincipalTests {
       // The same person and a process need no confirmation.
       let same = try domain.principal(.user, "/bob", keys: keys, serial: 4)
       _ = try await filesystem.addCredential(same.file.bytes, filesystem.asOwner, refusesFormerPath: true)
-      try await filesystem.remove("/bob")
+      try await filesystem.removeCredential("/bob")
       let process = try domain.principal(.process, "/bob", services: [.sector], serial: 5)
       _ = try await filesystem.addCredential(process.file.bytes, filesystem.asOwner, refusesFormerPath: true)
-      try await filesystem.remove("/bob")
+      try await filesystem.removeCredential("/bob")
       // The last holder of the path was a process, so a new person needs no confirmation.
       let next = try domain.principal(.user, "/bob", serial: 6)
       _ = try await filesystem.addCredential(next.file.bytes, filesystem.asOwner, refusesFormerPath: true)
-      try await filesystem.remove("/bob")
+      try await filesystem.removeCredential("/bob")
       try await filesystem.add(domain.principal(.user, "/bob", serial: 7))
     }
   }
@@ -174,9 +174,10 @@ struct FormerPrincipalTests {
     try await InProcessDomain.withFilesystem { domain, filesystem in
       try await filesystem.add(domain.principal(.user, "/bob", serial: 2))
       await #expect(throws: FilesystemError.permissionDenied) {
-        try await filesystem.remove(path("/bob"), expecting: .file, OperationContext(caller: .principal(path("/eve"))))
+        try await filesystem.remove(
+          path("/bob"), expecting: .credential, OperationContext(caller: .principal(path("/eve"))))
       }
-      await #expect(throws: FilesystemError.self) { try await filesystem.remove("/node1") }
+      await #expect(throws: FilesystemError.self) { try await filesystem.removeCredential("/node1") }
       #expect(try filesystem.group.tasks.all().isEmpty)
       #expect(filesystem.group.credentials.entry(path("/bob")) != nil)
     }
@@ -190,7 +191,7 @@ struct FormerPrincipalTests {
       let bob = try site.domain.principal(.user, "/site/people/bob", serial: 7)
       let ann = try site.domain.principal(.user, "/site/people/ann", serial: 8)
       for person in [bob, ann] { try await below.add(person) }
-      try await below.remove("/site/people/bob")
+      try await below.removeCredential("/site/people/bob")
       await #expect(throws: FilesystemError.sector(.credentialOutdated(path("/site/people/bob"), refused: 7))) {
         try await below.add(bob)
       }
@@ -215,7 +216,7 @@ struct FormerPrincipalTests {
       // The cluster above stores both the directory and the credential file.
       try await below.add(bob)
       #expect(site.root.credentials.entry(path("/site/old/bob")) != nil)
-      try await below.remove("/site/old/bob")
+      try await below.removeCredential("/site/old/bob")
       #expect(site.root.credentials.former(path("/site/old/bob"))?.serial == 7)
       try await below.remove("/site/old")
       try await below.makeDirectory("/site/old")
@@ -232,7 +233,7 @@ struct FormerPrincipalTests {
       let bob = try site.domain.principal(.user, "/site/old/bob", serial: 7)
       try await site.siteFilesystem.add(bob)
       site.rootGate.loseAnswers()
-      await #expect(throws: FilesystemError.self) { try await site.siteFilesystem.remove("/site/old/bob") }
+      await #expect(throws: FilesystemError.self) { try await site.siteFilesystem.removeCredential("/site/old/bob") }
       site.rootGate.open()
       #expect(site.root.credentials.entry(path("/site/old/bob")) == nil)
 
@@ -260,14 +261,14 @@ struct FormerPrincipalTests {
       for serial: UInt64 in [7, 8, 9] {
         try await below.add(site.domain.principal(.user, "/site/old/bob", keys: keys, serial: serial))
         await #expect(throws: FilesystemError.permissionDenied) {
-          try await below.remove(bob, expecting: .file, OperationContext(caller: .principal(path("/eve"))))
+          try await below.remove(bob, expecting: .credential, OperationContext(caller: .principal(path("/eve"))))
         }
         #expect(site.root.credentials.entry(bob)?.credential.claims.serial == serial)
         #expect(site.site.credentials.former(bob) == nil)
       }
       // Refused removals do not fill the store.
       #expect(try site.site.store.facts(prefix: "credential-leaving.").count == 1)
-      try await below.remove("/site/old/bob")
+      try await below.removeCredential("/site/old/bob")
       #expect(try site.site.store.facts(prefix: "credential-leaving.").isEmpty)
     }
   }

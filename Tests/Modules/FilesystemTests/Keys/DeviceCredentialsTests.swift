@@ -37,7 +37,7 @@ struct DeviceCredentialsTests {
       if isReplaced {
         try await filesystem.add(domain.principal(.user, "/ann", serial: 3))
       } else {
-        try await filesystem.remove("/ann")
+        try await filesystem.removeCredential("/ann")
       }
       #expect(try await filesystem.names("/").filter { $0.contains("@") } == ["ann@example.org"])
       let root = try #require(try await filesystem.newestRecord(.rootDirectory))

@@ -104,7 +104,7 @@ struct KeyInheritanceTests {
         try await filesystem.makeDirectory(directory)
         try await self.isolate(directory, for: holders + [filesystem.identity.path], in: filesystem)
       }
-      try await filesystem.remove("/ann")
+      try await filesystem.removeCredential("/ann")
       try await filesystem.add(domain.principal(.user, "/bob", serial: 3))
       var request = Blocktree_V1_FindEntriesRequest()
       (request.path, request.subject, request.checksKeys) = ("/", .credentials, true)

@@ -428,7 +428,7 @@ struct FileKeyTests {
       var holder = KeyHolder(node)
       holder.takeReadcap(of: try await filesystem.record("/"))
       #expect(try await !holder.explore(.rootDirectory, in: filesystem.group).values.flatMap { $0 }.isEmpty)
-      try await filesystem.remove("/node2")
+      try await filesystem.removeCredential("/node2")
       #expect(try await filesystem.record("/").content.part.keyEpoch == 2)
       try await filesystem.put("/b", Array("after".utf8))
       let found = try await holder.explore(.rootDirectory, in: filesystem.group)
@@ -451,7 +451,7 @@ struct FileKeyTests {
       try await filesystem.put("/docs/a", Array("text".utf8))
       try await filesystem.grantKey("/docs/a")
       holder.takeReadcap(of: try await filesystem.record("/docs/a"))
-      try await filesystem.remove("/people/bob")
+      try await filesystem.removeCredential("/people/bob")
       #expect(try await filesystem.run(filesystem.tasks.unfinishedTasks.first) == "")
       #expect(try await filesystem.record("/docs/a").attributes.part.readcaps.isEmpty)
       let file = try await filesystem.id("/docs/a")
@@ -472,7 +472,7 @@ struct FileKeyTests {
         #expect(try await filesystem.run(filesystem.revokeKey("/shared")) == "")
       }
       #expect(try await filesystem.isAnythingFormer("/private"))
-      try await filesystem.remove("/people/bob")
+      try await filesystem.removeCredential("/people/bob")
       #expect(try await filesystem.run(filesystem.unfinishedTasks().first { $0.record.revokedPrincipal != nil }) == "")
       #expect(try await !filesystem.isAnythingFormer("/private"))
     }
@@ -487,7 +487,7 @@ struct FileKeyTests {
       try await root.add(site.domain.principal(.user, "/ann"))
       try await root.put("/site/file", [1])
       if hadKey { try await root.grantKey("/site/file", to: path("/ann")) }
-      try await root.remove("/ann")
+      try await root.removeCredential("/ann")
       let task = try #require(root.unfinishedTasks().first)
       site.siteGate.cutOff()
       for _ in 0..<2 {
@@ -508,7 +508,7 @@ struct FileKeyTests {
     try await DelegatedSite.with(services: [.sector]) { site in
       let root = site.rootFilesystem
       try await root.add(site.domain.principal(.user, "/ann"))
-      try await root.remove("/ann")
+      try await root.removeCredential("/ann")
       site.siteGate.cutOff()
       let task: TaskProgress = try #require(root.tasks.startNext())
       await root.runDueTasks(from: task)
@@ -527,7 +527,7 @@ struct FileKeyTests {
       var run: RekeyRun = RekeyRun(keys: filesystem.parts.keys, progress: TaskProgress(task))
       try await run.revokeReadcaps(holder, from: .rootDirectory)
       #expect(try await filesystem.record("/docs").attributes.part.readcaps.count == 1)
-      try await filesystem.remove("/people/bob")
+      try await filesystem.removeCredential("/people/bob")
       try await run.revokeReadcaps(holder, from: .rootDirectory)
       #expect(try await filesystem.record("/docs").attributes.part.readcaps.isEmpty)
     }
@@ -549,7 +549,7 @@ struct FileKeyTests {
       try await ReadcapChanges.add(readcap, to: state.fileID, &edit)
       _ = try await root.commit(&edit)
 
-      try await below.remove("/site/staff/sam")
+      try await below.removeCredential("/site/staff/sam")
       let task = try #require(below.unfinishedTasks().first)
       site.rootGate.cutOff()
       await #expect(throws: FilesystemError.self) { try await below.run(task) }
@@ -571,7 +571,7 @@ struct FileKeyTests {
       try await root.makeDirectory("/other")
       try await root.grantKey(hasKeyThere ? "/site" : "/other", to: path("/ann"))
       _ = try await root.cutOff(path("/site"), true, root.asOwner)
-      try await root.remove("/ann")
+      try await root.removeCredential("/ann")
       let problem = try await root.run(root.unfinishedTasks().first { $0.record.revokedPrincipal != nil })
       #expect(problem.contains("/ann may keep keys in the key-isolated directory /site") == hasKeyThere)
     }
@@ -584,7 +584,7 @@ struct FileKeyTests {
       try await below.makeDirectory("/site/staff")
       for (user, walks) in [("/site/staff/sam", true), ("/site/staff/sue", false)] {
         try await below.add(site.domain.principal(.user, user))
-        try await below.remove(user)
+        try await below.removeCredential(user)
         let task = try #require(below.unfinishedTasks().first { $0.record.revokedPrincipal?.principal == path(user) })
         #expect(try await below.run(task) == "")
         #expect((task.figures.inodesTotal > 0) == walks)
@@ -600,7 +600,7 @@ struct FileKeyTests {
       try await root.put("/site/file", [1])
       // The grant has read the credential when it first asks the site.
       site.siteGate.interrupt(after: 0) {
-        try? await root.remove("/ann")
+        try? await root.removeCredential("/ann")
         for task in root.unfinishedTasks() where (try? await root.run(task)) != nil { try? await root.cancel(task) }
       }
       await #expect(throws: FilesystemError.notFound) { try await root.grantKey("/site/file", to: path("/ann")) }
@@ -834,11 +834,11 @@ struct CrossingKeyTests {
       #expect(holder.keys.map(\.epoch) == [home.content.part.keyEpoch])
 
       await #expect {
-        try await root.remove(path("/site/nas2"), expecting: .file, root.asOwner)
+        try await root.remove(path("/site/nas2"), expecting: .credential, root.asOwner)
       } throws: {
         if case FilesystemError.redirected(let there) = $0 { there.directory == path("/site") } else { false }
       }
-      try await below.remove(path("/site/nas2"), expecting: .file, below.asOwner)
+      try await below.remove(path("/site/nas2"), expecting: .credential, below.asOwner)
       #expect(site.root.credentials.entry(path("/site/nas2")) == nil)
       // The directory has a new key that the removed process does not know.
       let now = try #require(await site.root.record(home.fileID))
@@ -1124,7 +1124,7 @@ struct KeyMeetingTests {
       for (keysOnly, epoch) in [(true, UInt32(2)), (false, 3)] {
         try await filesystem.add(domain.principal(.process, "/old\(epoch)", services: [.filesystem]))
         try await filesystem.parts.removals.remove(
-          path("/old\(epoch)"), expecting: .file, keysOnly: keysOnly, filesystem.asOwner)
+          path("/old\(epoch)"), expecting: .credential, keysOnly: keysOnly, filesystem.asOwner)
         // Run the stored task, as the next leader would.
         let (id, stored) = try #require(try filesystem.group.tasks.all().first)
         #expect(try await filesystem.run(TaskProgress(TaskRecord(id: id, bytes: stored))) == "")
@@ -1137,7 +1137,7 @@ struct KeyMeetingTests {
         #expect(try await filesystem.get("/people/file") == bytes)
       }
       await #expect(throws: FilesystemError.invalid(field: "keys_only")) {
-        try await filesystem.parts.removals.remove(bob, expecting: .file, keysOnly: true, filesystem.asOwner)
+        try await filesystem.parts.removals.remove(bob, expecting: .credential, keysOnly: true, filesystem.asOwner)
       }
     }
   }
@@ -1161,10 +1161,10 @@ struct KeyMeetingTests {
       for number in 0..<2 {
         try await filesystem.add(domain.principal(.process, "/old\(number)", services: [.filesystem]))
         try await filesystem.parts.removals.remove(
-          path("/old\(number)"), expecting: .file, keysOnly: true, filesystem.asOwner)
+          path("/old\(number)"), expecting: .credential, keysOnly: true, filesystem.asOwner)
         if number < finishedEarlier { try await runTasks() }
       }
-      try await filesystem.parts.removals.remove(bob, expecting: .file, filesystem.asOwner)
+      try await filesystem.parts.removals.remove(bob, expecting: .credential, filesystem.asOwner)
       try await runTasks()
       for name in ["/docs", "/other/granted", "/other/moved"] {
         #expect(try await !filesystem.isAnythingFormer(name), "\(name)")
@@ -1182,12 +1182,12 @@ struct KeyMeetingTests {
       try await root.add(site.domain.principal(.process, "/site/nas2", services: [.sector, .filesystem]))
       try await below.refreshAncestors()
       await #expect {
-        try await below.remove("/site/nas2")
+        try await below.removeCredential("/site/nas2")
       } throws: { error in
         guard case FilesystemError.redirected = error else { return false }
         return true
       }
-      try await root.remove("/site/nas2")
+      try await root.removeCredential("/site/nas2")
       let record = try await root.record("/site")
       #expect(record.content.part.keyEpoch == 2)
       #expect(record.attributes.part.readcaps.map(\.principal) == [path("/site/nas1")])

@@ -59,7 +59,7 @@ struct ExchangeTests {
         try await Self.exchange(filesystem, "/file", "/a/b", as: .principal(path("/ann")))
       }
       try await filesystem.add(domain.principal(.user, "/a/ann"))
-      await #expect(throws: FilesystemError.wrongType) { try await Self.exchange(filesystem, "/file", "/a") }
+      await #expect(throws: FilesystemError.containsCredential) { try await Self.exchange(filesystem, "/file", "/a") }
       #expect(try await filesystem.get("/file") == [1])
     }
   }

@@ -40,7 +40,7 @@ struct ShareConsentTests: TeamSuite {
       let credential = try domain.principal(.user, "/p/team/d/eve").file.bytes
       await expectDenial { _ = try await bob.filesystem.addCredential(credential, bob.request) }
       _ = try await ann.filesystem.addCredential(credential, ann.request)
-      await expectDenial { try await bob.remove("/p/team/d/eve") }
+      await expectDenial { try await bob.removeCredential("/p/team/d/eve") }
 
       #expect(try await owner.change("/p/team", .remove([path("/bob")])).info.share?.members == [])
       #expect(try await bob.read("/p/team/d/f") == nil)

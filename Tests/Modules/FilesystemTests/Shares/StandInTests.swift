@@ -21,7 +21,7 @@ struct StandInTests: TeamSuite {
       await expectDenial { try await owner.save("/p/team/new", 3) }
       let before = try await owner.attributes("/p/team")
 
-      try await owner.remove("/ann")
+      try await owner.removeCredential("/ann")
       try await owner.save("/p/team/new", 3)
       try await owner.move("/p/team/d", "/p/d")
       #expect(try await owner.kept(in: "/p/team").keys.sorted() == [1])
@@ -50,7 +50,7 @@ struct StandInTests: TeamSuite {
       _ = try await owner.filesystem.setAttributes(path("/p/bob"), follow: true, change, owner.request)
       #expect(try await owner.kept(in: "/p/bob").isEmpty)
 
-      try await owner.remove("/bob")
+      try await owner.removeCredential("/bob")
       let item = try #require(await owner.kept(in: "/p/bob")[2])
       try await owner.move(item, "/p/bob/f")
       try await owner.remove("/p/bob")

@@ -87,6 +87,10 @@ extension Filesystem {
       path(text), mode: Mode(truncating: mode), parents: false, request ?? self.asOwner)
   }
 
+  func removeCredential(_ text: String) async throws {
+    try await self.remove(path(text), expecting: .credential, self.asOwner)
+  }
+
   func remove(_ text: String) async throws {
     try await self.remove(path(text), expecting: .any, self.asOwner)
   }

@@ -78,6 +78,10 @@ struct Person: Sendable {
     _ = try await self.filesystem.makeLink(path(from), as: path(to), self.request)
   }
 
+  func removeCredential(_ file: String) async throws {
+    try await self.filesystem.remove(path(file), expecting: .credential, self.request)
+  }
+
   func remove(_ file: String) async throws {
     try await self.filesystem.remove(path(file), expecting: .any, keeping: .withContents, self.request)
   }

@@ -160,7 +160,7 @@ struct TaskShareTests {
       #expect(try await filesystem.rekey(task.record, task) == "")
       #expect(try await filesystem.newestRecord(hers.info.fileID)?.content.part.earlierKeys.isEmpty == true)
       // Removing a principal that has the key is accepted, too.
-      try await filesystem.remove("/bob")
+      try await filesystem.removeCredential("/bob")
       #expect(filesystem.tasks.unfinishedTasks.contains { $0.record.revokedPrincipal?.principal == bob })
     }
   }

@@ -270,8 +270,7 @@ struct TrashTests {
       try await filesystem.makeDirectory("/people")
       try await filesystem.add(try domain.principal(.user, "/people/bob"))
       await #expect(throws: FilesystemError.notEmptyForTrash("CREDENTIALS")) { try await filesystem.discard("/people") }
-      // A credential in the trash could be restored.
-      #expect(try await filesystem.discard("/people/bob") == nil)
+      try await filesystem.removeCredential("/people/bob")
       #expect(try await filesystem.discard("/people") != nil)
     }
   }

@@ -139,7 +139,7 @@ struct WebLinksTests {
         now: { folder.link.expiresNs }
       ).core
       #expect(try await !folder.opens(in: later))
-      try await filesystem.remove("/ann")
+      try await filesystem.removeCredential("/ann")
       let successor = try domain.principal(.user, "/ann", serial: 20)
       try await filesystem.add(successor)
       #expect(try await !folder.opens(in: filesystem, for: successor))

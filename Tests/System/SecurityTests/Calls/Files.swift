@@ -107,7 +107,7 @@ enum Files {
       let file = try visit.domain.newCredential(at: path)
       try await visit.domain.add(file)
     }
-    return try await visit.ask(Blocktree_V1_RemoveRequest.with { $0.path = person })
+    return try await visit.ask(Blocktree_V1_RemoveRequest.with { ($0.path, $0.kind) = (person, .credential) })
       .changing { try await !Self.isThere(person, visit) }
   }
 

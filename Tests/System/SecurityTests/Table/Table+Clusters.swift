@@ -16,8 +16,8 @@ extension Table {
     CallRows("blocktree.v1.ClusterService/RemoveMember", [
       Row("of the root directory's cluster",             yes, no,  no,  no,   no,  no,  no,  no,   no,  no,
           try: Clusters.removeMember, ends: ["INVALID_REQUEST"], why: "Its members leave with their credentials."),
-      Row("of a cluster below",                          yes, yes, no,  no,   no,  no,  no,  no,   no,  no,
-          at: .vault, try: Clusters.removeMember, why: "For the owners alone: a member must not expel the others."),
+      Row("of a cluster below",                          yes, yes, no,  no,   yes, no,  no,  no,   no,  no,
+          at: .vault, try: Clusters.removeMember, why: "For owners and full nodes above; no member expels another."),
     ]),
     CallRows("blocktree.v1.ClusterService/Scrub", [
       Row("the root directory's cluster",                yes, no,  no,  no,   yes, yes, no,  no,   no,  no,

@@ -18,13 +18,9 @@ struct Rm: ClientCommand {
       If the directory's trash is turned on, removed files go there, and 'btrpc trash restore' brings them back. \
       --permanent deletes files at once, together with their previous versions.
 
-      Users and nodes are credential files, and removing such a file locks its holder out permanently. At a terminal, \
-      the command therefore asks first, unless you use -f or --json. Like 'btrpc node remove', it keeps a node that \
-      its cluster needs.
+      The command does not remove users and nodes. Use 'btrpc user remove' and 'btrpc node remove' for those.
 
       DETAILS:
-      A removed user's files and permissions stay with the user's path. The next user with this path inherits them.
-
       With -r, files that you may not remove are reported, and the rest is removed. A directory stays untouched if a \
       directory below it has a cluster of its own. Run 'btrpc node drain' for that directory first.
 
@@ -38,7 +34,7 @@ struct Rm: ClientCommand {
   @Flag(name: [.short, .customShort("R"), .long], help: "Remove directories and everything in them.")
   var recursive = false
 
-  @Flag(name: [.customShort("f"), .customLong("force")], help: "Ignore files that do not exist, and never ask.")
+  @Flag(name: [.customShort("f"), .customLong("force")], help: "Ignore files that do not exist.")
   var ignoresMissingFiles = false
 
   @Flag(name: [.customShort("d"), .customLong("directory")], help: "Remove empty directories too.")
@@ -72,8 +68,7 @@ struct Rm: ClientCommand {
     var deleted: [RemotePath] = []
     var hasKeptItem: Bool = false
     let removal = FileRemoval(
-      client: client, options: self.options, isPermanent: self.permanent, isVerbose: self.verbose,
-      asksForCredentials: !self.ignoresMissingFiles && !self.options.json && TerminalPrompt.isAvailable)
+      client: client, options: self.options, isPermanent: self.permanent, isVerbose: self.verbose)
     let directories: TreeRemoval.RemovableDirectories =
       self.recursive ? .all : self.removesEmptyDirectories ? .empty : .none
     let ignoresMissingFiles: Bool = self.ignoresMissingFiles

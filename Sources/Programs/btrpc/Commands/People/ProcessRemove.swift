@@ -94,15 +94,19 @@ struct ProcessRemove: ClientCommand {
     }
     let removed: Removed = try await withErrorPath(self.path.text) {
       let file: VerifiedCredentialFile = try await self.credential(client)
-      let atSite: SiteMemberRemoval? = self.force ? nil : try await SiteMemberRemoval(file, client)
       // The directory's cluster may be lost. That must not delay the removal for long.
       let used: UInt64? = try? await withTimeout(.seconds(2)) {
         try await client.statFilesystem(directory).usedByteCount
       }
-      func removeCredential() async throws {
-        try await client.removeCredential(self.path.text, keysOnly: self.keysOnly)
+      do {
+        try await client.removeCredential(self.path.text, keysOnly: self.keysOnly, force: self.force)
+      } catch var error as BlocktreeError where !error.isRefusal {
+        let asksSite: Bool = !self.force && file.services.contains(.sector) && file.credential.path.depth > 1
+        error.explanation = Explanation(
+          "\(ErrorText.explanation(of: error).fact); the node may not be locked out",
+          remedy: "run the command again" + (asksSite ? "; if the node's site is down, see --force" : ""))
+        throw error
       }
-      if let atSite { try await atSite.run(removeCredential: removeCredential) } else { try await removeCredential() }
       return Removed(path: path, keysOnly: self.keysOnly, rewriteBytes: self.keysOnly ? 0 : used)
     }
     await self.options.updateProfile { try Profile.removeUnlessOnlyProcess(at: path, in: $0) }

@@ -113,6 +113,7 @@ extension FilesystemError {
   var dependsOnPath: Bool {
     switch self {
     case .notFound, .notDirectory, .isDirectory, .wrongType, .loop, .permissionDenied, .noKey: true
+    case .isCredential, .containsCredential: true
     default: false
     }
   }
