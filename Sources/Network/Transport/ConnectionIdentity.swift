@@ -25,11 +25,14 @@ final class CallOrigin: ServerContext.TransportSpecific {
   let abandonment: CallAbandonment?
   let deadline: ContinuousClock.Instant?
   let flow: RequestFlow?
+  let callerCheck: CallerCheck?
 
   init(
     connection: ConnectionIdentity, direct: DirectStream?, executor: EventLoopExecutor, requiresLeader: Bool,
-    abandonment: CallAbandonment? = nil, deadline: ContinuousClock.Instant? = nil, flow: RequestFlow? = nil
+    abandonment: CallAbandonment? = nil, deadline: ContinuousClock.Instant? = nil, flow: RequestFlow? = nil,
+    callerCheck: CallerCheck? = nil
   ) {
+    self.callerCheck = callerCheck
     self.abandonment = abandonment
     self.connection = connection
     self.deadline = deadline
@@ -54,6 +57,9 @@ extension ServerContext {
 
   /// When the call is cancelled, by the caller's `grpc-timeout`; nil without one.
   package var deadline: ContinuousClock.Instant? { self.origin?.deadline }
+
+  /// Nil if the call's answers need no check.
+  package var callerCheck: CallerCheck? { self.origin?.callerCheck }
 
   /// Pauses the call's stream of requests; nil when another transport serves the call.
   package var requestFlow: RequestFlow? { self.origin?.flow }

@@ -27,7 +27,7 @@ package struct UnaryCall: Sendable {
   }
 
   /// Answers a request that has arrived as bytes within another call. The server has checked only that outer call, so
-  /// this applies the admission and the limits on fields that a direct call would have met.
+  /// this applies the admission, the limits on fields and the ``CallerCheck`` that a direct call would have met.
   ///
   /// - Parameters:
   ///   - admit: the server's ``ServerCallHooks/admit``.
@@ -39,11 +39,23 @@ package struct UnaryCall: Sendable {
     var context: ServerContext = outer
     context.descriptor = self.method.descriptor
     try await admit(context)
+    let answer: [UInt8]
+    do { answer = try await self.answerWithinLimits(request, context, countFields: countFields) } catch {
+      if let refusal = context.callerCheck?.refusalOfFailure() { throw refusal }
+      throw error
+    }
+    if let refusal = context.callerCheck?.refusalOfAnswer() { throw refusal }
+    return answer
+  }
+
+  private func answerWithinLimits(
+    _ request: [UInt8], _ context: ServerContext, countFields: (_ message: [UInt8], _ path: String, _ limit: Int) -> Int
+  ) async throws -> [UInt8] {
     let limit: Int = TransportLimits.maxMessageFieldCount
     let fieldCount: Int = countFields(request, "/\(context.descriptor.fullyQualifiedMethod)", limit)
     if fieldCount <= TransportLimits.maxEventLoopFieldCount { return try await self.answer(request, context) }
     guard fieldCount <= limit else { throw RPCError(MessageRefusal.tooManyFields(limit: limit).status) }
-    return try await withThrowingTaskGroup(of: [UInt8].self) { [context] group in
+    return try await withThrowingTaskGroup(of: [UInt8].self) { group in
       group.addTask(executorPreference: globalConcurrentExecutor) { try await self.answer(request, context) }
       return try await group.next() ?? []
     }

@@ -30,6 +30,34 @@ struct ServerTests {
 
   func anonymous() throws -> Dialer { dialer(try TransportSecurity(root: self.domain.root, identity: nil)) }
 
+  @Test(
+    "A caller who is removed during a call gets no answer, unless that call may remove it", arguments: [false, true])
+  func callerCheck(mayRemoveCaller: Bool) async throws {
+    let method = SingleRequestMethod(TestMethod.onLoop) { (_: Google_Protobuf_ListValue, _: ServerContext) in
+      Google_Protobuf_BoolValue(true)
+    }
+    let removals = Counter()
+    var hooks = ServerCallHooks()
+    hooks.admit = { _ in removals.add(1) }
+    hooks.makeCallerCheck = { _, _ in
+      let before = removals.value
+      return CallerCheck(mayRemoveCaller: mayRemoveCaller) {
+        removals.value == before ? nil : RPCError(code: .permissionDenied, message: "")
+      }
+    }
+    try await withServer(self.security, singleRequestMethods: [method], hooks: hooks) { server in
+      try await self.user().withConnection(to: server.address) { connection in
+        // Only the first method is served without the runtime.
+        for descriptor in [TestMethod.onLoop, TestMethod.caller, TestMethod.fail] {
+          var code: RPCError.Code?
+          do { _ = try await connection.call(descriptor) } catch let error as RPCError { code = error.code }
+          let isAnswered = mayRemoveCaller && descriptor != TestMethod.fail
+          #expect(code == (isAnswered ? nil : RPCError.Code.permissionDenied))
+        }
+      }
+    }
+  }
+
   @Test("A request with many fields is handled on another thread, and one with too many is refused")
   func manyFields() async throws {
     let method = SingleRequestMethod(TestMethod.onLoop) { (_: Google_Protobuf_ListValue, _: ServerContext) in

@@ -17,6 +17,7 @@ struct AnswerWriter: Sendable {
 
   let access: ThreadSafeStream
   let head: Head
+  let callerCheck: CallerCheck?
 
   func begin() {
     guard let stream = self.access.streamIfOnEventLoop else { return self.access.execute { _ in self.begin() } }
@@ -25,6 +26,7 @@ struct AnswerWriter: Sendable {
 
   /// Writes one message, and returns when the connection has room for more.
   func write(_ parts: [ArraySlice<UInt8>]) async throws {
+    if let refusal = self.callerCheck?.refusalOfAnswer() { throw refusal }
     guard let isFull = try self.access.streamIfOnEventLoop.map({ try Self.send(parts, to: $0) }) else {
       return try await self.access.write { _ = try Self.send(parts, to: $0) }
     }
@@ -41,12 +43,16 @@ struct AnswerWriter: Sendable {
   /// Ends the call with success, after an optional last message.
   func finish(_ message: [UInt8]?) {
     guard let stream = self.access.streamIfOnEventLoop else { return self.access.execute { _ in self.finish(message) } }
+    if let refusal = self.callerCheck?.refusalOfAnswer() { return self.fail(refusal) }
     stream.sendHead(self.head.fields)
     if let message { stream.send(message) }
     stream.sendStatus(Self.success)
   }
 
-  func fail(_ error: RPCError) { self.access.execute { $0.sendStatus(CallStatus(error), self.head.metadata) } }
+  func fail(_ error: RPCError) {
+    let reported: RPCError = self.callerCheck?.refusalOfFailure() ?? error
+    self.access.execute { $0.sendStatus(CallStatus(reported), self.head.metadata) }
+  }
 }
 
 struct MessageWriter<Element: Message>: RPCWriterProtocol {

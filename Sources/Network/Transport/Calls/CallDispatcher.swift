@@ -163,7 +163,8 @@ final class CallDispatcher: Sendable {
     let metadata: Metadata = stream.head.metadata
     self.run(call, identity, direct: port.map { DirectStream($0) }, on: workers) { answers, context in
       let inbound = RequestPartReader(metadata: metadata, streamUnlessDirect: method.isDirect ? nil : answers.access)
-      let outbound = ResponsePartWriter(access: answers.access, metadata: self.callHooks.answerMetadata)
+      let outbound = ResponsePartWriter(
+        access: answers.access, metadata: self.callHooks.answerMetadata, callerCheck: answers.callerCheck)
       await runtime(
         RPCStream(
           descriptor: method.descriptor, inbound: RPCAsyncSequence(wrapping: inbound),
@@ -178,12 +179,13 @@ final class CallDispatcher: Sendable {
   ) {
     let (eventLoop, method): (any EventLoop, MethodDescriptor) = (workers.executor.eventLoop, call.method)
     let bound = NIOLoopBound(call, eventLoop: eventLoop)
+    let callerCheck: CallerCheck? = identity.caller.credential.flatMap { self.callHooks.makeCallerCheck?($0, method) }
     let answers: AnswerWriter = AnswerWriter(
-      access: ThreadSafeStream(call.stream, on: eventLoop), head: self.answerHead)
+      access: ThreadSafeStream(call.stream, on: eventLoop), head: self.answerHead, callerCheck: callerCheck)
     let origin: CallOrigin = CallOrigin(
       connection: identity, direct: direct, executor: workers.executor, requiresLeader: call.stream.head.requiresLeader,
       abandonment: call.abandonment, deadline: call.stream.head.timeout.map { call.start + $0 },
-      flow: RequestFlow(answers.access))
+      flow: RequestFlow(answers.access), callerCheck: callerCheck)
     workers.run {
       await withServerContextRPCCancellationHandle { cancellation in
         bound.value.handlerBegan(cancellation)

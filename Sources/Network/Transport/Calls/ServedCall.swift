@@ -157,8 +157,22 @@ struct ResponsePartWriter: ClosableRPCWriterProtocol {
   let access: ThreadSafeStream
   /// Metadata that begins every answer.
   let metadata: Metadata
+  let callerCheck: CallerCheck?
+
+  private func refusal(of part: Element) -> RPCError? {
+    switch part {
+    case .metadata: nil
+    case .message: self.callerCheck?.refusalOfAnswer()
+    case .status(let status, _):
+      status.code == .ok ? self.callerCheck?.refusalOfAnswer() : self.callerCheck?.refusalOfFailure()
+    }
+  }
 
   func write(_ part: Element) async throws {
+    if let refusal = self.refusal(of: part) {
+      self.access.execute { $0.sendStatus(CallStatus(refusal), self.metadata) }
+      throw refusal
+    }
     try await self.access.write { stream in
       guard stream.canSend else { throw RPCError(code: .unavailable, message: "The call has ended.") }
       switch part {

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import GRPCCore
+package import Trust
 
 /// The rules that a server applies to every call of every method.
 ///
@@ -11,6 +12,8 @@ package struct ServerCallHooks: Sendable {
   var announcesDraining: Bool = true
   /// Runs before the handler of a call, and refuses the call by throwing.
   package var admit: (@Sendable (ServerContext) async throws -> Void)?
+  /// Runs before ``admit`` for a caller with a certificate. Returns the check for the call's answers, if they need one.
+  package var makeCallerCheck: (@Sendable (VerifiedCredential, MethodDescriptor) -> CallerCheck?)?
   /// Turns an error thrown by ``admit`` or by the handler of a ``SingleRequestMethod`` into a status.
   package var makeRPCError: @Sendable (any Error, ServerContext) -> RPCError = { error, _ in
     switch error {

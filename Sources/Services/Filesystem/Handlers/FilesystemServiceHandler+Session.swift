@@ -22,7 +22,8 @@ extension FilesystemServiceHandler {
     limits.operationCountMax = SectorLimits.sessionInFlightOperationsMax
     limits.inFlightByteCountMax = SectorLimits.sessionInFlightByteCountMax
     let session = try FilesystemSession(
-      self, context.caller, client: context.remotePeer, abandonment: context.abandonment)
+      self, context.caller, client: context.remotePeer, abandonment: context.abandonment,
+      callerCheck: context.callerCheck)
     try await SessionStream(session, limits: limits).run(context.directStream) {
       try FilesystemSession.decodeRequest($0)
     } writing: {
@@ -39,6 +40,7 @@ struct FilesystemSession: SessionService {
   /// The caller, as authenticated by the connection.
   private let authenticatedCaller: Caller
   private let caller: CallerIdentity
+  private let callerCheck: CallerCheck?
   private let client: String?
   /// Shared by all operations of the stream.
   private let abandonment: CallAbandonment?
@@ -46,8 +48,11 @@ struct FilesystemSession: SessionService {
   private let traces: SessionTraces?
 
   init(
-    _ handler: FilesystemServiceHandler, _ connected: Caller, client: String? = nil, abandonment: CallAbandonment? = nil
+    _ handler: FilesystemServiceHandler, _ connected: Caller, client: String? = nil,
+    abandonment: CallAbandonment? = nil,
+    callerCheck: CallerCheck? = nil
   ) throws(FilesystemError) {
+    self.callerCheck = callerCheck
     self.abandonment = abandonment
     self.client = client
     self.handler = handler
@@ -165,6 +170,11 @@ struct FilesystemSession: SessionService {
       }
     } catch {
       result.failure = Blocktree_V1_Failure(error.status)
+    }
+    if case .remove? = result.result {
+      // Callers who have removed themselves learn that it has succeeded.
+    } else if self.callerCheck?.refusalOfAnswer() != nil {
+      result.failure = Blocktree_V1_Failure(FilesystemError.permissionDenied.status)
     }
     var failure: OperationFailure?
     if case .failure(let error)? = result.result {

@@ -115,6 +115,10 @@ extension Node {
       try protocolCheck.admit($0)
     }
     if let admission = components.clients?.admission { policy.admit = { try await admission.admit($0) } }
+    if let principals = components.clients?.discovery.principals {
+      let confirmation: CallerConfirmation = CallerConfirmation(principals: principals)
+      policy.makeCallerCheck = { confirmation.check(of: $0, calling: $1) }
+    }
     let sectors = components.member?.sectors
     policy.answerMetadata = IncarnationHeader.metadata(
       sectors?.incarnation.warrant, generation: sectors?.generation.rawValue ?? 0)

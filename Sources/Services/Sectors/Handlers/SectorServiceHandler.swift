@@ -254,7 +254,7 @@ package struct SectorServiceHandler: Blocktree_V1_SectorService.SimpleServicePro
     limits.inFlightByteCountMax = SectorLimits.sessionInFlightByteCountMax
     limits.messageByteCountTarget = SectorLimits.messageByteCount
     let session = SectorSession(
-      reader: try self.reader(context),
+      reader: try self.reader(context), callerCheck: context.callerCheck,
       traces: self.traces.map { SessionTraces($0, hearsCaller: true, drawsOthers: false) },
       observer: self.observer)
     try await SessionStream(session, limits: limits).run(context.directStream) {

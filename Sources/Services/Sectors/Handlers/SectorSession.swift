@@ -13,6 +13,7 @@ internal import Trust
 /// but each is accepted or refused by itself. Receipts that are sent together share a signature.
 struct SectorSession: SessionService {
   let reader: SectorReader
+  let callerCheck: CallerCheck?
   /// Nil if tracing is off.
   let traces: SessionTraces?
   /// Receives the results of the operations.
@@ -195,6 +196,9 @@ struct SectorSession: SessionService {
       }
     } catch {
       result.failure = Blocktree_V1_Failure(error.status)
+    }
+    if self.callerCheck?.refusalOfAnswer() != nil {
+      result.failure = Blocktree_V1_Failure(SectorError.permissionDenied.status)
     }
     return result
   }
