@@ -287,6 +287,7 @@ private struct SectorFeatureState: SectorHooks {
 
   func facts(from old: InodeRecord?, to new: InodeRecord?) -> [Change.Fact] {
     ShareIndex.facts(from: old, to: new) + KeyUse.facts(from: old, to: new)
+      + KeyHolderIndex.facts(from: old, to: new)
   }
 
   func announce(in term: UInt64, _ changes: () -> [CachedDataChange]) async -> (ChangeAnnouncement?, isSettled: Bool) {

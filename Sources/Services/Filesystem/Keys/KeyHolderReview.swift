@@ -7,13 +7,14 @@ internal import Support
 private import SwiftProtobuf
 internal import Trust
 
-/// Withdraws the keys that a restore has given back to removed users and devices.
+/// Withdraws the keys of removed users and devices that their removal has not reached: those that a restore has given
+/// back, and those in a site's key-isolated directories (``SiteKeyWatch``).
 ///
 /// Only a recorded removal or replacement counts. A missing credential does not, because a restore of its cluster also
 /// loses newer users. Such holders are only reported. So are nodes: the operator decides whether to encrypt all their
 /// data again. The readcaps of the owner's former keys go to the present key (``KeyInheritance``).
 package struct KeyHolderReview: Sendable {
-  private enum Standing: Equatable {
+  private enum Standing: Equatable, Sendable {
     case valid
     case removed(heir: AgreementPublicKey?)
     case unexplained
@@ -23,6 +24,7 @@ package struct KeyHolderReview: Sendable {
   private var core: Filesystem { self.keys.core }
 
   private static let reportedCountMax: Int = 64
+  private static let lookupTimeout: Duration = .seconds(10)
 
   /// Checks all holders in this cluster's store. Throws at the end if a cluster has not answered.
   func run(_ progress: TaskProgress) async throws(FilesystemError) {
@@ -51,6 +53,20 @@ package struct KeyHolderReview: Sendable {
     throw .sector(.busy)
   }
 
+  /// Records the holders whose clusters report their removal, for ``recheck(_:)``. Skips those whose clusters do not
+  /// answer.
+  func noteRemoved(among holders: [KeyHolder: FileID], in member: SectorCluster) async throws {
+    let noted: [KeyHolder: FileID] = try KeyHolder.strays(in: member)
+    var silent: Set<TreePath> = []
+    for (holder, file) in holders where noted[holder] == nil && !self.isWithdrawing(holder) {
+      let directory: TreePath = holder.principal.parent ?? .root
+      if silent.contains(directory) { continue }
+      let standing: Standing? = try? await withTimeout(Self.lookupTimeout) { try await self.standing(of: holder) }
+      if standing == nil { silent.insert(directory) }
+      if case .removed? = standing { try await holder.noteStray(at: file, in: member) }
+    }
+  }
+
   /// Checks the reported holders again: their readcaps, their credentials and this node's own keys can change.
   ///
   /// - Parameter attempted: the holders for which this has begun a task. Another walk would get no further.
@@ -62,9 +78,11 @@ package struct KeyHolderReview: Sendable {
       if !holder.holdsKey(of: try await self.core.newestRecord(known)) {
         if present == nil { present = try await KeyHolder.all(in: member) }
         file = present?[holder]
+        if file == nil { try await KeyHolderIndex(member).forget(holder) }
       }
       let standing: Standing? = file == nil ? nil : try? await self.standing(of: holder)
       try await holder.noteStray(at: standing == .valid ? nil : file, in: member)
+      if file == nil { attempted.remove(holder) }
       guard case .removed(let heir)? = standing, !attempted.contains(holder), let file,
         (try? await self.core.locateInode(file))?.state.key != nil
       else { continue }
@@ -117,7 +135,7 @@ package struct KeyHolderReview: Sendable {
   }
 
   /// Begins the task that removes a holder's readcaps, and gives them to the heir.
-  func withdraw(_ holder: KeyHolder, for heir: AgreementPublicKey?) async throws(FilesystemError) {
+  private func withdraw(_ holder: KeyHolder, for heir: AgreementPublicKey?) async throws(FilesystemError) {
     if self.isWithdrawing(holder) { return }
     let task: TaskProgress = try await self.keys.tasks.beginTask(
       .rekey, self.core.home.path, self.core.home.fileID,

@@ -81,9 +81,7 @@ extension KeyRotation {
           // If this fails, the next removal walks again.
           try? await KeyUse.noteCompleteRekey(in: member)
         }
-        let isolated: [String] = try await RemovalReports(core: self.core).problems(in: run.isolated, of: progress)
-        return ([withdrawn, run.problem] + run.keysNotPassedOn + isolated).filter { !$0.isEmpty }.joined(
-          separator: "; ")
+        return ([withdrawn, run.problem] + run.keysNotPassedOn).filter { !$0.isEmpty }.joined(separator: "; ")
       }
     }
     throw .contended
@@ -109,8 +107,6 @@ struct RekeyRun {
   /// The first problem of this round, as a message for people. Out of date while `problemCount` is 0.
   private var firstProblem = ""
   private var problemCount = 0
-  /// The directories that this process cannot open, each with its parent.
-  private(set) var isolated: [FileID: FileID] = [:]
   /// A message for each key-isolated directory whose key an owner has lost, because the withdrawn key has no heir.
   private(set) var keysNotPassedOn: [String] = []
   /// Whether a lookup of the heir has failed. Further ones would delay the lockout.
@@ -127,6 +123,7 @@ struct RekeyRun {
     self.progress = progress
   }
 
+  private static let keysNotPassedOnMax: Int = 16
   private static let keyRepairNanosecondsMax: Int64 = 60_000_000_000
   /// The deepest possible directory, because paths have a maximum length.
   private static let depthMax = TreePath.byteCountMax / 2
@@ -265,12 +262,9 @@ struct RekeyRun {
           }
           continue
         }
-        // Skip a cut-off directory that this process cannot open. The keys above do not open it either, so its keys
-        // stay safe.
-        if child.key == nil {
-          self.isolated[entry.fileID] = file
-          continue
-        }
+        // Skip a cut-off directory that this process cannot open. The keys above do not open it either, and a site
+        // withdraws the keys in it by itself (``SiteKeyWatch``).
+        if child.key == nil { continue }
         try await self.visitTree(entry.fileID, child, depth: depth + 1, visit)
       }
     }
@@ -375,6 +369,7 @@ struct RekeyRun {
         // The parent cluster replaces the home's key, when it is told of the removal, or has made it.
         guard case .redirected = error, state.fileID == run.filesystem.home.fileID,
           run.filesystem.home.path.isAncestor(of: holder.principal) || heir != nil
+            || !record.attributes.part.isCutOff
         else { throw error }
       }
       if record.attributes.part.isCutOff { try await run.noteIfNotPassedOn(holder, at: state.fileID) }
@@ -396,7 +391,7 @@ struct RekeyRun {
   private mutating func noteIfNotPassedOn(_ holder: TaskRecord.RevokedPrincipal, at directory: FileID)
     async throws(FilesystemError)
   {
-    guard self.keysNotPassedOn.count < RemovalReports.problemCountMax,
+    guard self.keysNotPassedOn.count < Self.keysNotPassedOnMax,
       await KeyInheritance(core: self.filesystem).expectsHeir(holder),
       let record = try await self.filesystem.newestRecord(directory),
       !record.attributes.part.readcaps.contains(where: { $0.principal == holder.principal }),

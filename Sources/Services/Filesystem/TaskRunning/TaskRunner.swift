@@ -60,13 +60,13 @@ package struct TaskRunner: Sendable {
 
   private func recheckKeyHolders(_ jobs: JobMonitor) async {
     var attempted: Set<KeyHolder> = []
-    var ownerKeys: OwnerKeyWatch = OwnerKeyWatch(keys: self.keys)
+    var siteKeys: SiteKeyWatch = SiteKeyWatch(keys: self.keys)
     while !Task.isCancelled {
       try? await ProcessWideTimer.next(every: .seconds(4)) { false }
-      await jobs.attempt("passing keys on to the owner's new keys") {
-        if self.core.member?.isLeading == true { try await ownerKeys.check() }
+      await jobs.attempt("finding removed key holders") {
+        if self.core.member?.isLeading == true { try await siteKeys.checkIfDue() }
       }
-      await jobs.attempt("checking the holders of restored keys") {
+      await jobs.attempt("withdrawing the keys of removed holders") {
         if self.core.member?.isLeading == true { try await KeyHolderReview(keys: self.keys).recheck(&attempted) }
       }
     }

@@ -9,7 +9,7 @@ package struct SalvagedState: Sendable {
   private var facts: [String: [UInt8]] = [:]
   private var certificates: [Digest32: [UInt8]] = [:]
   private var signers: Set<Digest32> = []
-  private var shareFacts: [Change.Fact] = []
+  private var indexFacts: [Change.Fact] = []
   private var recordCount: UInt64 = 0
   private var inodeMax: UInt64 = 0
   private var generationMax: UInt64 = 0
@@ -31,7 +31,7 @@ package struct SalvagedState: Sendable {
     self.recordCount += 1
     self.inodeMax = max(self.inodeMax, record.fileID.inode.rawValue)
     self.generationMax = max(self.generationMax, record.attributes.part.servedByGeneration?.rawValue ?? 0)
-    self.shareFacts += ShareIndex.facts(from: nil, to: record)
+    self.indexFacts += ShareIndex.facts(from: nil, to: record) + KeyHolderIndex.facts(from: nil, to: record)
     self.signers.formUnion([
       record.content.signerChainDigest, record.attributes.signerChainDigest, record.links.signerChainDigest,
     ])
@@ -57,7 +57,7 @@ package struct SalvagedState: Sendable {
     }
     if losses.mayLackFacts {
       let next: UInt64 = max(self.number(GenerationRegistry.nextGenerationFactKey), self.generationMax &+ 1)
-      derived += self.shareFacts + [Change.Fact(GenerationRegistry.nextGenerationFactKey, number: next)]
+      derived += self.indexFacts + [Change.Fact(GenerationRegistry.nextGenerationFactKey, number: next)]
     }
     let facts: [String: [UInt8]] = self.facts.merging(derived.map { ($0.key, $0.value) }) { _, new in new }
     let items: [SnapshotItem] =

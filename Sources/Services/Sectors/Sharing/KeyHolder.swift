@@ -9,7 +9,7 @@ package import Trust
 
 /// A key pair to which readcaps in this cluster's store are sealed.
 ///
-/// After a restore, the cluster stores a fact for each holder without a valid credential, until its readcaps are gone.
+/// The cluster stores a fact for each holder that it has found without a valid credential, until its readcaps are gone.
 package struct KeyHolder: Hashable, Sendable {
   package let principal: TreePath
   package let keyID: Digest32
@@ -27,7 +27,11 @@ package struct KeyHolder: Hashable, Sendable {
   }
 
   /// All holders, each with one of its files. Reads every record, and leaves damaged ones to scrubs.
-  package static func all(in cluster: SectorCluster) async throws(SectorError) -> [KeyHolder: FileID] {
+  ///
+  /// - Parameter visit: is called with each record.
+  package static func all(in cluster: SectorCluster, visit: (InodeRecord) -> Void = { _ in }) async throws(SectorError)
+    -> [KeyHolder: FileID]
+  {
     try await cluster.log.waitUntilCurrent()
     var holders: [KeyHolder: FileID] = [:]
     // A restore skips many numbers, and a file that is replaced passes its readcaps to a higher one.
@@ -45,6 +49,7 @@ package struct KeyHolder: Hashable, Sendable {
           }
         }
         for record in records {
+          visit(record)
           for readcap in record.attributes.part.readcaps {
             let holder: KeyHolder = KeyHolder(readcap)
             holders[holder] = holders[holder] ?? record.fileID
@@ -59,8 +64,13 @@ package struct KeyHolder: Hashable, Sendable {
   // MARK: Holders without a credential
 
   package static func strays(in cluster: SectorCluster) throws(SectorError) -> [KeyHolder: FileID] {
+    try Self.stored(prefix: Self.factPrefix, in: cluster)
+  }
+
+  /// The holders in the facts that ``fact(prefix:at:)`` has made.
+  static func stored(prefix: String, in cluster: SectorCluster) throws(SectorError) -> [KeyHolder: FileID] {
     var holders: [KeyHolder: FileID] = [:]
-    for bytes in try cluster.log.facts(prefix: Self.factPrefix).values {
+    for bytes in try cluster.log.facts(prefix: prefix).values {
       guard let message = try? Blocktree_V1_ClusterStrayKey(serializedBytes: bytes),
         let principal = try? TreePath(parsing: message.principal), let keyID = Digest32(bytes: message.keyID)
       else { continue }
@@ -73,10 +83,16 @@ package struct KeyHolder: Hashable, Sendable {
   ///
   /// - Parameter file: one of the holder's files; nil to remove the fact.
   package func noteStray(at file: FileID?, in cluster: SectorCluster) async throws(SectorError) {
-    let key: String = Self.factPrefix + "\(Digest32(sha256: self.keyID.bytes + self.principal.bytes))"
+    let fact: Change.Fact = self.fact(prefix: Self.factPrefix, at: file)
+    if try cluster.log.fact(fact.key) ?? [] == fact.value { return }
+    try await cluster.log.write([fact], in: nil)
+  }
+
+  /// - Parameter file: one of the holder's files; nil to remove the fact.
+  func fact(prefix: String, at file: FileID?) -> Change.Fact {
+    let key: String = prefix + "\(Digest32(sha256: self.keyID.bytes + self.principal.bytes))"
     let value: [UInt8] = (try? file.map(self.message)?.serializedBytes()) ?? []
-    if try cluster.log.fact(key) ?? [] == value { return }
-    try await cluster.log.write([Change.Fact(key: key, value: value)], in: nil)
+    return Change.Fact(key: key, value: value)
   }
 
   package func message(at file: FileID) -> Blocktree_V1_ClusterStrayKey {

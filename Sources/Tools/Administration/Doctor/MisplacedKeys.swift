@@ -16,8 +16,7 @@ enum MisplacedKeys {
         key.path.isEmpty ? "the file with the id \(key.fileID.generation):\(key.fileID.inode)" : key.path
       return Finding(
         .warning, [key.principal],
-        "since a restore or a change of keys, \(file) can be decrypted with a key of \(key.principal) that has no "
-          + "valid credential",
+        "\(file) can be decrypted with a key of \(key.principal) that has no valid credential",
         "revoke the key, and grant it again if \(key.principal) still needs it",
         "btrpc revoke \(key.path.isEmpty ? "PATH" : ShellWord.quoted(key.path)) \(ShellWord.quoted(key.principal))")
     }

@@ -38,6 +38,14 @@ struct KeyInheritanceTests {
     return problems.filter { !$0.isEmpty }
   }
 
+  /// Does what a site's leader does regularly.
+  private func checkHolders(at filesystem: Filesystem) async throws {
+    var watch = SiteKeyWatch(keys: filesystem.parts.keys)
+    try await watch.checkIfDue()
+    var attempted: Set<Sectors.KeyHolder> = []
+    try await filesystem.parts.keyHolders.recheck(&attempted)
+  }
+
   @Test("A review passes a readcap on only through recorded replacements", arguments: [true, false])
   func review(isOwnReplacement: Bool) async throws {
     try await InProcessDomain.withFilesystem { domain, filesystem in
@@ -76,7 +84,7 @@ struct KeyInheritanceTests {
     }
   }
 
-  @Test("A key-isolated site passes its readcap on, and the root reports the former key until then")
+  @Test("A key-isolated site passes its readcap on")
   func isolatedSite() async throws {
     try await DelegatedSite.with { site in
       let (root, home) = (site.rootFilesystem, site.siteFilesystem.home.fileID)
@@ -85,13 +93,33 @@ struct KeyInheritanceTests {
       try await root.add(renewed)
       #expect(try await self.withdraw(in: root) == [])
       #expect(try await self.ownerKeys(of: home, in: root) == [site.domain.person.file.claims.agreementKeyID])
-      #expect(await root.parts.keyHolders.report().map(\.principal) == ["/owner"])
 
       try await site.siteFilesystem.refreshAncestors()
-      var watch = OwnerKeyWatch(keys: site.siteFilesystem.parts.keys)
-      try await watch.check()
+      try await self.checkHolders(at: site.siteFilesystem)
       #expect(try await self.withdraw(in: site.siteFilesystem) == [])
       #expect(try await self.ownerKeys(of: home, in: root) == [renewed.file.claims.agreementKeyID])
+    }
+  }
+
+  @Test("A key-isolated site withdraws the key of a removed user, and no other key")
+  func removalReachesIsolatedSite() async throws {
+    try await DelegatedSite.with { site in
+      let (root, below) = (site.rootFilesystem, site.siteFilesystem)
+      try await root.add(site.domain.principal(.user, "/ann"))
+      try await self.isolate("/site", for: [self.owner, path("/ann")], in: root)
+      try await below.refreshAncestors()
+      try await self.checkHolders(at: below)
+      #expect(below.unfinishedTasks().allSatisfy { $0.record.revokedPrincipal == nil })
+      let before = try #require(try await root.newestRecord(below.home.fileID))
+
+      try await root.removeCredential("/ann")
+      #expect(try await self.withdraw(in: root) == [])
+      try await self.checkHolders(at: below)
+      #expect(try await self.withdraw(in: below) == [])
+      let after = try #require(try await root.newestRecord(below.home.fileID))
+      let holders = Set(after.attributes.part.readcaps.map(\.principal))
+      #expect(holders.contains(self.owner) && !holders.contains(path("/ann")))
+      #expect(after.content.part.keyEpoch > before.content.part.keyEpoch)
     }
   }
 

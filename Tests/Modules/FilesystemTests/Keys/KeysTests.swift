@@ -563,20 +563,6 @@ struct FileKeyTests {
     }
   }
 
-  @Test("A removal names a key-isolated site only if the user may keep a key there", arguments: [false, true])
-  func removalNamesIsolatedSite(hasKeyThere: Bool) async throws {
-    try await DelegatedSite.with { site in
-      let root = site.rootFilesystem
-      try await root.add(site.domain.principal(.user, "/ann"))
-      try await root.makeDirectory("/other")
-      try await root.grantKey(hasKeyThere ? "/site" : "/other", to: path("/ann"))
-      _ = try await root.cutOff(path("/site"), true, root.asOwner)
-      try await root.removeCredential("/ann")
-      let problem = try await root.run(root.unfinishedTasks().first { $0.record.revokedPrincipal != nil })
-      #expect(problem.contains("/ann may keep keys in the key-isolated directory /site") == hasKeyThere)
-    }
-  }
-
   @Test("A cluster that may lack facts about former keys walks for its first removal only")
   func firstRemovalWalks() async throws {
     try await DelegatedSite.with { site in

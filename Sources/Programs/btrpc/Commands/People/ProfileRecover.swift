@@ -63,7 +63,6 @@ struct ProfileRecover: AsyncParsableCommand {
     try IssueOptions.report(result.owner, profile: self.directory, json: self.options.json)
     if result.owner == result.formerOwner || self.replace {
       CommandOutput.printNote("the former profile, devices and logins of \(result.owner) are locked out")
-      try await self.replaceCutOffKeys(of: result.owner)
     }
     if result.owner != result.formerOwner {
       CommandOutput.printNote(
@@ -71,17 +70,6 @@ struct ProfileRecover: AsyncParsableCommand {
           + "'btrpc chown' of its directory if you may not write there")
     }
     CommandOutput.printNote("after a theft, check 'btrpc user list', 'btrpc node list' and 'btrpc access /'")
-  }
-
-  private func replaceCutOffKeys(of owner: String) async throws {
-    let profile: Profile = try Profile(contentsOf: self.directory)
-    let problems: [String] = try await withClient(profile, configuration: self.options.clientConfiguration) {
-      await CutOffKeyReplacement(of: owner, $0).run()
-    }
-    if problems.isEmpty { return }
-    for problem in problems { CommandOutput.printNote(problem) }
-    CommandOutput.printNote(
-      "cut-off directories at these paths may still use a lost key; run 'btrpc revoke' and 'btrpc grant --key' there")
   }
 
   private static func advice(after error: BlocktreeError) -> String {
