@@ -80,8 +80,10 @@ package struct FileInfo: Hashable, Sendable {
 
   /// Adds the caller's permission if a share decides it. Clients may be unable to see the directories above.
   package func seen(by caller: CallerIdentity, _ access: PathAccess) -> FileInfo {
-    guard access.share(of: self) != nil else { return self }
     var info: FileInfo = self
+    // The count would include the subdirectories that a filtered listing hides.
+    if self.type == .directory, access.entering(self, for: caller).onlyPasses { info.directoryCount = nil }
+    guard access.share(of: self) != nil else { return info }
     info.sharePermission = Permission(
       [Permission.read, .write, .execute].filter { access.permits($0, by: self, for: caller) })
     return info

@@ -39,6 +39,7 @@ extension FilesystemServiceHandler {
     return .with {
       $0.entries = requested.page.entries.map(\.message)
       ($0.nextCursor, $0.isStale) = (Data(requested.page.next), requested.page.isStale)
+      $0.isFiltered = requested.page.isFiltered
       if let grant = requested.grant { $0.lease = grant.message }
       $0.ahead = ahead.map { listing in
         .with {

@@ -45,6 +45,7 @@ extension FilesystemServiceHandler {
       $0.entries = page.entries.map(\.message)
       $0.nextCursor = Data(page.next)
       $0.isStale = page.isStale
+      $0.isFiltered = page.isFiltered
       if let grant = page.grant { $0.lease = grant.message }
     }
   }

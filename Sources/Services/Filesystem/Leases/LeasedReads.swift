@@ -83,7 +83,8 @@ struct LeasedReads: Sendable {
     _ lease: LeaseRequest, of directory: InodeRecord, at place: ResolvedPath, named reference: FileReference,
     files: [FileID], for caller: CallerIdentity
   ) -> LeasedRead? {
-    // Recalls reveal when files in the directory change, as a watch does.
+    // Recalls reveal when files in the directory change, as a watch does. They are not filtered, so a caller
+    // that only passes the directory gets no lease: it lacks the permission to read.
     guard let member = self.core.member, let principal = caller.path, directory.attributes.part.type == .directory,
       place.access.permitsEntering(directory.attributes.part, with: .read, for: caller)
     else { return nil }

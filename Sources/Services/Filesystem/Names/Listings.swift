@@ -11,7 +11,8 @@ package struct Listings: Sendable {
   let trash: Trash
   let leases: LeasedReads
 
-  /// Returns one page of a directory's entries.
+  /// Returns one page of a directory's entries. A caller that only passes the directory gets those that a
+  /// `ListingFilter` selects, and no lease.
   ///
   /// - Parameters:
   ///   - count: the most entries to return. A page has fewer when it would exceed `listingPageByteCountMax`, or when it
@@ -24,12 +25,15 @@ package struct Listings: Sendable {
   package func list(
     _ path: some FileReferenceConvertible, after cursor: [UInt8], count: Int, withInfo: Bool, inTrash: Bool = false,
     lease: LeaseRequest? = nil, turns: ReadTurns? = nil, for caller: CallerIdentity
-  ) async throws(FilesystemError) -> (entries: [ListedEntry], next: [UInt8], isStale: Bool, grant: LeaseGrant?) {
+  ) async throws(FilesystemError) -> (
+    entries: [ListedEntry], next: [UInt8], isStale: Bool, isFiltered: Bool, grant: LeaseGrant?
+  ) {
     let page: Page = try await self.page(
       of: path, after: cursor, count: count, withInfo: withInfo, inTrash: inTrash, lease: lease, turns: turns,
       for: caller)
-    guard let lease, let read = page.leasedRead else { return (page.entries, page.next, page.isStale, nil) }
-    return (page.entries, page.next, page.isStale, await self.leases.grant(lease, for: read))
+    var grant: LeaseGrant?
+    if let lease, let read = page.leasedRead { grant = await self.leases.grant(lease, for: read) }
+    return (page.entries, page.next, page.isStale, page.isFiltered, grant)
   }
 
   /// A page whose lease is not granted yet.
@@ -37,6 +41,7 @@ package struct Listings: Sendable {
     var entries: [ListedEntry]
     var next: [UInt8]
     var isStale: Bool
+    var isFiltered: Bool = false
     /// Nil if the caller has not asked for a lease, or may not have one.
     var leasedRead: LeasedRead?
     /// The directory's path without symbolic links, and its record.
@@ -54,7 +59,7 @@ package struct Listings: Sendable {
       start = DirectoryCursor(bytes: cursor)
       if start == nil { throw .invalid(field: "cursor") }
     }
-    let (place, state, known, isStale, page) = try await self.core.retryingPathLookup {
+    let (place, state, known, isCopy, unfiltered) = try await self.core.retryingPathLookup {
       () throws(FilesystemError) -> (
         ResolvedPath, InodeState, InodeState.VerifiedVersion, Bool, (entries: [DirectoryEntry], next: DirectoryCursor?)
       )? in
@@ -62,7 +67,7 @@ package struct Listings: Sendable {
         return nil
       }
       // Check permission before revealing whether this is a directory.
-      try self.core.requirePermission(.read, of: known.record, at: place, for: caller)
+      _ = try self.filter(of: known.record, at: place, inTrash: inTrash, for: caller)
       // Only its own processes can read the names of a directory that is delegated and cut off.
       if state.key == nil {
         try await self.core.redirectIfServedElsewhere(
@@ -74,8 +79,10 @@ package struct Listings: Sendable {
       let turn: ReadStep.Turn? = isLarge ? try await turns?.next(reading: CollectionOfOne(state.fileID)) : nil
       defer { turn?.end() }
       guard let found = try await self.core.newestDirectoryOrStaleHome(state) else { return nil }
+      let isFiltered: Bool = try self.filter(of: found.known.record, at: place, inTrash: inTrash, for: caller) != nil
+      let readCount: Int = isFiltered ? Self.pageEntryCountMax : count
       do throws(FilesystemError) {
-        let page = try await self.core.page(of: state, found.known, from: start, count: count) {
+        let page = try await self.core.page(of: state, found.known, from: start, count: readCount) {
           $0.isInTrash == inTrash
         }
         return (place, state, found.known, found.isStale, page)
@@ -85,11 +92,20 @@ package struct Listings: Sendable {
         return nil
       }
     }
-    try self.core.requirePermission(.read, of: known.record, at: place, for: caller)
+    let filter: ListingFilter? = try self.filter(of: known.record, at: place, inTrash: inTrash, for: caller)
     // Redirect if other processes serve this directory: they also describe its files.
     try await self.core.redirectIfServedElsewhere(
       known.record, at: place.path, then: place.path == path.fileReference.path ? nil : place.path)
-    if onlyIfLast, let next = page.next { return Page(entries: [], next: next.bytes, isStale: isStale) }
+    var page: (entries: [DirectoryEntry], next: DirectoryCursor?) = unfiltered
+    var isStale: Bool = isCopy
+    if var filter {
+      let filtered = try await filter.page(from: unfiltered, of: known, after: start, count: count, turns: turns)
+      page = (filtered.entries, filtered.next)
+      isStale = isCopy || filtered.isIncomplete
+    }
+    if onlyIfLast, let next = page.next {
+      return Page(entries: [], next: next.bytes, isStale: isStale, isFiltered: filter != nil)
+    }
     var describer: EntryDescriber = EntryDescriber(
       self.core, in: state, known.record, at: place, withInfo: withInfo, for: caller,
       trash: inTrash ? try await TrashListing(self.trash, of: state, known.record, at: place, for: caller) : nil)
@@ -116,8 +132,16 @@ package struct Listings: Sendable {
         $0, of: known.record, at: place, named: path.fileReference, files: entries.map(\.fileID), for: caller)
     }
     return Page(
-      entries: entries, next: next?.bytes ?? [], isStale: isStale, leasedRead: read,
+      entries: entries, next: next?.bytes ?? [], isStale: isStale, isFiltered: filter != nil, leasedRead: read,
       directory: (place.path, known.record))
+  }
+
+  /// Requires permission for a listing, and returns its filter, if any. Passing a directory does not open its trash.
+  private func filter(
+    of directory: InodeRecord, at place: ResolvedPath, inTrash: Bool, for caller: CallerIdentity
+  ) throws(FilesystemError) -> ListingFilter? {
+    if inTrash { try self.core.requirePermission(.read, of: directory, at: place, for: caller) }
+    return try ListingFilter.required(toList: directory, at: place, for: caller, in: self.core)
   }
 
   /// One sector of the smallest size.

@@ -18,6 +18,9 @@ struct ChangedInode: Hashable, Sendable {
 /// and compares each changed directory with its last known names (``WatchedNames``). These records and directories can
 /// already contain later changes. The watch reports such changes at once, and not again when it reaches their log
 /// entries.
+///
+/// In a directory that the caller only passes, the watch knows only the names that a ``ListingFilter`` selects. A name
+/// that becomes visible is reported as created, and one that becomes hidden as removed.
 struct DirectoryWatch: Sendable {
   private let watches: Watches
   private var filesystem: Filesystem { self.watches.core }
@@ -30,6 +33,8 @@ struct DirectoryWatch: Sendable {
   private var versionsReportedEarly: [FileID: Version] = [:]
   /// Directories for which the caller got an `unwatched` event.
   private var unwatched: Set<FileID> = []
+  /// Directories whose names were filtered when they were last read.
+  private var filtered: Set<FileID> = []
 
   /// - Parameters:
   ///   - path: must lead to `directory`, which the caller may list.
@@ -54,6 +59,10 @@ struct DirectoryWatch: Sendable {
   /// Everything else that other clusters store.
   var otherClusterFiles: Set<FileID> { self.names.otherClusterFiles }
 
+  var hasFilters: Bool { !self.filtered.isEmpty }
+  /// The visible names in all filtered directories, encoded.
+  var filteredNames: [UInt8] { self.filtered.sorted().flatMap { self.names.encodedNames(of: $0) } }
+
   /// Reads all names.
   ///
   /// - Returns: events for directories that other processes serve.
@@ -75,6 +84,8 @@ struct DirectoryWatch: Sendable {
 
   private enum Names {
     case all([DirectoryEntry])
+    /// All that the caller may see in a directory that it only passes.
+    case filtered([DirectoryEntry])
     /// Since the version whose names are known.
     case changed(WatchedNames.Changes)
   }
@@ -83,25 +94,40 @@ struct DirectoryWatch: Sendable {
     _ names: Names, of record: InodeRecord
   ) -> (added: [WatchedNames.NameChange], removed: [WatchedNames.NameChange]) {
     switch names {
-    case .all(let entries): self.names.setNames(of: record.fileID, to: entries, at: record.content.part.version)
-    case .changed(let changes): self.names.apply(changes, to: record.fileID, at: record.content.part.version)
+    case .all(let entries):
+      self.filtered.remove(record.fileID)
+      return self.names.setNames(of: record.fileID, to: entries, at: record.content.part.version)
+    case .filtered(let entries):
+      self.filtered.insert(record.fileID)
+      return self.names.setNames(of: record.fileID, to: entries, at: record.content.part.version)
+    case .changed(let changes): return self.names.apply(changes, to: record.fileID, at: record.content.part.version)
     }
   }
 
   /// Reads the names of a directory, if the caller may list it.
   ///
-  /// - Parameter version: the version whose names are known. This saves reading a large directory again.
+  /// - Parameters:
+  ///   - version: the version whose names are known. This saves reading a large directory again.
+  ///   - refilters: whether to filter the names again even if the directory is unchanged.
   /// - Throws: for the root of the watch, also `permissionDenied`, `notFound` and redirects.
-  private func list(_ directory: FileID, after version: Version? = nil) async throws(FilesystemError) -> Listing {
+  private func list(_ directory: FileID, after version: Version? = nil, refilters: Bool = false)
+    async throws(FilesystemError) -> Listing
+  {
     guard let path = self.names.path(of: directory) else { return .closed }
     do throws(FilesystemError) {
       // Retry if the directory changes between reading its record and its sectors.
       return try await Retry.onConflict { () throws(FilesystemError) -> Listing? in
-        let (state, known) = try await self.watches.listableDirectory(
+        let (state, known, filter) = try await self.watches.listableDirectory(
           directory == self.names.root ? FileReference(path) : FileReference(path, .init(directory)), for: self.caller)
         guard known.record.fileID == directory else { throw .notFound }
         let content: ContentPart = known.record.content.part
-        if let version, content.version <= version { return .names(known.record, .changed([:])) }
+        let wasFiltered: Bool = self.filtered.contains(directory)
+        let keepsFilter: Bool = filter == nil ? !wasFiltered : wasFiltered && !refilters
+        if let version, content.version <= version, keepsFilter { return .names(known.record, .changed([:])) }
+        if let filter {
+          let visible: [DirectoryEntry] = try await self.visibleEntries(in: state, known, by: filter)
+          return .names(known.record, .filtered(visible))
+        }
         var entries: [DirectoryEntry]?
         func read() async throws(FilesystemError) -> [DirectoryEntry] {
           if let entries { return entries }
@@ -115,7 +141,7 @@ struct DirectoryWatch: Sendable {
           entries = found
           return found
         }
-        if let version,
+        if let version, !wasFiltered,
           let changes = try await self.watches.table.nameChanges.changes(in: content, since: version, read: read)
         {
           return .names(known.record, .changed(changes))
@@ -132,11 +158,38 @@ struct DirectoryWatch: Sendable {
     }
   }
 
+  /// Filters a version of a directory, one page at a time. A known name stays while its visibility is undecided.
+  private func visibleEntries(
+    in state: InodeState, _ known: InodeState.VerifiedVersion, by filter: ListingFilter
+  ) async throws(FilesystemError) -> [DirectoryEntry] {
+    var filter: ListingFilter = filter
+    var visible: [DirectoryEntry] = []
+    var cursor: DirectoryCursor?
+    repeat {
+      let page = try await self.filesystem.page(of: state, known, from: cursor, count: Listings.pageEntryCountMax) {
+        !$0.isInTrash
+      }
+      let selection: ListingFilter.Selection = try await filter.select(from: page.entries, turns: nil)
+      for entry in page.entries {
+        let location: WatchedNames.Location = WatchedNames.Location(directory: state.fileID, name: entry.name)
+        let stays: Bool =
+          selection.undecided.contains(entry.name) && self.names.inode(at: location)?.fileID == entry.fileID
+        if stays || selection.shown.contains(entry.name) { visible.append(entry) }
+      }
+      cursor = page.next
+    } while cursor != nil && visible.count <= WatchLimits.namesPerWatchMax
+    return visible
+  }
+
   /// Whether the caller may list a directory. If not, forgets its names. The caller then misses changes, and gets a
   /// `namesChanged` event when it may list the directory again.
   private mutating func isListable(_ directory: FileID) async throws(FilesystemError) -> Bool {
     let version = self.names.contentVersion(of: directory)
-    if case .names = try await self.list(directory, after: version) { return true }
+    if case .names(_, let names) = try await self.list(directory, after: version) {
+      guard case .filtered = names else { return true }
+      // Some known names may be hidden by now. The next check of the filters reads the directory again.
+      self.filtered.insert(directory)
+    }
     self.names.close(directory)
     return false
   }
@@ -178,18 +231,26 @@ struct DirectoryWatch: Sendable {
   ///   - changes: of inodes that this watch covers.
   ///   - resumption: set when a caller continues an earlier watch. The names were then read after these changes, so a
   ///     comparison does not show which names were removed.
+  ///   - refilters: whether to filter all filtered directories again, not only those with changes.
   /// - Throws: `permissionDenied` when the caller may no longer list the directory; `notFound` when the path no longer
   ///   leads to it.
   mutating func events(
-    for changes: [ChangedInode], resuming resumption: Resumption? = nil
+    for changes: [ChangedInode], resuming resumption: Resumption? = nil, refilters: Bool = false
   ) async throws(FilesystemError) -> [WatchEvent] {
     let changes = changes.compactMap { self.unreported($0) }
-    if changes.isEmpty { return [] }
+    if changes.isEmpty, !refilters { return [] }
     var results = BatchResults(resumption: resumption)
+    // The change of a file may have hidden it.
+    let parents: [FileID] =
+      self.hasFilters ? changes.flatMap { self.names.locations(of: $0.fileID) }.map(\.directory) : []
+    results.refiltered = refilters ? self.filtered : self.filtered.intersection(parents)
     // Check the permission for the path itself first.
     try await self.update(self.names.root, changes.first { $0.fileID == self.names.root }, &results)
     for change in changes where change.fileID != self.names.root && self.names.isWatchedDirectory(change.fileID) {
       try await self.update(change.fileID, change, &results)
+    }
+    for directory in results.refiltered.sorted() where results.listabilityByDirectory[directory] == nil {
+      try await self.update(directory, nil, &results)
     }
     if results.hasChangedPermissions {
       for directory in self.names.unlistableDirectories where results.listabilityByDirectory[directory] == nil {
@@ -197,6 +258,7 @@ struct DirectoryWatch: Sendable {
       }
     }
     let known = try await self.reportNames(&results)
+    self.filtered = self.filtered.filter { self.names.isWatchedDirectory($0) }
     try self.watches.table.setNameCount(self.names.count, of: self.id)
     for change in changes where !known.contains(change.fileID) { try await self.reportContents(change, &results) }
     return results.events
@@ -229,12 +291,14 @@ struct DirectoryWatch: Sendable {
     let mayHaveRemovedNames: Bool
   }
 
-  /// Intermediate results of ``events(for:resuming:)``.
+  /// Intermediate results of ``events(for:resuming:refilters:)``.
   private struct BatchResults {
     let resumption: Resumption?
     var events: [WatchEvent] = []
     /// The directories that were read, and whether the caller may list them.
     var listabilityByDirectory: [FileID: Bool] = [:]
+    /// The directories whose names must be filtered again.
+    var refiltered: Set<FileID> = []
     var added: [WatchedNames.NameChange] = []
     var removed: [WatchedNames.NameChange] = []
     /// Whether the attributes of a directory were set. This can change whether the caller may list the directories
@@ -246,7 +310,8 @@ struct DirectoryWatch: Sendable {
   private mutating func update(
     _ directory: FileID, _ change: ChangedInode?, _ results: inout BatchResults
   ) async throws(FilesystemError) {
-    let listing = try await self.list(directory, after: self.names.contentVersion(of: directory))
+    let listing = try await self.list(
+      directory, after: self.names.contentVersion(of: directory), refilters: results.refiltered.contains(directory))
     switch listing {
     case .closed:
       results.listabilityByDirectory[directory] = false
@@ -268,7 +333,8 @@ struct DirectoryWatch: Sendable {
       }
       if let change { self.reportPossibleRemovals(change, &results) }
       // If the parent cluster cannot be reached, this version of the home can be older than the known one.
-      guard version > known else { return }
+      guard version >= known else { return }
+      if version == known, case .changed = names { return }
       let (added, removed) = self.adopt(names, of: record)
       results.added += added
       results.removed += removed
@@ -277,6 +343,8 @@ struct DirectoryWatch: Sendable {
 
   /// When a caller continues a watch: reports that names may have been removed before the directory was read.
   private func reportPossibleRemovals(_ change: ChangedInode, _ results: inout BatchResults) {
+    // The position covers the visible names of a filtered directory, so its changes were about hidden ones.
+    if self.filtered.contains(change.fileID) { return }
     guard results.resumption?.mayHaveRemovedNames == true, let version = self.names.contentVersion(of: change.fileID),
       version >= change.firstVersion, let path = self.names.path(of: change.fileID)
     else { return }

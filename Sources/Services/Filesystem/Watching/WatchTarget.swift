@@ -26,9 +26,9 @@ struct WatchTarget: Hashable, Sendable {
 
   init(rawValue: UInt32) { self.rawValue = rawValue }
 
-  private init(_ kind: Kind, hashing numbers: [UInt64]) {
+  private init(_ kind: Kind, hashing numbers: [UInt64], and rest: [UInt8] = []) {
     let bytes: [UInt8] = numbers.flatMap { number in withUnsafeBytes(of: number.bigEndian) { Array($0) } }
-    self.rawValue = kind.rawValue << 30 | UInt32(Checksum.of(bytes) >> 34)
+    self.rawValue = kind.rawValue << 30 | UInt32(Checksum.of(bytes + rest) >> 34)
   }
 
   /// - Parameter version: set this if the log does not show the file's changes. Each version is then another target.
@@ -36,8 +36,10 @@ struct WatchTarget: Hashable, Sendable {
     WatchTarget(.file, hashing: [file.generation.rawValue, file.inode.rawValue, version.rawValue])
   }
 
-  static func directory(_ file: FileID) -> WatchTarget {
-    WatchTarget(.directory, hashing: [file.generation.rawValue, file.inode.rawValue])
+  /// - Parameter filteredNames: the names that the watch shows in filtered directories. The log does not tell when a
+  ///   name was hidden or revealed, so other names are another target.
+  static func directory(_ file: FileID, showing filteredNames: [UInt8] = []) -> WatchTarget {
+    WatchTarget(.directory, hashing: [file.generation.rawValue, file.inode.rawValue], and: filteredNames)
   }
 
   /// Whether this is the target of a file's watch, even if the file is absent.

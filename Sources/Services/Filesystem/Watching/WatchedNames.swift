@@ -72,6 +72,18 @@ struct WatchedNames: Sendable {
   /// The inode at a location; nil if the name does not exist.
   func inode(at location: Location) -> NamedInode? { self.directories[location.directory]?.names?[location.name] }
 
+  /// The known names of a directory and their inodes as bytes, which are the same at every node.
+  func encodedNames(of directory: FileID) -> [UInt8] {
+    guard let names = self.directories[directory]?.names else { return [] }
+    // No name contains this byte, so it separates directories, even empty ones.
+    var bytes: [UInt8] = [0]
+    for (name, inode) in names.sorted(by: { $0.key < $1.key }) {
+      bytes += name.bytes
+      bytes += "/\(inode.fileID.generation.rawValue)/\(inode.fileID.inode.rawValue)/".utf8
+    }
+    return bytes
+  }
+
   /// The version of the directory's content from which the known names were read; nil if its names are unknown.
   func contentVersion(of directory: FileID) -> Version? {
     guard let directory = self.directories[directory], directory.names != nil else { return nil }

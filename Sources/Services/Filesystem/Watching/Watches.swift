@@ -70,24 +70,26 @@ package struct Watches: Sendable {
     }
   }
 
-  /// A directory that a caller may list, and its newest version.
+  /// A directory that a caller may list, its newest version, and the filter for its names, if the caller needs one.
   ///
   /// - Throws: `permissionDenied`, `notFound`, `notDirectory`; a redirect if other processes serve the directory.
   func listableDirectory(
     _ path: FileReference, for caller: CallerIdentity
-  ) async throws(FilesystemError) -> (state: InodeState, known: InodeState.VerifiedVersion) {
+  ) async throws(FilesystemError) -> (state: InodeState, known: InodeState.VerifiedVersion, filter: ListingFilter?) {
     try await self.core.retryingPathLookup {
-      () throws(FilesystemError) -> (state: InodeState, known: InodeState.VerifiedVersion)? in
+      () throws(FilesystemError) -> (state: InodeState, known: InodeState.VerifiedVersion, filter: ListingFilter?)? in
       guard
         let (place, state, known, _) = try await self.core.attemptFileLookup(
           path, for: caller, follow: true, needsMember: true)
       else { return nil }
       // Check permission before revealing whether this is a directory.
-      try self.core.requirePermission(.read, of: known.record, at: place, for: caller)
+      _ = try ListingFilter.required(toList: known.record, at: place, for: caller, in: self.core)
       try await self.core.redirectIfServedElsewhere(
         known.record, at: place.path, then: place.path == path.path ? nil : place.path, needsMember: true)
       guard let newest = try await self.core.newestDirectoryOrStaleHome(state)?.known else { return nil }
-      return (state, newest)
+      let filter: ListingFilter? = try ListingFilter.required(
+        toList: newest.record, at: place, for: caller, in: self.core)
+      return (state, newest, filter)
     }
   }
 }
@@ -154,7 +156,9 @@ private struct Watch {
   }
 
   private var target: WatchTarget {
-    self.file?.target ?? (self.hasEnded ? .removedDirectory : .directory(self.watchedDirectory))
+    if let file { return file.target }
+    if self.hasEnded { return .removedDirectory }
+    return .directory(self.watchedDirectory, showing: self.directory?.filteredNames ?? [])
   }
 
   private var position: WatchPosition {
@@ -280,6 +284,7 @@ private struct Watch {
     // The log shows when the directory itself is removed. For changes of the directories above it, the path is checked
     // at intervals.
     var mustCheck = batch.changes.contains { $0.version == .absent && self.isWatchedFile($0.inode) }
+    var refilters: Bool = false
     if self.lastCheckTime + WatchLimits.checkInterval <= .now {
       self.lastCheckTime = .now
       changes += try await self.changesInOtherClusters(countMax: WatchLimits.otherClusterInodesPerCheckMax)
@@ -288,13 +293,15 @@ private struct Watch {
       let isDue = self.lastPathCheckTime + WatchLimits.pathCheckInterval <= .now
       mustCheck = mustCheck || isDue || self.lastCheckedIndex != self.logIndex
       if mustCheck { self.lastPathCheckTime = .now }
+      // A grant, share or credential can reveal a name without any change of a watched inode.
+      refilters = mustCheck && self.directory?.hasFilters == true
       self.lastCheckedIndex = self.logIndex
     }
     if mustCheck, changes.isEmpty {
       let events = try await self.checkPath()
       if !events.isEmpty { return self.report(events) }
     }
-    let events = try await self.events(for: changes)
+    let events = try await self.events(for: changes, refilters: refilters)
     let isDue =
       self.filesystem.now() - self.lastReportTime >= WatchLimits.idlePositionReportInterval && !batch.changes.isEmpty
     return events.isEmpty && !isDue ? nil : self.report(events)
@@ -335,9 +342,9 @@ private struct Watch {
 
   /// Turns changes of inodes into events. Ends the watch if the path no longer leads to the directory.
   private mutating func events(
-    for changes: [ChangedInode], resuming resumption: DirectoryWatch.Resumption? = nil
+    for changes: [ChangedInode], resuming resumption: DirectoryWatch.Resumption? = nil, refilters: Bool = false
   ) async throws(FilesystemError) -> [WatchEvent] {
-    if changes.isEmpty { return [] }
+    if changes.isEmpty, !refilters { return [] }
     var events: [WatchEvent] = []
     do throws(FilesystemError) {
       // Take the watch out of this value, so that changing it copies nothing.
@@ -346,7 +353,7 @@ private struct Watch {
         // If the leader changes, this runs twice. Events from the first time remain valid, because they are about
         // committed data.
         try await self.withConfirmedReads { () async throws(FilesystemError) in
-          events += try await watch.events(for: changes, resuming: resumption)
+          events += try await watch.events(for: changes, resuming: resumption, refilters: refilters)
         }
       } else if var watch = self.file {
         defer { self.file = watch }

@@ -233,7 +233,9 @@ extension Filesystem {
   func list(
     _ path: some FileReferenceConvertible, after cursor: [UInt8], count: Int, withInfo: Bool, inTrash: Bool = false,
     lease: LeaseRequest? = nil, for caller: CallerIdentity
-  ) async throws(FilesystemError) -> (entries: [ListedEntry], next: [UInt8], isStale: Bool, grant: LeaseGrant?) {
+  ) async throws(FilesystemError) -> (
+    entries: [ListedEntry], next: [UInt8], isStale: Bool, isFiltered: Bool, grant: LeaseGrant?
+  ) {
     try await self.parts.listings.list(
       path, after: cursor, count: count, withInfo: withInfo, inTrash: inTrash, lease: lease, for: caller)
   }
