@@ -198,6 +198,7 @@ extension DirectoryPage {
   init(_ message: Blocktree_V1_ListResponse) throws {
     self.init(
       entries: try message.entries.map { try DirectoryEntry($0) },
-      nextCursor: message.nextCursor.isEmpty ? nil : Array(message.nextCursor), isStale: message.isStale)
+      nextCursor: message.nextCursor.isEmpty ? nil : Array(message.nextCursor), isStale: message.isStale,
+      isFiltered: message.isFiltered)
   }
 }

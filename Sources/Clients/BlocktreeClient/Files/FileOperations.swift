@@ -45,8 +45,12 @@ public struct DirectoryPage: Hashable, Sendable {
   public var nextCursor: [UInt8]?
   /// Whether the directory was read from a copy that may be old; see ``FileInfo/isStale``.
   public var isStale = false
+  /// Whether the listing leaves out names, because the caller may only pass this directory of a private domain. A name
+  /// that is not listed may still lead to a file that the caller may use.
+  public var isFiltered: Bool
 
-  package init(entries: [DirectoryEntry], nextCursor: [UInt8]? = nil, isStale: Bool = false) {
+  package init(entries: [DirectoryEntry], nextCursor: [UInt8]? = nil, isStale: Bool = false, isFiltered: Bool = false) {
+    self.isFiltered = isFiltered
     self.entries = entries
     self.nextCursor = nextCursor
     self.isStale = isStale

@@ -68,7 +68,8 @@ extension LeaseCache {
   mutating func record(_ page: DirectoryPage, after cursor: [UInt8]?, _ granted: Granted, at now: Instant) {
     guard self.accept(granted, at: now) else { return }
     let id = granted.grant.directory
-    let coversAbsentNames = self.coversAbsentNames(granted)
+    // A name that a filtered listing leaves out may still be looked up.
+    let coversAbsentNames = self.coversAbsentNames(granted) && !page.isFiltered
     if coversAbsentNames, cursor == nil { self.update(id) { $0.beginListing(ticket: granted.ticket) } }
     var isPartOfListing = coversAbsentNames && self.directories[id]?.unfinishedListing?.nextCursor == cursor ?? []
     for entry in page.entries {
