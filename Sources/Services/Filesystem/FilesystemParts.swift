@@ -125,6 +125,16 @@ final class FeatureState: FilesystemHooks {
     try await KeptAccess(core, for: caller).isOpen(at: place)
   }
 
+  func leadsToShare(_ place: ResolvedPath, of caller: CallerIdentity, in core: Filesystem)
+    async throws(FilesystemError) -> Bool
+  {
+    guard let directory = place.parentWithinHome, let entry = place.found?.entry, let path = place.path.parent else {
+      return false
+    }
+    var ways: LeadingDirectories = LeadingDirectories(in: directory.fileID, at: path, for: caller, core)
+    return try await !ways.select(passed: [], closed: [entry]).shown.isEmpty
+  }
+
   func replaceKey(of entry: CompromisedEntry, in core: Filesystem) async throws(FilesystemError) -> Bool {
     try await FilesystemParts(core: core, state: self).keys.rotateKeyUnlessConflicting(entry)
   }

@@ -27,6 +27,8 @@ struct BrowsingTests {
     echo content | btrpc --profile ann put - /people/ann-files/note
     btrpc share add /a/b/album /people/ann
     btrpc grant /hidden/granted /people/ann
+    btrpc mkdir -m 0700 /closed; btrpc mkdir /closed/album; btrpc share add /closed/album /people/ann
+    echo content | btrpc put - /closed/album/photo
     """#
 
   private static let webDAV: String = #"""
@@ -63,6 +65,7 @@ struct BrowsingTests {
       # The listing of / lacks this directory, which does not mean that it is absent.
       test "$(cat m/hidden/granted)" = content
       test ! -e m/a/b/hidden
+      test "$(cat m/closed/album/photo)" = content
       btrpc umount m
     done
     """#

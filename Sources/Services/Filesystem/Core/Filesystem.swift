@@ -627,6 +627,9 @@ protocol FilesystemHooks: Sendable {
   /// Whether the path walk may go to an item in the trash, or to a file below one.
   func isOpenInTrash(_ place: ResolvedPath, to caller: CallerIdentity, in core: Filesystem)
     async throws(FilesystemError) -> Bool
+  /// Whether the directory that the path walk has found leads to one of the caller's shares.
+  func leadsToShare(_ place: ResolvedPath, of caller: CallerIdentity, in core: Filesystem)
+    async throws(FilesystemError) -> Bool
   /// Replaces a compromised key before a write uses it. Returns false after a conflict.
   func replaceKey(of entry: CompromisedEntry, in core: Filesystem) async throws(FilesystemError) -> Bool
   /// Frees space for a refused commit. Returns whether to retry the commit.

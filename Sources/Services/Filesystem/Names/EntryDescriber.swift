@@ -67,7 +67,8 @@ struct EntryDescriber: Sendable {
           if let share = info.share {
             self.access = await StandIn(self.core, for: self.caller).applied(to: self.access, meeting: share)
           }
-          if isShown || self.access.reveals(info, to: self.caller) {
+          // In a directory that the caller only passes, the entries were filtered.
+          if isShown || self.access.onlyPasses || self.access.reveals(info, to: self.caller) {
             listed.info = info.seen(by: self.caller, self.access)
           }
           listed.isWithheld = listed.info == nil

@@ -39,7 +39,9 @@ struct LeadingDirectories: Sendable {
     let entries: [DirectoryEntry] = passed + closed
     var selection: ListingFilter.Selection = ListingFilter.Selection()
     if entries.isEmpty { return selection }
-    if self.towardCredentials == nil { self.towardCredentials = try await self.namesTowardIndexedCredentials() }
+    if self.towardCredentials == nil, !passed.isEmpty {
+      self.towardCredentials = try await self.namesTowardIndexedCredentials()
+    }
     for generation in self.generations(below: entries) where !self.asked.contains(generation) {
       self.asked.insert(generation)
       do throws(FilesystemError) { try await self.addShares(storedIn: generation) } catch {

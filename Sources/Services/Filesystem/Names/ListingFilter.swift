@@ -8,8 +8,8 @@ internal import Trust
 /// Selects the entries that a user sees in a directory that she only passes: credentials, sites, entries that name her,
 /// and directories that lead to a credential, a site or one of her shares.
 ///
-/// A directory that is closed to her is selected only if it leads to one of her shares. `ListShares` tells her that
-/// name anyway, and WebDAV and the web page continue from there.
+/// A directory that is closed to her is selected only if it leads to one of her shares. She must be able to look
+/// it up on her way there.
 struct ListingFilter: Sendable {
   struct Selection: Sendable {
     var shown: Set<PathComponent> = []

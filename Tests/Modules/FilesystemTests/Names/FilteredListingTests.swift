@@ -75,7 +75,9 @@ struct FilteredListingTests: TeamSuite {
       #expect(try await self.names("/secret", filesystem) == ["tax"])
 
       let page = try await filesystem.list(path("/a"), after: [], count: 10, withInfo: true, for: Self.guest)
-      #expect(page.isFiltered && page.entries.filter(\.isWithheld).map(\.name.description) == ["closed"])
+      #expect(page.isFiltered && page.entries.allSatisfy { $0.info != nil })
+      #expect(try await filesystem.stat(path("/a/closed"), follow: false, for: Self.guest).type == .directory)
+      await expectDenial { _ = try await owner.filesystem.stat(path("/a/locked"), follow: false, for: Self.guest) }
       #expect(try await filesystem.stat(path("/a"), follow: false, for: Self.guest).directoryCount == nil)
       await expectDenial { _ = try await self.names("/a/closed", owner.filesystem) }
       await expectDenial {

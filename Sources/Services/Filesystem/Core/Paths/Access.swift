@@ -32,7 +32,8 @@ extension Filesystem {
     }
     // A version must keep its content.
     if wanted.contains(.write), place.nameWithinHome.flatMap({ TrashName($0) })?.kind == .version { return false }
-    return wanted.isEmpty ? place.access.reveals(file, to: caller) : place.access.permits(wanted, by: file, for: caller)
+    if wanted.isEmpty { return place.leadsToShare || place.access.reveals(file, to: caller) }
+    return place.access.permits(wanted, by: file, for: caller)
   }
 
   /// Whether the caller has a readcap for a directory.

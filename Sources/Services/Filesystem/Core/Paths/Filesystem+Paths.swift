@@ -38,6 +38,8 @@ struct ResolvedPath: Sendable {
   var isInTrash: Bool = false
   /// Whether such an item is closed to the caller, who can only read it with the key of a directory.
   var isClosedInTrash: Bool = false
+  /// Whether the caller may know the found directory only because one of its shares lies below.
+  var leadsToShare: Bool = false
 
   /// The ids of the directories on the way. Used to check that a directory is not moved into itself.
   var directories: [FileID] { self.way.map(\.fileID) }
@@ -264,10 +266,20 @@ extension Filesystem {
         guard isLast, entry.type == .directory || !way.position.needsDirectory else {
           throw mayKnowNames ? .notDirectory : .permissionDenied
         }
-        if !isLetIn, try await !self.requireCallerSpecificPermission(for: state, entry, in: directory, access, caller) {
-          return nil
+        var found: ResolvedPath = try place()
+        if isLetIn { return found }
+        do throws(FilesystemError) {
+          let exists: Bool = try await self.requireCallerSpecificPermission(
+            for: state, entry, in: directory, access, caller)
+          return exists ? found : nil
+        } catch {
+          // A mount looks up each directory on the way to a share.
+          guard case .permissionDenied = error, access.onlyPasses, entry.type == .directory,
+            try await self.hooks.leadsToShare(found, of: caller, in: self)
+          else { throw error }
+          found.leadsToShare = true
+          return found
         }
-        return try place()
       }
     }
   }
