@@ -47,7 +47,8 @@ struct LeasedReads: Sendable {
       var grant: LeaseGrant?
       if let directory,
         let read = self.leasedRead(
-          lease, of: directory, at: place, named: file, files: record.map { [$0.fileID] } ?? [], for: caller)
+          lease, of: directory, at: place, named: file, files: record.map { [$0.fileID] } ?? [], for: caller,
+          mayBeFiltered: record?.attributes.part.type == .directory && !place.leadsToShare)
       {
         grant = await self.grant(lease, for: read)
       }
@@ -79,14 +80,16 @@ struct LeasedReads: Sendable {
   ///   - place: the directory, or a name in it.
   ///   - reference: how the request has named that place.
   ///   - files: the files in the result.
+  ///   - mayBeFiltered: whether these are directories that the caller sees by their own attributes.
   func leasedRead(
     _ lease: LeaseRequest, of directory: InodeRecord, at place: ResolvedPath, named reference: FileReference,
-    files: [FileID], for caller: CallerIdentity
+    files: [FileID], for caller: CallerIdentity, mayBeFiltered: Bool = false
   ) -> LeasedRead? {
-    // Recalls reveal when files in the directory change, as a watch does. They are not filtered, so a caller
-    // that only passes the directory gets no lease: it lacks the permission to read.
+    let isFiltered: Bool =
+      mayBeFiltered && place.access.permitsFilteredListing(of: directory.attributes.part, for: caller)
+    // Recalls reveal when files in the directory change, as a watch does.
     guard let member = self.core.member, let principal = caller.path, directory.attributes.part.type == .directory,
-      place.access.permitsEntering(directory.attributes.part, with: .read, for: caller)
+      isFiltered || place.access.permitsEntering(directory.attributes.part, with: .read, for: caller)
     else { return nil }
     // No recall would report the change of a symbolic link on the way, or of a directory in another cluster. For the
     // home and the directories above it, see `rulesAboveLeases(for:)`.
@@ -96,9 +99,11 @@ struct LeasedReads: Sendable {
     let credential = Set([principal, caller.credentialPath ?? principal]).sorted().compactMap {
       member.credentials.entry($0)?.fileID
     }
-    return LeasedRead(
+    var read: LeasedRead = LeasedRead(
       of: directory.fileID, dependingOn: credential + place.directories, files: files, ticket: lease.ticket,
       for: lease.holder)
+    read.isFiltered = isFiltered
+    return read
   }
 
   /// The versions of the permissions and names of the home and the directories above it, which other clusters store.

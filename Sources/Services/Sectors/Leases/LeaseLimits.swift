@@ -25,6 +25,8 @@ package enum LeaseLimits {
   package static let leasesPerHolderMax = 8_192
   /// The most leases of all holders together. Each takes about 200 bytes.
   static let leasesMax = 1 << 18
+  /// The most subdirectories that the lease of a passed directory covers.
+  static let filterSizeMax: Int = 256
   /// The most directories above a leased one.
   static let depthMax = 64
 }

@@ -64,6 +64,11 @@ extension LeaseTable {
     case .description, .names, .absentNames:
       for directory in change.directories {
         for id in self.holdersByDirectory[directory] ?? [] where affected[id]?.contains(directory) != true {
+          if let covered = self.holders[id]?.filters[directory],
+            change.subject.data == .absentNames || !covered.contains(change.subject.inode)
+          {
+            continue
+          }
           affected[id, default: []].append(directory)
         }
       }
@@ -71,6 +76,13 @@ extension LeaseTable {
       for (id, holder) in self.holders where holder.proposed.mayBeAffected(by: change) {
         let below = holder.paths.compactMap { $0.value.contains(change.subject.inode) ? $0.key : nil }
         if !below.isEmpty { affected[id] = below.sorted() }
+      }
+      // A directory with other permissions may be hidden, so a filtered lease that covers it must end.
+      for (id, holder) in self.holders where change.subject.data == .access {
+        for (directory, covered) in holder.filters
+        where covered.contains(change.subject.inode) && affected[id]?.contains(directory) != true {
+          affected[id, default: []].append(directory)
+        }
       }
     }
     return affected

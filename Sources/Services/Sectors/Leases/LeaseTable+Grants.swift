@@ -38,9 +38,21 @@ extension LeaseTable {
     guard path.count <= LeaseLimits.depthMax,
       !path.contains(where: { hasChanged(.access, of: $0, since: start) || hasChanged(.path, of: $0, since: start) })
     else { return nil }
+    if read.isFiltered, let holder = self.holders[id] {
+      // A former lease may cover files that are hidden now. Let it end first.
+      let isExtensible: Bool = holder.filters[directory] != nil && holder.leaseEnds[directory] == nil
+      guard holder.paths[directory] == nil || isExtensible,
+        holder.filters[directory, default: []].count < LeaseLimits.filterSizeMax,
+        !read.files.contains(where: { hasChanged(.access, of: $0.inode, since: start) })
+      else { return nil }
+      self.holders[id]?.filters[directory, default: []].formUnion(read.files.map(\.inode))
+    } else {
+      self.holders[id]?.filters[directory] = nil
+    }
     let quietStart = start - LeaseLimits.quietTime
     var grant = LeaseGrant(
-      directory: read.directory, coversAbsentNames: !hasChanged(.absentNames, of: directory, since: quietStart))
+      directory: read.directory,
+      coversAbsentNames: !read.isFiltered && !hasChanged(.absentNames, of: directory, since: quietStart))
     grant.logIndex = read.ticket.logIndex
     for file in read.files {
       let isRemote = file.generation != read.directory.generation
@@ -108,6 +120,9 @@ package struct LeasedRead: Sendable {
   let path: [InodeNumber]
   /// The files in the answer.
   let files: [FileID]
+  /// Whether the holder only passes the directory. The lease then covers nothing but the files in its answers, which
+  /// must be directories.
+  package var isFiltered: Bool = false
 
   /// - Parameter dependencies: the directories above, and the caller's credential. Those of other clusters are ignored.
   package init(

@@ -28,6 +28,9 @@ struct LeaseTable: Sendable {
     var wasRenewed = false
     /// For each leased directory: itself, the directories above it, and the principal's credential.
     var paths: [InodeNumber: [InodeNumber]] = [:]
+    /// For each leased directory that the holder may only pass: the inodes that the lease covers. Recalls of other ones
+    /// would reveal hidden files.
+    var filters: [InodeNumber: Set<InodeNumber>] = [:]
     /// When leases end that the holder has stopped using. Until then, its kernel may have names from them.
     var leaseEnds: [InodeNumber: Instant] = [:]
     /// The summary that was last written to the log, and the bits that are known to be durable.
@@ -197,6 +200,7 @@ struct LeaseTable: Sendable {
   private mutating func removeLease(of directory: InodeNumber, from id: LeaseHolderID) {
     guard self.holders[id]?.paths.removeValue(forKey: directory) != nil else { return }
     self.holders[id]?.leaseEnds[directory] = nil
+    self.holders[id]?.filters[directory] = nil
     self.holders[id]?.hasReturnedLeases = true
     self.leaseCount -= 1
     self.holdersByDirectory[directory]?.remove(id)

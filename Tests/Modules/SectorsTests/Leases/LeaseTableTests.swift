@@ -44,6 +44,29 @@ struct LeaseTableTests {
     #expect(leader.change(CachedDataChange(.absentNames, of: 500, in: [500])).count == 1)
   }
 
+  @Test("The lease of a passed directory is recalled only for the directories in its answers")
+  func filtered() throws {
+    var leader = try TestLeaseLeader(leasing: [11], to: ann)
+    func grant(_ directory: InodeNumber) -> LeaseGrant? {
+      let ticket = LeaseTicket(term: 1, start: leader.now)
+      var read = LeasedRead(of: .local(directory), dependingOn: [], files: [.local(20)], ticket: ticket, for: ann)
+      read.isFiltered = true
+      return leader.table.grant([read], at: leader.now).first ?? nil
+    }
+    // The former lease covers hidden files.
+    #expect(grant(11) == nil)
+    #expect(grant(10)?.coversAbsentNames == false)
+    _ = leader.finishWrites(succeeding: true)
+    for data in [CachedData.description, .names] {
+      #expect(leader.change(CachedDataChange(data, of: 21, in: [10])).isEmpty)
+      #expect(leader.change(CachedDataChange(data, of: 20, in: [10])).count == 1)
+    }
+    #expect(leader.change(CachedDataChange(.absentNames, of: 10, in: [10])).isEmpty)
+    #expect(leader.change(CachedDataChange(.access, of: 20, in: [])).count == 1)
+    leader.pass(.seconds(1))
+    #expect(grant(10) == nil)
+  }
+
   @Test("A directory in which others work is not leased ahead of its use")
   func guesses() throws {
     var leader = try TestLeaseLeader(leasing: [], to: ann)
