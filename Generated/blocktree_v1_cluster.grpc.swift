@@ -219,12 +219,12 @@ extension Blocktree_V1_ClusterService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes a node leave the cluster of a site (a directory with its own cluster), and answers when it has left. Call
-        /// > this before you remove the node's credential: the parent cluster stores that, and does not know whether the site
-        /// > needs the node. If the credential stays, the node returns after a minute, or when another member leads. So repeat
-        /// > the call after the removal, until `may_return` is false. Only the leader accepts this call. Only the owner of the
-        /// > site's directory and the owner of the root directory may make it. Retries are safe, and the node need not be a
-        /// > member.
+        /// > Makes a node leave the cluster of a site (a directory with its own cluster), and answers when it has left.
+        /// > FilesystemService.Remove calls this before it removes the node's credential: the parent cluster stores that, and
+        /// > does not know whether the site needs the node. If the credential stays, the node returns after a minute, or when
+        /// > another member leads. So Remove repeats the call after the removal, until `may_return` is false. Only the leader
+        /// > accepts this call. Only the owners of the site's directory and of the root directory may make it, and the nodes
+        /// > above the site that have the services "sector" and "filesystem". Retries are safe; the node need not be a member.
         /// > 
         /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; INVALID_REQUEST for a malformed path, and in the root cluster,
         /// > whose members leave when their credentials are removed; DELEGATED for the site's only node; PROCESS_NEEDED if the
@@ -428,12 +428,12 @@ extension Blocktree_V1_ClusterService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes a node leave the cluster of a site (a directory with its own cluster), and answers when it has left. Call
-        /// > this before you remove the node's credential: the parent cluster stores that, and does not know whether the site
-        /// > needs the node. If the credential stays, the node returns after a minute, or when another member leads. So repeat
-        /// > the call after the removal, until `may_return` is false. Only the leader accepts this call. Only the owner of the
-        /// > site's directory and the owner of the root directory may make it. Retries are safe, and the node need not be a
-        /// > member.
+        /// > Makes a node leave the cluster of a site (a directory with its own cluster), and answers when it has left.
+        /// > FilesystemService.Remove calls this before it removes the node's credential: the parent cluster stores that, and
+        /// > does not know whether the site needs the node. If the credential stays, the node returns after a minute, or when
+        /// > another member leads. So Remove repeats the call after the removal, until `may_return` is false. Only the leader
+        /// > accepts this call. Only the owners of the site's directory and of the root directory may make it, and the nodes
+        /// > above the site that have the services "sector" and "filesystem". Retries are safe; the node need not be a member.
         /// > 
         /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; INVALID_REQUEST for a malformed path, and in the root cluster,
         /// > whose members leave when their credentials are removed; DELEGATED for the site's only node; PROCESS_NEEDED if the
@@ -635,12 +635,12 @@ extension Blocktree_V1_ClusterService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes a node leave the cluster of a site (a directory with its own cluster), and answers when it has left. Call
-        /// > this before you remove the node's credential: the parent cluster stores that, and does not know whether the site
-        /// > needs the node. If the credential stays, the node returns after a minute, or when another member leads. So repeat
-        /// > the call after the removal, until `may_return` is false. Only the leader accepts this call. Only the owner of the
-        /// > site's directory and the owner of the root directory may make it. Retries are safe, and the node need not be a
-        /// > member.
+        /// > Makes a node leave the cluster of a site (a directory with its own cluster), and answers when it has left.
+        /// > FilesystemService.Remove calls this before it removes the node's credential: the parent cluster stores that, and
+        /// > does not know whether the site needs the node. If the credential stays, the node returns after a minute, or when
+        /// > another member leads. So Remove repeats the call after the removal, until `may_return` is false. Only the leader
+        /// > accepts this call. Only the owners of the site's directory and of the root directory may make it, and the nodes
+        /// > above the site that have the services "sector" and "filesystem". Retries are safe; the node need not be a member.
         /// > 
         /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; INVALID_REQUEST for a malformed path, and in the root cluster,
         /// > whose members leave when their credentials are removed; DELEGATED for the site's only node; PROCESS_NEEDED if the
@@ -1116,12 +1116,12 @@ extension Blocktree_V1_ClusterService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes a node leave the cluster of a site (a directory with its own cluster), and answers when it has left. Call
-        /// > this before you remove the node's credential: the parent cluster stores that, and does not know whether the site
-        /// > needs the node. If the credential stays, the node returns after a minute, or when another member leads. So repeat
-        /// > the call after the removal, until `may_return` is false. Only the leader accepts this call. Only the owner of the
-        /// > site's directory and the owner of the root directory may make it. Retries are safe, and the node need not be a
-        /// > member.
+        /// > Makes a node leave the cluster of a site (a directory with its own cluster), and answers when it has left.
+        /// > FilesystemService.Remove calls this before it removes the node's credential: the parent cluster stores that, and
+        /// > does not know whether the site needs the node. If the credential stays, the node returns after a minute, or when
+        /// > another member leads. So Remove repeats the call after the removal, until `may_return` is false. Only the leader
+        /// > accepts this call. Only the owners of the site's directory and of the root directory may make it, and the nodes
+        /// > above the site that have the services "sector" and "filesystem". Retries are safe; the node need not be a member.
         /// > 
         /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; INVALID_REQUEST for a malformed path, and in the root cluster,
         /// > whose members leave when their credentials are removed; DELEGATED for the site's only node; PROCESS_NEEDED if the
@@ -1390,12 +1390,12 @@ extension Blocktree_V1_ClusterService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes a node leave the cluster of a site (a directory with its own cluster), and answers when it has left. Call
-        /// > this before you remove the node's credential: the parent cluster stores that, and does not know whether the site
-        /// > needs the node. If the credential stays, the node returns after a minute, or when another member leads. So repeat
-        /// > the call after the removal, until `may_return` is false. Only the leader accepts this call. Only the owner of the
-        /// > site's directory and the owner of the root directory may make it. Retries are safe, and the node need not be a
-        /// > member.
+        /// > Makes a node leave the cluster of a site (a directory with its own cluster), and answers when it has left.
+        /// > FilesystemService.Remove calls this before it removes the node's credential: the parent cluster stores that, and
+        /// > does not know whether the site needs the node. If the credential stays, the node returns after a minute, or when
+        /// > another member leads. So Remove repeats the call after the removal, until `may_return` is false. Only the leader
+        /// > accepts this call. Only the owners of the site's directory and of the root directory may make it, and the nodes
+        /// > above the site that have the services "sector" and "filesystem". Retries are safe; the node need not be a member.
         /// > 
         /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; INVALID_REQUEST for a malformed path, and in the root cluster,
         /// > whose members leave when their credentials are removed; DELEGATED for the site's only node; PROCESS_NEEDED if the
@@ -1683,12 +1683,12 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Makes a node leave the cluster of a site (a directory with its own cluster), and answers when it has left. Call
-    /// > this before you remove the node's credential: the parent cluster stores that, and does not know whether the site
-    /// > needs the node. If the credential stays, the node returns after a minute, or when another member leads. So repeat
-    /// > the call after the removal, until `may_return` is false. Only the leader accepts this call. Only the owner of the
-    /// > site's directory and the owner of the root directory may make it. Retries are safe, and the node need not be a
-    /// > member.
+    /// > Makes a node leave the cluster of a site (a directory with its own cluster), and answers when it has left.
+    /// > FilesystemService.Remove calls this before it removes the node's credential: the parent cluster stores that, and
+    /// > does not know whether the site needs the node. If the credential stays, the node returns after a minute, or when
+    /// > another member leads. So Remove repeats the call after the removal, until `may_return` is false. Only the leader
+    /// > accepts this call. Only the owners of the site's directory and of the root directory may make it, and the nodes
+    /// > above the site that have the services "sector" and "filesystem". Retries are safe; the node need not be a member.
     /// > 
     /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; INVALID_REQUEST for a malformed path, and in the root cluster,
     /// > whose members leave when their credentials are removed; DELEGATED for the site's only node; PROCESS_NEEDED if the
@@ -1958,12 +1958,12 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Makes a node leave the cluster of a site (a directory with its own cluster), and answers when it has left. Call
-    /// > this before you remove the node's credential: the parent cluster stores that, and does not know whether the site
-    /// > needs the node. If the credential stays, the node returns after a minute, or when another member leads. So repeat
-    /// > the call after the removal, until `may_return` is false. Only the leader accepts this call. Only the owner of the
-    /// > site's directory and the owner of the root directory may make it. Retries are safe, and the node need not be a
-    /// > member.
+    /// > Makes a node leave the cluster of a site (a directory with its own cluster), and answers when it has left.
+    /// > FilesystemService.Remove calls this before it removes the node's credential: the parent cluster stores that, and
+    /// > does not know whether the site needs the node. If the credential stays, the node returns after a minute, or when
+    /// > another member leads. So Remove repeats the call after the removal, until `may_return` is false. Only the leader
+    /// > accepts this call. Only the owners of the site's directory and of the root directory may make it, and the nodes
+    /// > above the site that have the services "sector" and "filesystem". Retries are safe; the node need not be a member.
     /// > 
     /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; INVALID_REQUEST for a malformed path, and in the root cluster,
     /// > whose members leave when their credentials are removed; DELEGATED for the site's only node; PROCESS_NEEDED if the

@@ -437,8 +437,8 @@ public nonisolated struct Blocktree_V1_ClusterServiceGetStatusResponse: @uncheck
     set {_uniqueStorage()._failingJobs = newValue}
   }
 
-  /// From the leader: the key holders without a valid credential that it has found after a restore, a recovery or a
-  /// change of the owner's keys, and has not locked out. At most 64. Only for owners.
+  /// From the leader: the key holders without a valid credential that it has found after a restore or a recovery, or by
+  /// a site's regular check, and has not locked out. At most 64. Only for owners.
   public var strayKeys: [Blocktree_V1_ClusterStrayKey] {
     get {_storage._strayKeys}
     set {_uniqueStorage()._strayKeys = newValue}

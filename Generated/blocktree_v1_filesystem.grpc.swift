@@ -592,6 +592,10 @@ extension Blocktree_V1_FilesystemService {
     /// > Callers are principals of the domain, with the permissions of the directories and files. Anonymous callers can only
     /// > read, and only where every directory on the way lets everyone read.
     /// > 
+    /// > A domain is private unless others may read and enter "/". There, the mode bits for others and for the group "/" only
+    /// > let a caller pass directories, down to the first one that names the caller: as its owner, in its share or access
+    /// > list, with a key, or by another group. An access entry for the group "/" names every user.
+    /// > 
     /// > Every call can fail with these errors, beside those that it lists:
     /// > - INVALID_REQUEST, INVALID_PATH, TOO_LARGE: the request is malformed.
     /// > - NOT_FOUND, NOT_DIRECTORY, LOOP: the path leads nowhere.
@@ -642,6 +646,12 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Lists a directory, one page at a time. Needs permission to read the directory. Entries that exist the whole time
         /// > are listed exactly once, even if others are added or removed meanwhile.
+        /// > 
+        /// > In a private domain, a user only passes the directories above the first one that she owns, or that names her by a
+        /// > share, a grant, a key, or a group other than `/`. If the mode lets her read such a directory, she gets a filtered
+        /// > listing: credentials, sites, entries that name her, and directories that lead to a credential, a site or one of her
+        /// > shares. A directory that is closed to her is listed only if it leads to one of her shares. A
+        /// > filtered listing has no lease.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -853,6 +863,11 @@ extension Blocktree_V1_FilesystemService {
         /// > the permissions of Read for the source, and those of Write for the copy. All bytes come from one version of the
         /// > source. The copy gets its name in one atomic step, and its attributes from the header. Holes stay holes.
         /// > 
+        /// > If the header has no mode, the copy gets the source's nine permission bits, group and access list, as with
+        /// > `btrpc cp`. A copy from a shared folder to an unshared one gives group and others nothing. A replaced file keeps
+        /// > its own permissions only if the copy's would let every caller read. Otherwise the copy belongs to the caller, who
+        /// > also needs the permissions of Remove for the replaced file.
+        /// > 
         /// > After CROSS_GENERATION, use Read and Write instead.
         /// > 
         /// > Errors: those of Read and Write; CROSS_GENERATION if the source and the copy belong to different clusters;
@@ -927,10 +942,12 @@ extension Blocktree_V1_FilesystemService {
         /// > permission to write the parent directory; if that has the sticky bit, the caller must own the file or the
         /// > directory.
         /// > 
-        /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; for credential files LAST_PROCESS, PROCESS_NEEDED and
-        /// > DELEGATED.
+        /// > Only the kind CREDENTIAL removes a user, device, login or node. Users can always remove their own devices. A node
+        /// > that stores a site's data first leaves the site's cluster, unless `force` is set.
         /// > 
-        /// > Users can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
+        /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; WRONG_TYPE for a credential file with another kind,
+        /// > and for another file with the kind CREDENTIAL. For credential files also LAST_OWNER, LAST_PROCESS, PROCESS_NEEDED,
+        /// > DELEGATED and SITE_UNCONFIRMED.
         /// > 
         /// > For applications; changes state. Local endpoint: routed.
         ///
@@ -1168,6 +1185,10 @@ extension Blocktree_V1_FilesystemService {
         /// > each change. It does not report changes in subdirectories that the caller may not list. If the caller loses the
         /// > permission for the path itself, the call ends with PERMISSION_DENIED. If a watched directory is removed or renamed,
         /// > the call ends without an error. A watch of a file continues, and reports when a file gets this path again.
+        /// > 
+        /// > Where List is filtered, a watch reports only the names that List shows. A name that becomes visible or hidden is
+        /// > CREATED or REMOVED, some seconds later. If the visible names there differ when the caller continues, the watch
+        /// > reports CHANGES_LOST.
         /// > 
         /// > A position also records what the path led to. If it leads elsewhere when the caller continues, the watch of a file
         /// > reports CHANGED, REMOVED or CREATED. If the path led or leads to a directory, the watch reports CHANGES_LOST. A
@@ -1555,6 +1576,10 @@ extension Blocktree_V1_FilesystemService {
     /// > Callers are principals of the domain, with the permissions of the directories and files. Anonymous callers can only
     /// > read, and only where every directory on the way lets everyone read.
     /// > 
+    /// > A domain is private unless others may read and enter "/". There, the mode bits for others and for the group "/" only
+    /// > let a caller pass directories, down to the first one that names the caller: as its owner, in its share or access
+    /// > list, with a key, or by another group. An access entry for the group "/" names every user.
+    /// > 
     /// > Every call can fail with these errors, beside those that it lists:
     /// > - INVALID_REQUEST, INVALID_PATH, TOO_LARGE: the request is malformed.
     /// > - NOT_FOUND, NOT_DIRECTORY, LOOP: the path leads nowhere.
@@ -1605,6 +1630,12 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Lists a directory, one page at a time. Needs permission to read the directory. Entries that exist the whole time
         /// > are listed exactly once, even if others are added or removed meanwhile.
+        /// > 
+        /// > In a private domain, a user only passes the directories above the first one that she owns, or that names her by a
+        /// > share, a grant, a key, or a group other than `/`. If the mode lets her read such a directory, she gets a filtered
+        /// > listing: credentials, sites, entries that name her, and directories that lead to a credential, a site or one of her
+        /// > shares. A directory that is closed to her is listed only if it leads to one of her shares. A
+        /// > filtered listing has no lease.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -1816,6 +1847,11 @@ extension Blocktree_V1_FilesystemService {
         /// > the permissions of Read for the source, and those of Write for the copy. All bytes come from one version of the
         /// > source. The copy gets its name in one atomic step, and its attributes from the header. Holes stay holes.
         /// > 
+        /// > If the header has no mode, the copy gets the source's nine permission bits, group and access list, as with
+        /// > `btrpc cp`. A copy from a shared folder to an unshared one gives group and others nothing. A replaced file keeps
+        /// > its own permissions only if the copy's would let every caller read. Otherwise the copy belongs to the caller, who
+        /// > also needs the permissions of Remove for the replaced file.
+        /// > 
         /// > After CROSS_GENERATION, use Read and Write instead.
         /// > 
         /// > Errors: those of Read and Write; CROSS_GENERATION if the source and the copy belong to different clusters;
@@ -1890,10 +1926,12 @@ extension Blocktree_V1_FilesystemService {
         /// > permission to write the parent directory; if that has the sticky bit, the caller must own the file or the
         /// > directory.
         /// > 
-        /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; for credential files LAST_PROCESS, PROCESS_NEEDED and
-        /// > DELEGATED.
+        /// > Only the kind CREDENTIAL removes a user, device, login or node. Users can always remove their own devices. A node
+        /// > that stores a site's data first leaves the site's cluster, unless `force` is set.
         /// > 
-        /// > Users can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
+        /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; WRONG_TYPE for a credential file with another kind,
+        /// > and for another file with the kind CREDENTIAL. For credential files also LAST_OWNER, LAST_PROCESS, PROCESS_NEEDED,
+        /// > DELEGATED and SITE_UNCONFIRMED.
         /// > 
         /// > For applications; changes state. Local endpoint: routed.
         ///
@@ -2131,6 +2169,10 @@ extension Blocktree_V1_FilesystemService {
         /// > each change. It does not report changes in subdirectories that the caller may not list. If the caller loses the
         /// > permission for the path itself, the call ends with PERMISSION_DENIED. If a watched directory is removed or renamed,
         /// > the call ends without an error. A watch of a file continues, and reports when a file gets this path again.
+        /// > 
+        /// > Where List is filtered, a watch reports only the names that List shows. A name that becomes visible or hidden is
+        /// > CREATED or REMOVED, some seconds later. If the visible names there differ when the caller continues, the watch
+        /// > reports CHANGES_LOST.
         /// > 
         /// > A position also records what the path led to. If it leads elsewhere when the caller continues, the watch of a file
         /// > reports CHANGED, REMOVED or CREATED. If the path led or leads to a directory, the watch reports CHANGES_LOST. A
@@ -2516,6 +2558,10 @@ extension Blocktree_V1_FilesystemService {
     /// > Callers are principals of the domain, with the permissions of the directories and files. Anonymous callers can only
     /// > read, and only where every directory on the way lets everyone read.
     /// > 
+    /// > A domain is private unless others may read and enter "/". There, the mode bits for others and for the group "/" only
+    /// > let a caller pass directories, down to the first one that names the caller: as its owner, in its share or access
+    /// > list, with a key, or by another group. An access entry for the group "/" names every user.
+    /// > 
     /// > Every call can fail with these errors, beside those that it lists:
     /// > - INVALID_REQUEST, INVALID_PATH, TOO_LARGE: the request is malformed.
     /// > - NOT_FOUND, NOT_DIRECTORY, LOOP: the path leads nowhere.
@@ -2566,6 +2612,12 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Lists a directory, one page at a time. Needs permission to read the directory. Entries that exist the whole time
         /// > are listed exactly once, even if others are added or removed meanwhile.
+        /// > 
+        /// > In a private domain, a user only passes the directories above the first one that she owns, or that names her by a
+        /// > share, a grant, a key, or a group other than `/`. If the mode lets her read such a directory, she gets a filtered
+        /// > listing: credentials, sites, entries that name her, and directories that lead to a credential, a site or one of her
+        /// > shares. A directory that is closed to her is listed only if it leads to one of her shares. A
+        /// > filtered listing has no lease.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -2779,6 +2831,11 @@ extension Blocktree_V1_FilesystemService {
         /// > the permissions of Read for the source, and those of Write for the copy. All bytes come from one version of the
         /// > source. The copy gets its name in one atomic step, and its attributes from the header. Holes stay holes.
         /// > 
+        /// > If the header has no mode, the copy gets the source's nine permission bits, group and access list, as with
+        /// > `btrpc cp`. A copy from a shared folder to an unshared one gives group and others nothing. A replaced file keeps
+        /// > its own permissions only if the copy's would let every caller read. Otherwise the copy belongs to the caller, who
+        /// > also needs the permissions of Remove for the replaced file.
+        /// > 
         /// > After CROSS_GENERATION, use Read and Write instead.
         /// > 
         /// > Errors: those of Read and Write; CROSS_GENERATION if the source and the copy belong to different clusters;
@@ -2854,10 +2911,12 @@ extension Blocktree_V1_FilesystemService {
         /// > permission to write the parent directory; if that has the sticky bit, the caller must own the file or the
         /// > directory.
         /// > 
-        /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; for credential files LAST_PROCESS, PROCESS_NEEDED and
-        /// > DELEGATED.
+        /// > Only the kind CREDENTIAL removes a user, device, login or node. Users can always remove their own devices. A node
+        /// > that stores a site's data first leaves the site's cluster, unless `force` is set.
         /// > 
-        /// > Users can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
+        /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; WRONG_TYPE for a credential file with another kind,
+        /// > and for another file with the kind CREDENTIAL. For credential files also LAST_OWNER, LAST_PROCESS, PROCESS_NEEDED,
+        /// > DELEGATED and SITE_UNCONFIRMED.
         /// > 
         /// > For applications; changes state. Local endpoint: routed.
         ///
@@ -3095,6 +3154,10 @@ extension Blocktree_V1_FilesystemService {
         /// > each change. It does not report changes in subdirectories that the caller may not list. If the caller loses the
         /// > permission for the path itself, the call ends with PERMISSION_DENIED. If a watched directory is removed or renamed,
         /// > the call ends without an error. A watch of a file continues, and reports when a file gets this path again.
+        /// > 
+        /// > Where List is filtered, a watch reports only the names that List shows. A name that becomes visible or hidden is
+        /// > CREATED or REMOVED, some seconds later. If the visible names there differ when the caller continues, the watch
+        /// > reports CHANGES_LOST.
         /// > 
         /// > A position also records what the path led to. If it leads elsewhere when the caller continues, the watch of a file
         /// > reports CHANGED, REMOVED or CREATED. If the path led or leads to a directory, the watch reports CHANGES_LOST. A
@@ -4823,6 +4886,10 @@ extension Blocktree_V1_FilesystemService {
     /// > Callers are principals of the domain, with the permissions of the directories and files. Anonymous callers can only
     /// > read, and only where every directory on the way lets everyone read.
     /// > 
+    /// > A domain is private unless others may read and enter "/". There, the mode bits for others and for the group "/" only
+    /// > let a caller pass directories, down to the first one that names the caller: as its owner, in its share or access
+    /// > list, with a key, or by another group. An access entry for the group "/" names every user.
+    /// > 
     /// > Every call can fail with these errors, beside those that it lists:
     /// > - INVALID_REQUEST, INVALID_PATH, TOO_LARGE: the request is malformed.
     /// > - NOT_FOUND, NOT_DIRECTORY, LOOP: the path leads nowhere.
@@ -4878,6 +4945,12 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Lists a directory, one page at a time. Needs permission to read the directory. Entries that exist the whole time
         /// > are listed exactly once, even if others are added or removed meanwhile.
+        /// > 
+        /// > In a private domain, a user only passes the directories above the first one that she owns, or that names her by a
+        /// > share, a grant, a key, or a group other than `/`. If the mode lets her read such a directory, she gets a filtered
+        /// > listing: credentials, sites, entries that name her, and directories that lead to a credential, a site or one of her
+        /// > shares. A directory that is closed to her is listed only if it leads to one of her shares. A
+        /// > filtered listing has no lease.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -5134,6 +5207,11 @@ extension Blocktree_V1_FilesystemService {
         /// > the permissions of Read for the source, and those of Write for the copy. All bytes come from one version of the
         /// > source. The copy gets its name in one atomic step, and its attributes from the header. Holes stay holes.
         /// > 
+        /// > If the header has no mode, the copy gets the source's nine permission bits, group and access list, as with
+        /// > `btrpc cp`. A copy from a shared folder to an unshared one gives group and others nothing. A replaced file keeps
+        /// > its own permissions only if the copy's would let every caller read. Otherwise the copy belongs to the caller, who
+        /// > also needs the permissions of Remove for the replaced file.
+        /// > 
         /// > After CROSS_GENERATION, use Read and Write instead.
         /// > 
         /// > Errors: those of Read and Write; CROSS_GENERATION if the source and the copy belong to different clusters;
@@ -5223,10 +5301,12 @@ extension Blocktree_V1_FilesystemService {
         /// > permission to write the parent directory; if that has the sticky bit, the caller must own the file or the
         /// > directory.
         /// > 
-        /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; for credential files LAST_PROCESS, PROCESS_NEEDED and
-        /// > DELEGATED.
+        /// > Only the kind CREDENTIAL removes a user, device, login or node. Users can always remove their own devices. A node
+        /// > that stores a site's data first leaves the site's cluster, unless `force` is set.
         /// > 
-        /// > Users can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
+        /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; WRONG_TYPE for a credential file with another kind,
+        /// > and for another file with the kind CREDENTIAL. For credential files also LAST_OWNER, LAST_PROCESS, PROCESS_NEEDED,
+        /// > DELEGATED and SITE_UNCONFIRMED.
         /// > 
         /// > For applications; changes state. Local endpoint: routed.
         ///
@@ -5514,6 +5594,10 @@ extension Blocktree_V1_FilesystemService {
         /// > each change. It does not report changes in subdirectories that the caller may not list. If the caller loses the
         /// > permission for the path itself, the call ends with PERMISSION_DENIED. If a watched directory is removed or renamed,
         /// > the call ends without an error. A watch of a file continues, and reports when a file gets this path again.
+        /// > 
+        /// > Where List is filtered, a watch reports only the names that List shows. A name that becomes visible or hidden is
+        /// > CREATED or REMOVED, some seconds later. If the visible names there differ when the caller continues, the watch
+        /// > reports CHANGES_LOST.
         /// > 
         /// > A position also records what the path led to. If it leads elsewhere when the caller continues, the watch of a file
         /// > reports CHANGED, REMOVED or CREATED. If the path led or leads to a directory, the watch reports CHANGES_LOST. A
@@ -5974,6 +6058,10 @@ extension Blocktree_V1_FilesystemService {
     /// > Callers are principals of the domain, with the permissions of the directories and files. Anonymous callers can only
     /// > read, and only where every directory on the way lets everyone read.
     /// > 
+    /// > A domain is private unless others may read and enter "/". There, the mode bits for others and for the group "/" only
+    /// > let a caller pass directories, down to the first one that names the caller: as its owner, in its share or access
+    /// > list, with a key, or by another group. An access entry for the group "/" names every user.
+    /// > 
     /// > Every call can fail with these errors, beside those that it lists:
     /// > - INVALID_REQUEST, INVALID_PATH, TOO_LARGE: the request is malformed.
     /// > - NOT_FOUND, NOT_DIRECTORY, LOOP: the path leads nowhere.
@@ -6050,6 +6138,12 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Lists a directory, one page at a time. Needs permission to read the directory. Entries that exist the whole time
         /// > are listed exactly once, even if others are added or removed meanwhile.
+        /// > 
+        /// > In a private domain, a user only passes the directories above the first one that she owns, or that names her by a
+        /// > share, a grant, a key, or a group other than `/`. If the mode lets her read such a directory, she gets a filtered
+        /// > listing: credentials, sites, entries that name her, and directories that lead to a credential, a site or one of her
+        /// > shares. A directory that is closed to her is listed only if it leads to one of her shares. A
+        /// > filtered listing has no lease.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -6401,6 +6495,11 @@ extension Blocktree_V1_FilesystemService {
         /// > the permissions of Read for the source, and those of Write for the copy. All bytes come from one version of the
         /// > source. The copy gets its name in one atomic step, and its attributes from the header. Holes stay holes.
         /// > 
+        /// > If the header has no mode, the copy gets the source's nine permission bits, group and access list, as with
+        /// > `btrpc cp`. A copy from a shared folder to an unshared one gives group and others nothing. A replaced file keeps
+        /// > its own permissions only if the copy's would let every caller read. Otherwise the copy belongs to the caller, who
+        /// > also needs the permissions of Remove for the replaced file.
+        /// > 
         /// > After CROSS_GENERATION, use Read and Write instead.
         /// > 
         /// > Errors: those of Read and Write; CROSS_GENERATION if the source and the copy belong to different clusters;
@@ -6521,10 +6620,12 @@ extension Blocktree_V1_FilesystemService {
         /// > permission to write the parent directory; if that has the sticky bit, the caller must own the file or the
         /// > directory.
         /// > 
-        /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; for credential files LAST_PROCESS, PROCESS_NEEDED and
-        /// > DELEGATED.
+        /// > Only the kind CREDENTIAL removes a user, device, login or node. Users can always remove their own devices. A node
+        /// > that stores a site's data first leaves the site's cluster, unless `force` is set.
         /// > 
-        /// > Users can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
+        /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; WRONG_TYPE for a credential file with another kind,
+        /// > and for another file with the kind CREDENTIAL. For credential files also LAST_OWNER, LAST_PROCESS, PROCESS_NEEDED,
+        /// > DELEGATED and SITE_UNCONFIRMED.
         /// > 
         /// > For applications; changes state. Local endpoint: routed.
         ///
@@ -6922,6 +7023,10 @@ extension Blocktree_V1_FilesystemService {
         /// > each change. It does not report changes in subdirectories that the caller may not list. If the caller loses the
         /// > permission for the path itself, the call ends with PERMISSION_DENIED. If a watched directory is removed or renamed,
         /// > the call ends without an error. A watch of a file continues, and reports when a file gets this path again.
+        /// > 
+        /// > Where List is filtered, a watch reports only the names that List shows. A name that becomes visible or hidden is
+        /// > CREATED or REMOVED, some seconds later. If the visible names there differ when the caller continues, the watch
+        /// > reports CHANGES_LOST.
         /// > 
         /// > A position also records what the path led to. If it leads elsewhere when the caller continues, the watch of a file
         /// > reports CHANGED, REMOVED or CREATED. If the path led or leads to a directory, the watch reports CHANGES_LOST. A
@@ -7567,6 +7672,12 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Lists a directory, one page at a time. Needs permission to read the directory. Entries that exist the whole time
     /// > are listed exactly once, even if others are added or removed meanwhile.
     /// > 
+    /// > In a private domain, a user only passes the directories above the first one that she owns, or that names her by a
+    /// > share, a grant, a key, or a group other than `/`. If the mode lets her read such a directory, she gets a filtered
+    /// > listing: credentials, sites, entries that name her, and directories that lead to a credential, a site or one of her
+    /// > shares. A directory that is closed to her is listed only if it leads to one of her shares. A
+    /// > filtered listing has no lease.
+    /// > 
     /// > For applications; only reads. Local endpoint: routed.
     ///
     /// - Parameters:
@@ -7872,6 +7983,11 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > the permissions of Read for the source, and those of Write for the copy. All bytes come from one version of the
     /// > source. The copy gets its name in one atomic step, and its attributes from the header. Holes stay holes.
     /// > 
+    /// > If the header has no mode, the copy gets the source's nine permission bits, group and access list, as with
+    /// > `btrpc cp`. A copy from a shared folder to an unshared one gives group and others nothing. A replaced file keeps
+    /// > its own permissions only if the copy's would let every caller read. Otherwise the copy belongs to the caller, who
+    /// > also needs the permissions of Remove for the replaced file.
+    /// > 
     /// > After CROSS_GENERATION, use Read and Write instead.
     /// > 
     /// > Errors: those of Read and Write; CROSS_GENERATION if the source and the copy belong to different clusters;
@@ -7977,10 +8093,12 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > permission to write the parent directory; if that has the sticky bit, the caller must own the file or the
     /// > directory.
     /// > 
-    /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; for credential files LAST_PROCESS, PROCESS_NEEDED and
-    /// > DELEGATED.
+    /// > Only the kind CREDENTIAL removes a user, device, login or node. Users can always remove their own devices. A node
+    /// > that stores a site's data first leaves the site's cluster, unless `force` is set.
     /// > 
-    /// > Users can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
+    /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; WRONG_TYPE for a credential file with another kind,
+    /// > and for another file with the kind CREDENTIAL. For credential files also LAST_OWNER, LAST_PROCESS, PROCESS_NEEDED,
+    /// > DELEGATED and SITE_UNCONFIRMED.
     /// > 
     /// > For applications; changes state. Local endpoint: routed.
     ///
@@ -8328,6 +8446,10 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > each change. It does not report changes in subdirectories that the caller may not list. If the caller loses the
     /// > permission for the path itself, the call ends with PERMISSION_DENIED. If a watched directory is removed or renamed,
     /// > the call ends without an error. A watch of a file continues, and reports when a file gets this path again.
+    /// > 
+    /// > Where List is filtered, a watch reports only the names that List shows. A name that becomes visible or hidden is
+    /// > CREATED or REMOVED, some seconds later. If the visible names there differ when the caller continues, the watch
+    /// > reports CHANGES_LOST.
     /// > 
     /// > A position also records what the path led to. If it leads elsewhere when the caller continues, the watch of a file
     /// > reports CHANGED, REMOVED or CREATED. If the path led or leads to a directory, the watch reports CHANGES_LOST. A
@@ -8901,6 +9023,12 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Lists a directory, one page at a time. Needs permission to read the directory. Entries that exist the whole time
     /// > are listed exactly once, even if others are added or removed meanwhile.
     /// > 
+    /// > In a private domain, a user only passes the directories above the first one that she owns, or that names her by a
+    /// > share, a grant, a key, or a group other than `/`. If the mode lets her read such a directory, she gets a filtered
+    /// > listing: credentials, sites, entries that name her, and directories that lead to a credential, a site or one of her
+    /// > shares. A directory that is closed to her is listed only if it leads to one of her shares. A
+    /// > filtered listing has no lease.
+    /// > 
     /// > For applications; only reads. Local endpoint: routed.
     ///
     /// - Parameters:
@@ -9244,6 +9372,11 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > the permissions of Read for the source, and those of Write for the copy. All bytes come from one version of the
     /// > source. The copy gets its name in one atomic step, and its attributes from the header. Holes stay holes.
     /// > 
+    /// > If the header has no mode, the copy gets the source's nine permission bits, group and access list, as with
+    /// > `btrpc cp`. A copy from a shared folder to an unshared one gives group and others nothing. A replaced file keeps
+    /// > its own permissions only if the copy's would let every caller read. Otherwise the copy belongs to the caller, who
+    /// > also needs the permissions of Remove for the replaced file.
+    /// > 
     /// > After CROSS_GENERATION, use Read and Write instead.
     /// > 
     /// > Errors: those of Read and Write; CROSS_GENERATION if the source and the copy belong to different clusters;
@@ -9361,10 +9494,12 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > permission to write the parent directory; if that has the sticky bit, the caller must own the file or the
     /// > directory.
     /// > 
-    /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; for credential files LAST_PROCESS, PROCESS_NEEDED and
-    /// > DELEGATED.
+    /// > Only the kind CREDENTIAL removes a user, device, login or node. Users can always remove their own devices. A node
+    /// > that stores a site's data first leaves the site's cluster, unless `force` is set.
     /// > 
-    /// > Users can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
+    /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; WRONG_TYPE for a credential file with another kind,
+    /// > and for another file with the kind CREDENTIAL. For credential files also LAST_OWNER, LAST_PROCESS, PROCESS_NEEDED,
+    /// > DELEGATED and SITE_UNCONFIRMED.
     /// > 
     /// > For applications; changes state. Local endpoint: routed.
     ///
@@ -9752,6 +9887,10 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > each change. It does not report changes in subdirectories that the caller may not list. If the caller loses the
     /// > permission for the path itself, the call ends with PERMISSION_DENIED. If a watched directory is removed or renamed,
     /// > the call ends without an error. A watch of a file continues, and reports when a file gets this path again.
+    /// > 
+    /// > Where List is filtered, a watch reports only the names that List shows. A name that becomes visible or hidden is
+    /// > CREATED or REMOVED, some seconds later. If the visible names there differ when the caller continues, the watch
+    /// > reports CHANGES_LOST.
     /// > 
     /// > A position also records what the path led to. If it leads elsewhere when the caller continues, the watch of a file
     /// > reports CHANGED, REMOVED or CREATED. If the path led or leads to a directory, the watch reports CHANGES_LOST. A

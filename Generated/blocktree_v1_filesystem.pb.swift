@@ -174,6 +174,10 @@ public nonisolated enum Blocktree_V1_RemoveKind: SwiftProtobuf.Enum, Swift.CaseI
   /// Like ANY, but only if the name still leads to the file in `expected`. Otherwise nothing is removed, and the error
   /// is FILE_CHANGED.
   case unchanged // = 4
+
+  /// A credential file, which all other kinds refuse. Its user, device or node is locked out permanently: the file never
+  /// goes to the trash.
+  case credential // = 5
   case UNRECOGNIZED(Int)
 
   public init() {
@@ -187,6 +191,7 @@ public nonisolated enum Blocktree_V1_RemoveKind: SwiftProtobuf.Enum, Swift.CaseI
     case 2: self = .directory
     case 3: self = .any
     case 4: self = .unchanged
+    case 5: self = .credential
     default: self = .UNRECOGNIZED(rawValue)
     }
   }
@@ -198,6 +203,7 @@ public nonisolated enum Blocktree_V1_RemoveKind: SwiftProtobuf.Enum, Swift.CaseI
     case .directory: return 2
     case .any: return 3
     case .unchanged: return 4
+    case .credential: return 5
     case .UNRECOGNIZED(let i): return i
     }
   }
@@ -209,6 +215,7 @@ public nonisolated enum Blocktree_V1_RemoveKind: SwiftProtobuf.Enum, Swift.CaseI
     .directory,
     .any,
     .unchanged,
+    .credential,
   ]
 
 }
@@ -806,7 +813,8 @@ public nonisolated struct Blocktree_V1_FileInfo: @unchecked Sendable {
   /// Clears the value of `unix`. Subsequent reads from it will return its default value.
   public mutating func clearUnix() {_uniqueStorage()._unix = nil}
 
-  /// For a directory: the number of its subdirectories. Absent if the count is unknown.
+  /// For a directory: the number of its subdirectories. Absent if the count is unknown, or if the caller only passes the
+  /// directory; see List.
   public var directoryCount: UInt32 {
     get {_storage._directoryCount ?? 0}
     set {_uniqueStorage()._directoryCount = newValue}
@@ -1094,8 +1102,9 @@ public nonisolated struct Blocktree_V1_Audience: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// Outside shares: permission 1 for principals and groups that may pass this directory and all above it, and 0 for
-  /// exceptions. Without an entry, the innermost listed group counts; without one, 0. At most 256.
+  /// Outside shares: what this directory and all above it allow each principal or group. `permission` is 0 if one is
+  /// closed, 1 if all permissions of the files count, 2 if the directories can only be passed, as in a private domain,
+  /// and 3 above the root directory. Without an entry, the innermost listed group counts; without one, 0. At most 256.
   public var passage: [Blocktree_V1_AccessEntry] = []
 
   /// Whether anonymous callers may pass.
@@ -1292,6 +1301,11 @@ public nonisolated struct Blocktree_V1_ListResponse: Sendable {
 
   /// The directories that were listed ahead, parents first.
   public var ahead: [Blocktree_V1_ListingAhead] = []
+
+  /// Whether the listing is filtered; see List. A name that is not listed may still lead to a file that the caller may
+  /// use. A page can be empty although more follow. `is_stale` is also set if entries may be missing because the cluster
+  /// that stores them cannot be reached.
+  public var isFiltered: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -3124,6 +3138,13 @@ public nonisolated struct Blocktree_V1_RemoveRequest: @unchecked Sendable {
   /// Clears the value of `origin`. Subsequent reads from it will return its default value.
   public mutating func clearOrigin() {_uniqueStorage()._origin = nil}
 
+  /// Whether to remove a site's node without asking the site, which can lose its quorum or the only copy of its files.
+  /// Only with the kind CREDENTIAL. A site's last node is never removed.
+  public var force: Bool {
+    get {_storage._force}
+    set {_uniqueStorage()._force = newValue}
+  }
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -4707,7 +4728,8 @@ public nonisolated struct Blocktree_V1_LeaseGrant: Sendable {
   /// Whether the lease covers anything. False until the cluster has stored the lease, which takes one commit.
   public var isUsable: Bool = false
 
-  /// Whether the lease covers the absence of names. False while other clients change the directory.
+  /// Whether the lease covers the absence of names. False while other clients change the directory, and always if its
+  /// listing is filtered. Only a Stat of a directory gets a lease there.
   public var coversAbsentNames: Bool = false
 
   /// The files whose names the lease does not cover.
@@ -4987,7 +5009,7 @@ nonisolated extension Blocktree_V1_WriteMode: SwiftProtobuf._ProtoNameProviding 
 }
 
 nonisolated extension Blocktree_V1_RemoveKind: SwiftProtobuf._ProtoNameProviding {
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0REMOVE_KIND_UNSPECIFIED\0\u{1}REMOVE_KIND_FILE\0\u{1}REMOVE_KIND_DIRECTORY\0\u{1}REMOVE_KIND_ANY\0\u{1}REMOVE_KIND_UNCHANGED\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0REMOVE_KIND_UNSPECIFIED\0\u{1}REMOVE_KIND_FILE\0\u{1}REMOVE_KIND_DIRECTORY\0\u{1}REMOVE_KIND_ANY\0\u{1}REMOVE_KIND_UNCHANGED\0\u{1}REMOVE_KIND_CREDENTIAL\0")
 }
 
 nonisolated extension Blocktree_V1_ExtendedAttributeChange: SwiftProtobuf._ProtoNameProviding {
@@ -5823,7 +5845,7 @@ nonisolated extension Blocktree_V1_ListingAhead: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Blocktree_V1_ListResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ListResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}entries\0\u{3}next_cursor\0\u{3}is_stale\0\u{1}lease\0\u{1}ahead\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}entries\0\u{3}next_cursor\0\u{3}is_stale\0\u{1}lease\0\u{1}ahead\0\u{3}is_filtered\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -5836,6 +5858,7 @@ nonisolated extension Blocktree_V1_ListResponse: SwiftProtobuf.Message, SwiftPro
       case 3: try { try decoder.decodeSingularBoolField(value: &self.isStale) }()
       case 4: try { try decoder.decodeSingularMessageField(value: &self._lease) }()
       case 5: try { try decoder.decodeRepeatedMessageField(value: &self.ahead) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self.isFiltered) }()
       default: break
       }
     }
@@ -5861,6 +5884,9 @@ nonisolated extension Blocktree_V1_ListResponse: SwiftProtobuf.Message, SwiftPro
     if !self.ahead.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.ahead, fieldNumber: 5)
     }
+    if self.isFiltered != false {
+      try visitor.visitSingularBoolField(value: self.isFiltered, fieldNumber: 6)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -5870,6 +5896,7 @@ nonisolated extension Blocktree_V1_ListResponse: SwiftProtobuf.Message, SwiftPro
     if lhs.isStale != rhs.isStale {return false}
     if lhs._lease != rhs._lease {return false}
     if lhs.ahead != rhs.ahead {return false}
+    if lhs.isFiltered != rhs.isFiltered {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -8191,7 +8218,7 @@ nonisolated extension Blocktree_V1_RemovedFile: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Blocktree_V1_RemoveRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".RemoveRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}kind\0\u{1}operation\0\u{1}known\0\u{3}to_trash\0\u{3}with_contents\0\u{3}kept_seconds\0\u{1}expected\0\u{3}minimum_age_seconds\0\u{3}with_versions\0\u{3}prefers_trash\0\u{3}keys_only\0\u{1}origin\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}kind\0\u{1}operation\0\u{1}known\0\u{3}to_trash\0\u{3}with_contents\0\u{3}kept_seconds\0\u{1}expected\0\u{3}minimum_age_seconds\0\u{3}with_versions\0\u{3}prefers_trash\0\u{3}keys_only\0\u{1}origin\0\u{1}force\0")
 
   fileprivate class _StorageClass {
     var _path: String = String()
@@ -8207,6 +8234,7 @@ nonisolated extension Blocktree_V1_RemoveRequest: SwiftProtobuf.Message, SwiftPr
     var _prefersTrash: Bool = false
     var _keysOnly: Bool = false
     var _origin: Blocktree_V1_RequestOrigin? = nil
+    var _force: Bool = false
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -8230,6 +8258,7 @@ nonisolated extension Blocktree_V1_RemoveRequest: SwiftProtobuf.Message, SwiftPr
       _prefersTrash = source._prefersTrash
       _keysOnly = source._keysOnly
       _origin = source._origin
+      _force = source._force
     }
   }
 
@@ -8261,6 +8290,7 @@ nonisolated extension Blocktree_V1_RemoveRequest: SwiftProtobuf.Message, SwiftPr
         case 11: try { try decoder.decodeSingularBoolField(value: &_storage._prefersTrash) }()
         case 12: try { try decoder.decodeSingularBoolField(value: &_storage._keysOnly) }()
         case 13: try { try decoder.decodeSingularMessageField(value: &_storage._origin) }()
+        case 14: try { try decoder.decodeSingularBoolField(value: &_storage._force) }()
         default: break
         }
       }
@@ -8312,6 +8342,9 @@ nonisolated extension Blocktree_V1_RemoveRequest: SwiftProtobuf.Message, SwiftPr
       try { if let v = _storage._origin {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 13)
       } }()
+      if _storage._force != false {
+        try visitor.visitSingularBoolField(value: _storage._force, fieldNumber: 14)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -8334,6 +8367,7 @@ nonisolated extension Blocktree_V1_RemoveRequest: SwiftProtobuf.Message, SwiftPr
         if _storage._prefersTrash != rhs_storage._prefersTrash {return false}
         if _storage._keysOnly != rhs_storage._keysOnly {return false}
         if _storage._origin != rhs_storage._origin {return false}
+        if _storage._force != rhs_storage._force {return false}
         return true
       }
       if !storagesAreEqual {return false}

@@ -359,8 +359,8 @@ type ClusterServiceGetStatusResponse struct {
 	NearerMember *ClusterNearerMember `protobuf:"bytes,27,opt,name=nearer_member,json=nearerMember,proto3" json:"nearer_member,omitempty"`
 	// The background jobs of the answering member that keep failing, sorted by name. At most 32.
 	FailingJobs []*ClusterFailingJob `protobuf:"bytes,28,rep,name=failing_jobs,json=failingJobs,proto3" json:"failing_jobs,omitempty"`
-	// From the leader: the key holders without a valid credential that it has found after a restore, a recovery or a
-	// change of the owner's keys, and has not locked out. At most 64. Only for owners.
+	// From the leader: the key holders without a valid credential that it has found after a restore or a recovery, or by
+	// a site's regular check, and has not locked out. At most 64. Only for owners.
 	StrayKeys []*ClusterStrayKey `protobuf:"bytes,29,rep,name=stray_keys,json=strayKeys,proto3" json:"stray_keys,omitempty"`
 	// Whether the answering member has `root-key.pem` in its directory. Only for owners.
 	HasRootKey bool `protobuf:"varint,30,opt,name=has_root_key,json=hasRootKey,proto3" json:"has_root_key,omitempty"`

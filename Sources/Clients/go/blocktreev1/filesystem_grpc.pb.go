@@ -24,6 +24,12 @@ type FilesystemServiceClient interface {
 	// Lists a directory, one page at a time. Needs permission to read the directory. Entries that exist the whole time
 	// are listed exactly once, even if others are added or removed meanwhile.
 	//
+	// In a private domain, a user only passes the directories above the first one that she owns, or that names her by a
+	// share, a grant, a key, or a group other than `/`. If the mode lets her read such a directory, she gets a filtered
+	// listing: credentials, sites, entries that name her, and directories that lead to a credential, a site or one of her
+	// shares. A directory that is closed to her is listed only if it leads to one of her shares. A
+	// filtered listing has no lease.
+	//
 	// For applications; only reads. Local endpoint: routed.
 	List(ctx context.Context, in *ListRequest, opts ...grpc.CallOption) (*ListResponse, error)
 	// Creates a directory. Needs permission to write the parent directory.
@@ -90,6 +96,11 @@ type FilesystemServiceClient interface {
 	// the permissions of Read for the source, and those of Write for the copy. All bytes come from one version of the
 	// source. The copy gets its name in one atomic step, and its attributes from the header. Holes stay holes.
 	//
+	// If the header has no mode, the copy gets the source's nine permission bits, group and access list, as with
+	// `btrpc cp`. A copy from a shared folder to an unshared one gives group and others nothing. A replaced file keeps
+	// its own permissions only if the copy's would let every caller read. Otherwise the copy belongs to the caller, who
+	// also needs the permissions of Remove for the replaced file.
+	//
 	// After CROSS_GENERATION, use Read and Write instead.
 	//
 	// Errors: those of Read and Write; CROSS_GENERATION if the source and the copy belong to different clusters;
@@ -116,10 +127,12 @@ type FilesystemServiceClient interface {
 	// permission to write the parent directory; if that has the sticky bit, the caller must own the file or the
 	// directory.
 	//
-	// Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; for credential files LAST_PROCESS, PROCESS_NEEDED and
-	// DELEGATED.
+	// Only the kind CREDENTIAL removes a user, device, login or node. Users can always remove their own devices. A node
+	// that stores a site's data first leaves the site's cluster, unless `force` is set.
 	//
-	// Users can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
+	// Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; WRONG_TYPE for a credential file with another kind,
+	// and for another file with the kind CREDENTIAL. For credential files also LAST_OWNER, LAST_PROCESS, PROCESS_NEEDED,
+	// DELEGATED and SITE_UNCONFIRMED.
 	//
 	// For applications; changes state. Local endpoint: routed.
 	Remove(ctx context.Context, in *RemoveRequest, opts ...grpc.CallOption) (*RemoveResponse, error)
@@ -197,6 +210,10 @@ type FilesystemServiceClient interface {
 	// each change. It does not report changes in subdirectories that the caller may not list. If the caller loses the
 	// permission for the path itself, the call ends with PERMISSION_DENIED. If a watched directory is removed or renamed,
 	// the call ends without an error. A watch of a file continues, and reports when a file gets this path again.
+	//
+	// Where List is filtered, a watch reports only the names that List shows. A name that becomes visible or hidden is
+	// CREATED or REMOVED, some seconds later. If the visible names there differ when the caller continues, the watch
+	// reports CHANGES_LOST.
 	//
 	// A position also records what the path led to. If it leads elsewhere when the caller continues, the watch of a file
 	// reports CHANGED, REMOVED or CREATED. If the path led or leads to a directory, the watch reports CHANGES_LOST. A
@@ -852,6 +869,12 @@ type FilesystemServiceServer interface {
 	// Lists a directory, one page at a time. Needs permission to read the directory. Entries that exist the whole time
 	// are listed exactly once, even if others are added or removed meanwhile.
 	//
+	// In a private domain, a user only passes the directories above the first one that she owns, or that names her by a
+	// share, a grant, a key, or a group other than `/`. If the mode lets her read such a directory, she gets a filtered
+	// listing: credentials, sites, entries that name her, and directories that lead to a credential, a site or one of her
+	// shares. A directory that is closed to her is listed only if it leads to one of her shares. A
+	// filtered listing has no lease.
+	//
 	// For applications; only reads. Local endpoint: routed.
 	List(context.Context, *ListRequest) (*ListResponse, error)
 	// Creates a directory. Needs permission to write the parent directory.
@@ -918,6 +941,11 @@ type FilesystemServiceServer interface {
 	// the permissions of Read for the source, and those of Write for the copy. All bytes come from one version of the
 	// source. The copy gets its name in one atomic step, and its attributes from the header. Holes stay holes.
 	//
+	// If the header has no mode, the copy gets the source's nine permission bits, group and access list, as with
+	// `btrpc cp`. A copy from a shared folder to an unshared one gives group and others nothing. A replaced file keeps
+	// its own permissions only if the copy's would let every caller read. Otherwise the copy belongs to the caller, who
+	// also needs the permissions of Remove for the replaced file.
+	//
 	// After CROSS_GENERATION, use Read and Write instead.
 	//
 	// Errors: those of Read and Write; CROSS_GENERATION if the source and the copy belong to different clusters;
@@ -944,10 +972,12 @@ type FilesystemServiceServer interface {
 	// permission to write the parent directory; if that has the sticky bit, the caller must own the file or the
 	// directory.
 	//
-	// Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; for credential files LAST_PROCESS, PROCESS_NEEDED and
-	// DELEGATED.
+	// Only the kind CREDENTIAL removes a user, device, login or node. Users can always remove their own devices. A node
+	// that stores a site's data first leaves the site's cluster, unless `force` is set.
 	//
-	// Users can always remove their own devices. The credential of the root directory's owner gets LAST_OWNER.
+	// Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; WRONG_TYPE for a credential file with another kind,
+	// and for another file with the kind CREDENTIAL. For credential files also LAST_OWNER, LAST_PROCESS, PROCESS_NEEDED,
+	// DELEGATED and SITE_UNCONFIRMED.
 	//
 	// For applications; changes state. Local endpoint: routed.
 	Remove(context.Context, *RemoveRequest) (*RemoveResponse, error)
@@ -1025,6 +1055,10 @@ type FilesystemServiceServer interface {
 	// each change. It does not report changes in subdirectories that the caller may not list. If the caller loses the
 	// permission for the path itself, the call ends with PERMISSION_DENIED. If a watched directory is removed or renamed,
 	// the call ends without an error. A watch of a file continues, and reports when a file gets this path again.
+	//
+	// Where List is filtered, a watch reports only the names that List shows. A name that becomes visible or hidden is
+	// CREATED or REMOVED, some seconds later. If the visible names there differ when the caller continues, the watch
+	// reports CHANGES_LOST.
 	//
 	// A position also records what the path led to. If it leads elsewhere when the caller continues, the watch of a file
 	// reports CHANGED, REMOVED or CREATED. If the path led or leads to a directory, the watch reports CHANGES_LOST. A
