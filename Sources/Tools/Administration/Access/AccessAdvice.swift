@@ -303,7 +303,8 @@ package struct AccessAdvice: Sendable {
     } catch let error as BlocktreeError where error.reason == .notFound || error.reason == .notDirectory {
       return "\(name) does not exist"
     } catch {
-      return await !isGroup && self.client.lacksCredential(at: name) ? "\(name) is not a user" : nil
+      guard !isGroup, await self.client.lacksCredential(at: name) else { return nil }
+      return "\(name) is not a user"
     }
   }
 

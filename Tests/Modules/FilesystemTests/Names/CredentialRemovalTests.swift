@@ -2,6 +2,8 @@
 
 import Inodes
 import Sectors
+import TestClusters
+import TestDomains
 import Testing
 import Trust
 
