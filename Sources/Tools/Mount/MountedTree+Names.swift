@@ -42,6 +42,13 @@ extension MountedTree {
     } catch let error as BlocktreeError where error.reason == .notFound {
       self.withTimedLeases(of: place.directory) { $0.record(nil, named: place.name, in: $1, asked: asked) }
       throw error
+    } catch let error as BlocktreeError where error.reason == .permissionDenied {
+      // The domain refuses hidden and absent names alike. On Unix, a directory that a user may search refuses no
+      // lookup, and programs that look upwards for their settings rely on that.
+      guard let directory = try? await self.tree.describe(try self.path(of: place.directory)),
+        self.options.ownership.permitsProfile(.execute, of: directory)
+      else { throw error }
+      throw MountErrno(ENOENT)
     }
   }
 

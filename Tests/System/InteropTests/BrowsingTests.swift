@@ -64,7 +64,9 @@ struct BrowsingTests {
       cd $top
       # The listing of / lacks this directory, which does not mean that it is absent.
       test "$(cat m/hidden/granted)" = content
-      test ! -e m/a/b/hidden
+      for name in hidden absent; do
+        (! LC_ALL=C cat m/a/b/$name 2> error); grep -q 'No such file' error
+      done
       test "$(cat m/closed/album/photo)" = content
       btrpc umount m
     done

@@ -10,7 +10,7 @@ internal import Trust
 package struct AccessAdvice: Sendable {
   private static let linesMax: Int = 10
   private static let timeout: Duration = .seconds(5)
-  private static let ownerSearchTime: Duration = .seconds(2)
+  private static let quickSearchTime: Duration = .seconds(2)
 
   private var client: Client
 
@@ -32,6 +32,9 @@ package struct AccessAdvice: Sendable {
       let (reads, writes): (Bool, Bool) = (permission & 4 != 0, permission & 2 != 0)
       if hasKey, !writes { return [] }
       if holder.mayWrite, !writes { return [Self.stillCan(holder)] }
+      if !writes, holder.mayEnter, !report.isShared, let warning = await self.writableFiles(of: holder, report) {
+        return [warning]
+      }
       if !isGroup, report.info.owner.utf8.elementsEqual(name.utf8) {
         return [
           Explanation(
@@ -55,6 +58,16 @@ package struct AccessAdvice: Sendable {
         )
       ]
     }
+  }
+
+  /// A grant on a directory makes the modes below it count, even those that let everyone write.
+  private func writableFiles(of holder: AccessHolder, _ directory: AccessReport) async -> Explanation? {
+    let paths: [String] = await AccessSearch(self.client, timeLimit: Self.quickSearchTime)
+      .writableFiles(of: holder, below: directory).map(\.path)
+    if paths.isEmpty { return nil }
+    return Explanation(
+      "by their modes, \(holder.who) can also change \(Diagnosis.list(paths))",
+      remedy: "to prevent that: btrpc chmod -R go-w \(ShellWord.quoted(directory.path))")
   }
 
   /// The file before a revocation. A failure must not prevent the revocation, which another cluster may serve.
@@ -100,6 +113,9 @@ package struct AccessAdvice: Sendable {
       if report.path == "/", report.anonymous.mayEnter {
         return ["anonymous callers can read every file that its mode and its directories leave open to others"]
       }
+      if report.path == "/", let rules = AccessRules(report.info), let locked = LockedRoot(rules, callers: []) {
+        return [Explanation(LockedRoot.problem, remedy: "to let them: \(locked.command)")]
+      }
       if opens, let command = report.grantForMode {
         return [Explanation("the mode alone opens nothing to other users", remedy: "to open it to all: \(command)")]
       }
@@ -144,7 +160,7 @@ package struct AccessAdvice: Sendable {
     guard let share = report.sharedFolder, share.isAutomatic,
       (try? await self.hasQuota(share.manager, at: report.path)) != false
     else { return nil }
-    let search: AccessSearch.Result = await AccessSearch(self.client, timeLimit: Self.ownerSearchTime)
+    let search: AccessSearch.Result = await AccessSearch(self.client, timeLimit: Self.quickSearchTime)
       .otherOwners(in: report, of: share)
     let owners: [String] = Set(search.findings.map(\.holder.path)).sorted()
     if owners.isEmpty, search.isComplete { return nil }

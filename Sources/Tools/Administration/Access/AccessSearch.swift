@@ -52,6 +52,14 @@ package struct AccessSearch: Sendable {
     }
   }
 
+  /// The files below a directory that a holder can change by their modes.
+  func writableFiles(of holder: AccessHolder, below directory: AccessReport) async -> [Finding] {
+    await self.run(below: directory) { file in
+      let found: AccessHolder? = file.holder(at: holder.path, isGroup: holder.kind == .group)
+      return [found].compactMap(\.self).filter { $0.mayWrite && $0.has(.mode) }
+    }.findings
+  }
+
   /// The access that some holders have below a directory, for other reasons than those for the directory itself.
   func remainingAccess(of holders: [AccessHolder], below directory: AccessReport) async -> Result {
     await self.run(below: directory) { file in

@@ -23,9 +23,9 @@ package struct LockedRoot: Sendable {
     self.hasRootGroup = rules.group.isRoot
   }
 
-  var findings: [Finding] {
-    let problem: String = "users cannot traverse /, so they cannot browse to their folders"
-    let command: String = (self.hasRootGroup ? "" : "btrpc chown :/ / && ") + "btrpc chmod g=rx /"
-    return [Finding(.critical, ["/"], problem, "let all users traverse it", command)]
-  }
+  static let problem: String = "users cannot traverse /, so they cannot browse to their folders"
+
+  var command: String { (self.hasRootGroup ? "" : "btrpc chown :/ / && ") + "btrpc chmod g=rx /" }
+
+  var findings: [Finding] { [Finding(.critical, ["/"], Self.problem, "let all users traverse it", self.command)] }
 }
