@@ -47,6 +47,8 @@ extension Filesystem {
     let needsMember: Bool
     /// Whether mode bits count as in a public domain.
     var byModes: Bool = false
+    /// Whether the walk ends with a redirect at a directory that other processes serve.
+    var redirects: Bool = true
   }
 
   /// Finds a file by its path or id. Tries the path where the caller last saw the file first, because files seldom
@@ -142,8 +144,18 @@ extension Filesystem {
       if present.components.contains(where: \.isInTrash) { continue }
       do throws(FilesystemError) {
         switch try await self.attemptResolution(of: known, at: present, walk, isNamed: false) {
-        case .reached(let place): return place
-        case .missed(.redirected(let redirection), _): throw .redirected(redirection)
+        case .reached(let place):
+          if try await self.mayFindByID(place, walk.caller) { return place }
+        case .missed(.redirected(let redirection), _):
+          // The redirect tells the whole path, so check the rest of the way first.
+          var whole: WalkOptions = walk
+          whole.redirects = false
+          switch try await self.attemptResolution(of: known, at: present, whole, isNamed: false) {
+          case .reached(let place):
+            if try await self.mayFindByID(place, walk.caller) { throw .redirected(redirection) }
+          case .missed(.notFound, _): return nil
+          case .missed: break
+          }
         // The file had this path a moment ago, so it is being moved or removed. Nil makes the caller search again.
         case .missed(.notFound, _): return nil
         case .missed: break
@@ -169,6 +181,14 @@ extension Filesystem {
     // The file was moved back to this path meanwhile. Nil makes the caller resolve the path again.
     if case .notFound = refusal { return nil }
     throw refusal
+  }
+
+  /// Whether the caller may find a file without knowing its path, which answers can reveal. In a directory that the
+  /// caller only passes, the file must name the caller.
+  private func mayFindByID(_ place: ResolvedPath?, _ caller: CallerIdentity) async throws(FilesystemError) -> Bool {
+    guard let place, place.access.onlyPasses else { return true }
+    guard let state = place.found?.state, let record = try await self.newestVersion(state)?.record else { return false }
+    return place.access.names(caller, in: record.attributes.part)
   }
 
   /// The paths of a file at or below the home, one for each parent directory. `areAll` is false when it may have names

@@ -212,7 +212,7 @@ extension Filesystem {
         guard mayPass else { throw .permissionDenied }
         self.volumes.note(generation, serving: try way.path(), directory.fileID)
         way.hasDeferredRedirect = true
-      } else if !isLast || !walk.entersLastEvenIfDelegated {
+      } else if walk.redirects, !isLast || !walk.entersLastEvenIfDelegated {
         // Credential files are stored where the directory itself is stored, so do not redirect for them.
         if way.position.linkCount > 0 || !expectedTarget.isNamed, !mayPass, self.isServedElsewhere(looked.record) {
           throw .permissionDenied
