@@ -92,10 +92,43 @@ private struct PermissionModel {
     return true
   }
 
+  static func names(_ caller: Caller, in node: Node) -> Bool {
+    caller.hasKey || caller.path == node.owner || node.group != "/" && caller.isMember(of: node.group)
+      || node.lines.contains { $0.isGroup ? caller.isMember(of: $0.who) : $0.who == caller.path }
+  }
+
+  private var isPrivate: Bool { self.nodes["/"].map { $0.mode & 5 != 5 } ?? false }
+
+  /// Whether the domain is private, and a caller may pass a directory and all above it, but none names the caller.
+  func onlyPasses(_ directory: String, _ caller: Caller) -> Bool {
+    guard self.isPrivate, let node = self.nodes[directory], !Self.names(caller, in: node) else { return false }
+    return self.mayPass(to: directory + "/x", caller)
+      && (directory == "/" || self.onlyPasses(Self.parent(directory), caller))
+  }
+
+  /// Whether a caller may list a directory, perhaps with a filter.
+  func mayList(_ path: String, _ caller: Caller) -> Bool {
+    guard let node = self.nodes[path] else { return false }
+    return self.may(4, path, caller) || self.onlyPasses(path, caller) && Self.gives(node, 4, to: caller)
+  }
+
+  /// Whether a caller may describe a file by its id, without knowing its path.
+  func mayFind(_ path: String, _ caller: Caller) -> Bool {
+    guard let node = self.nodes[path], self.may(0, path, caller) else { return false }
+    return path == "/" || !self.onlyPasses(Self.parent(path), caller) || Self.names(caller, in: node)
+  }
+
   /// Whether a caller may use an existing file with these bits; 0 means to describe it.
   func may(_ bits: UInt32, _ path: String, _ caller: Caller) -> Bool {
     guard let node = self.nodes[path] else { return false }
     if caller.hasKey, bits & 2 == 0 { return true }
+    if caller != .anonymous, path == "/" ? self.isPrivate && bits != 0 : self.onlyPasses(Self.parent(path), caller) {
+      var counting = node
+      if !node.isDirectory || !Self.names(caller, in: node) { counting.mode &= node.group == "/" ? 0o700 : 0o770 }
+      if bits != 0 { return Self.gives(counting, bits, to: caller) }
+      return caller.path == node.owner || node.isDirectory && Self.gives(node, 1, to: caller)
+        || [4, 2, 1].contains { Self.gives(counting, $0, to: caller) }
+    }
     if path == "/" { return Self.gives(node, caller == .anonymous ? 5 | bits : bits, to: caller) }
     if self.mayPass(to: path, caller) { return Self.gives(node, bits, to: caller) }
     // Owners can always describe their files, because they may change the mode.
@@ -113,7 +146,8 @@ private struct PermissionModel {
   /// Whether a caller may create a name in a directory.
   func mayMake(in directory: String, _ caller: Caller) -> Bool {
     guard caller != .anonymous, let node = self.nodes[directory] else { return false }
-    return self.mayPass(to: directory + "/x", caller) && Self.gives(node, 3, to: caller)
+    return self.mayPass(to: directory + "/x", caller) && !self.onlyPasses(directory, caller)
+      && Self.gives(node, 3, to: caller)
   }
 
   /// Whether a caller may remove a name.
@@ -122,14 +156,17 @@ private struct PermissionModel {
     guard let who = caller.path, let node = self.nodes[path], let above = self.nodes[directory] else { return false }
     let isReached = self.mayPass(to: path, caller)
     let isClosed = !isReached
-    guard Self.gives(above, 3, to: caller, isClosed: isClosed) else { return false }
+    guard !self.onlyPasses(directory, caller), Self.gives(above, 3, to: caller, isClosed: isClosed) else {
+      return false
+    }
     if above.mode & 0o1000 != 0, above.owner != who, node.owner != who { return false }
     return true
   }
 
   /// Whether a caller may learn that a name exists.
   func mayKnow(_ path: String, _ caller: Caller) -> Bool {
-    if caller.hasKey || self.mayPass(to: path, caller) || self.may(0, path, caller) { return true }
+    if caller.hasKey || self.may(0, path, caller) { return true }
+    if self.mayPass(to: path, caller) { return !self.onlyPasses(Self.parent(path), caller) }
     guard let above = self.nodes[Self.parent(path)] else { return false }
     return caller != .anonymous && Self.gives(above, 1, to: caller, isClosed: true)
   }
@@ -229,7 +266,7 @@ struct PermissionModelTests {
           // Also by file id, with a wrong path.
           let known = FileReference(path("/elsewhere"), .init(try #require(ids[name])))
           let found = await outcome { _ = try await filesystem.stat(known, follow: false, for: who) }
-          #expect((found == "done") == model.may(0, name, caller), hint)
+          #expect((found == "done") == model.mayFind(name, caller), hint)
           let read = await outcome {
             if node.isDirectory {
               _ = try await filesystem.list(at, after: [], count: 10, withInfo: false, for: who)
@@ -237,7 +274,8 @@ struct PermissionModelTests {
               _ = try await filesystem.get(name, as: who)
             }
           }
-          #expect((read == "done") == model.may(4, name, caller), hint)
+          #expect(
+            (read == "done") == (node.isDirectory ? model.mayList(name, caller) : model.may(4, name, caller)), hint)
           if node.isDirectory {
             let made = await outcome {
               _ = try await filesystem.makeDirectory(
@@ -271,7 +309,7 @@ struct PermissionModelTests {
 
   /// All attribute changes that do not affect permissions, and whether the caller may make them.
   private func changes(
-    _ name: String, _ model: PermissionModel, by caller: PermissionModel.Caller
+    _ name: String, _ model: PermissionModel, by caller: PermissionModel.Caller, byID: Bool = false
   ) throws -> [(what: String, change: AttributeChange, isPermitted: Bool)] {
     guard let node = model.nodes[name] else { return [] }
     let same = node.change
@@ -283,7 +321,7 @@ struct PermissionModelTests {
       try set(&change)
       changes.append((what, change, isPermitted))
     }
-    add("nothing", isNamed && model.may(0, name, caller)) { _ in }
+    add("nothing", isNamed && (byID ? model.mayFind(name, caller) : model.may(0, name, caller))) { _ in }
     add("modified", mayRule || mayWrite) { $0.modified = 5 }
     add("accessed", mayRule || mayWrite) { $0.accessed = 6 }
     add("mode", mayRule) { $0.mode = same.mode }
@@ -314,7 +352,7 @@ struct PermissionModelTests {
           let (mayRead, mayWrite) = (model.may(4, name, caller), caller != .anonymous && model.may(2, name, caller))
           let hint = "\(caller) at \(name), seed \(seed): \(model.nodes)"
           for place in [FileReference(path(name)), FileReference(path("/elsewhere"), .init(id))] {
-            for (what, change, isPermitted) in try self.changes(name, model, by: caller) {
+            for (what, change, isPermitted) in try self.changes(name, model, by: caller, byID: place.fileByID != nil) {
               let before = try await filesystem.stat(path(name), follow: false, for: InProcessDomain.owner)
               let set = await outcome { _ = try await filesystem.setAttributes(place, follow: false, change, request) }
               #expect((set == "done") == isPermitted, "\(what), \(hint)")

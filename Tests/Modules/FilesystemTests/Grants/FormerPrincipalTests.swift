@@ -267,7 +267,7 @@ struct FormerPrincipalTests {
         #expect(site.site.credentials.former(bob) == nil)
       }
       // Refused removals do not fill the store.
-      #expect(try site.site.store.facts(prefix: "credential-leaving.").count == 1)
+      #expect(try site.site.store.facts(prefix: "credential-leaving.").isEmpty)
       try await below.removeCredential("/site/old/bob")
       #expect(try site.site.store.facts(prefix: "credential-leaving.").isEmpty)
     }

@@ -41,7 +41,6 @@ struct Grant: ClientCommand {
     discussion: """
       EXAMPLES:
         btrpc grant /projects/x /people/bob --permission rwx
-        btrpc grant /projects/x/notes.txt /people --group
         btrpc grant /handbook / --group
         btrpc grant /projects/x /people/bob --key
 
