@@ -33,7 +33,7 @@ extension FileInfo: AccessAttributes {}
 /// A domain is private unless others may read and enter `/`. There, mode bits that do not name the caller only let it
 /// pass, down to the first directory that does name it.
 package struct PathAccess: Hashable, Sendable {
-  /// What the directories on the way allow. `Blocktree_V1_Audience` carries the raw values.
+  /// The effect of the directories on the way. `Blocktree_V1_Audience` carries the raw values.
   package enum Way: UInt32, Sendable {
     /// The caller may not pass one of them. Only permissions of the caller's own count.
     case closed = 0
