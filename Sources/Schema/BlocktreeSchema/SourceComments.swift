@@ -4,22 +4,42 @@ package import SwiftProtobuf
 
 /// The comments in descriptors, by names such as `a.Type`, `a.Type.field` and `a.Service/Method`.
 package struct SourceComments: Sendable {
+  /// Begins the comment of the first advanced call, field or enum value of a service or type: see `CONTRIBUTING.md`.
+  package static let advancedMarker: String = "--- Advanced ---"
+
+  /// The lines of each comment, without the marker.
   package private(set) var lines: [String: [String]] = [:]
+  /// The names of the members that have the marker, or follow a member that has it.
+  package private(set) var advanced: Set<String> = []
 
   package init(_ files: some Sequence<Google_Protobuf_FileDescriptorProto>) {
     for file in files {
+      let prefix: String = file.package.isEmpty ? "" : "\(file.package)."
+      var markedPaths: [[Int]] = []
       for location in file.sourceCodeInfo.location where location.hasLeadingComments {
-        guard let name = Self.name(at: location.path.map(Int.init)[...], in: file) else { continue }
-        var lines: [Substring] = location.leadingComments.split(separator: "\n", omittingEmptySubsequences: false)
-        if lines.last?.isEmpty == true { lines.removeLast() }
-        self.lines[file.package.isEmpty ? name : "\(file.package).\(name)"] = lines.map {
-          String($0.trimmingPrefix(" "))
+        let path: [Int] = location.path.map { Int($0) }
+        guard let name = Self.name(at: path[...], in: file) else { continue }
+        var parts: [Substring] = location.leadingComments.split(separator: "\n", omittingEmptySubsequences: false)
+        if parts.last?.isEmpty == true { parts.removeLast() }
+        var lines: [String] = parts.map { String($0.trimmingPrefix(" ")) }
+        if lines.first == Self.advancedMarker, path.count > 2, path[path.count - 2] == Self.membersField {
+          lines.removeFirst()
+          markedPaths.append(path)
+        }
+        self.lines[prefix + name] = lines
+      }
+      for var path in markedPaths {
+        while let name = Self.name(at: path[...], in: file), self.advanced.insert(prefix + name).inserted {
+          path[path.count - 1] += 1
         }
       }
     }
   }
 
   // A path alternates between a field's number in descriptor.proto and an index in that field.
+
+  /// The field that holds a service's calls, a message's fields, and an enum's values.
+  private static let membersField: Int = 2
 
   private static func name(at path: ArraySlice<Int>, in file: Google_Protobuf_FileDescriptorProto) -> String? {
     if let message = self.element(4, of: file.messageType, path) {

@@ -65,7 +65,7 @@ struct DescriptorLinker {
       self.pool.enums[scope.name] = DescriptorPool.EnumType(
         numbers: Dictionary(proto.value.map { ($0.name, $0.number) }) { first, _ in first },
         names: Dictionary(proto.value.map { ($0.number, $0.name) }) { first, _ in first },
-        isClosed: scope.hasClosedEnums)
+        declared: proto.value.map { (name: $0.name, number: $0.number) }, isClosed: scope.hasClosedEnums)
     }
     for proto in messages {
       let scope = try parent.entering(proto.name, proto.options.features)

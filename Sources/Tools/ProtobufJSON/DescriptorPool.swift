@@ -18,6 +18,8 @@ package struct DescriptorPool: Sendable {
   struct MessageType: Sendable {
     var isMapEntry: Bool = false
     var fields: [Int32: Field] = [:]
+    /// The fields in the order of their declarations.
+    var declared: [Field] = []
     /// The numbers of the fields, by both of their names.
     var numbers: [String: Int32] = [:]
     var required: [Field] = []
@@ -25,6 +27,7 @@ package struct DescriptorPool: Sendable {
     mutating func add(_ field: Field) {
       guard self.fields[field.number] == nil else { return }
       self.fields[field.number] = field
+      self.declared.append(field)
       self.numbers[field.jsonName] = field.number
       if self.numbers[field.name] == nil { self.numbers[field.name] = field.number }
       if field.isRequired { self.required.append(field) }
@@ -34,6 +37,8 @@ package struct DescriptorPool: Sendable {
   struct EnumType: Sendable {
     let numbers: [String: Int32]
     let names: [Int32: String]
+    /// The values in the order of their declarations.
+    let declared: [(name: String, number: Int32)]
     let isClosed: Bool
   }
 

@@ -2,19 +2,24 @@
 
 internal import SwiftProtobuf
 
-/// Writes a request in JSON with all of its fields, for a user to fill in. Unchanged, it equals an empty request,
+/// Writes a request in JSON with its fields, for a user to fill in. Unchanged, it equals an empty request,
 /// except that a message in the first field is present, because such a header usually has the important fields.
 package struct RequestTemplate {
   private let pool: DescriptorPool
+  private let omitted: Set<String>
 
-  package init(_ pool: DescriptorPool) { self.pool = pool }
+  /// - Parameter omitted: the full names of fields to leave out.
+  package init(_ pool: DescriptorPool, omitting omitted: Set<String> = []) {
+    self.pool = pool
+    self.omitted = omitted
+  }
 
   /// Nil for an unknown type, and for a well-known one, which has its own form.
   package func json(of type: String) -> String? { self.object(type, showsHeader: true) }
 
   private func object(_ type: String, showsHeader: Bool) -> String? {
     guard !WellKnownTypes.contains(type), let message = self.pool.messages[type] else { return nil }
-    let fields: [Field] = message.fields.values.sorted { $0.number < $1.number }
+    let fields: [Field] = message.declared.filter { !self.omitted.contains("\(type).\($0.name)") }
     let members: [String] = fields.map { field in
       let isHeader: Bool = showsHeader && field.number == 1 && !field.isRepeated && field.oneof == nil
       return

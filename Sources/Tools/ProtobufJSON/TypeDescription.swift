@@ -13,13 +13,16 @@ package struct TypeDescription: Encodable, Sendable {
   }
 
   private let kind: String
-  private let name: String
+  package let name: String
   private let members: [Member]
   private let comment: String?
+  /// The number of members that were left out; nil for none.
+  package let omittedCount: Int?
 
   /// - Parameter comments: by the full names of types and members.
-  private init(kind: String, name: String, members: [Member], _ comments: [String: [String]]) {
+  private init(kind: String, name: String, members: [Member], omittedCount: Int, _ comments: [String: [String]]) {
     (self.kind, self.name, self.comment) = (kind, name, comments[name]?.joined(separator: "\n"))
+    self.omittedCount = omittedCount > 0 ? omittedCount : nil
     self.members = members.map { member in
       var member: Member = member
       member.comment = comments["\(name).\(member.name)"]?.joined(separator: "\n")
@@ -27,24 +30,29 @@ package struct TypeDescription: Encodable, Sendable {
     }
   }
 
-  /// Describes the named types, and all types that they use, except the well-known ones.
-  package static func all(from names: [String], in pool: DescriptorPool, comments: [String: [String]] = [:])
-    -> [TypeDescription]
-  {
+  /// Describes the named types, and then all types that they use, except the well-known ones.
+  ///
+  /// - Parameter omitted: the full names of fields and enum values to leave out, with the types that only they use.
+  package static func all(
+    from names: [String], in pool: DescriptorPool, comments: [String: [String]] = [:],
+    omitting omitted: Set<String> = []
+  ) -> [TypeDescription] {
     var (pending, seen) = (names[...], Set<String>())
     var descriptions: [TypeDescription] = []
     while let name = pending.popFirst() {
       guard seen.insert(name).inserted else { continue }
       if let type = pool.enums[name] {
-        let values = type.numbers.sorted { ($0.value, $0.key) < ($1.value, $1.key) }
+        let values: [Member] = type.declared.map { Member(name: $0.name, number: $0.number) }
+        let members: [Member] = values.filter { !omitted.contains("\(name).\($0.name)") }
         descriptions.append(
-          Self(kind: "enum", name: name, members: values.map { Member(name: $0, number: $1) }, comments))
+          Self(kind: "enum", name: name, members: members, omittedCount: values.count - members.count, comments))
       } else if let type = pool.messages[name] {
-        let fields = type.fields.values.sorted { $0.number < $1.number }
-        let members = fields.map {
+        let fields: [Field] = type.declared.filter { !omitted.contains("\(name).\($0.name)") }
+        let members: [Member] = fields.map {
           Member(name: $0.name, number: $0.number, type: self.type(of: $0, in: pool), oneof: $0.oneof)
         }
-        descriptions.append(Self(kind: "message", name: name, members: members, comments))
+        let omittedCount: Int = type.declared.count - members.count
+        descriptions.append(Self(kind: "message", name: name, members: members, omittedCount: omittedCount, comments))
         pending += fields.map { (pool.mapEntry(of: $0)?.value ?? $0).typeName }.filter { !WellKnownTypes.contains($0) }
       }
     }
@@ -58,7 +66,8 @@ package struct TypeDescription: Encodable, Sendable {
       return Self.commentLines(member.comment)
         + ["\(declaration) = \(member.number);" + (member.oneof.map { "  // oneof \($0)" } ?? "")]
     }
-    return Self.commentLines(self.comment) + ["\(self.kind) \(self.name) {"] + members.map { "  \($0)" } + ["}"]
+    let end: String = self.omittedCount.map { "}  // and \($0) more" } ?? "}"
+    return Self.commentLines(self.comment) + ["\(self.kind) \(self.name) {"] + members.map { "  \($0)" } + [end]
   }
 
   package static func commentLines(_ comment: String?) -> [String] {

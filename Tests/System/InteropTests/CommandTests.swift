@@ -403,6 +403,9 @@ struct CommandTests {
       btrpc rpc -d '{"header": {"path": "/short", "writeMode": "WRITE_MODE_CREATE"}} {"data": "Y2FsbGVk"}' Write
       echo '{"path": "/short"}' | btrpc rpc -d @ blocktree.v1.FilesystemService.Stat | grep '"size":"6"'
       btrpc rpc --describe StatRequest | grep 'string path = 1'
+      test $(btrpc rpc --describe Write | wc -l) -le 60
+      btrpc rpc --describe Write --all | grep 'known = 43'
+      btrpc rpc --describe Write --json | grep announced_byte_count
       """)
   }
 

@@ -20,6 +20,8 @@ struct Rpc: ClientCommand {
         btrpc rpc Stat '{"path": "/"}'
 
       --list shows all methods. --describe shows one method with its comments, its types, and a request to start from. \
+      It leaves out advanced fields, unless you add --all or --json.
+
       Requests and responses use protobuf's JSON form: bytes are base64, and 64-bit numbers may be strings. Each \
       response is printed on one line.
 
@@ -94,11 +96,6 @@ struct Rpc: ClientCommand {
     }
   }
 
-  private struct Description: Encodable {
-    let methods: [Method]
-    let types: [TypeDescription]
-  }
-
   struct Method: Encodable {
     var name: String
     var request: String
@@ -167,21 +164,9 @@ struct Rpc: ClientCommand {
   }
 
   private func describe(_ typed: String, _ schema: ServerSchema) async throws {
-    let name: String = try await schema.fullName(of: SchemaName(typed), onlyMethods: false)
-    var methods: [Method] = try await schema.methods(named: name).map(Method.init)
-    let (pool, comments): (DescriptorPool, [String: [String]]) = await (schema.pool, schema.comments)
-    let types: [TypeDescription] = TypeDescription.all(
-      from: [name] + methods.flatMap { [$0.request, $0.response] }, in: pool, comments: comments)
-    for index in methods.indices {
-      methods[index].comment = comments[methods[index].name]?.joined(separator: "\n")
-      methods[index].requestTemplate = RequestTemplate(pool).json(of: methods[index].request)
-    }
-    if self.options.json { return try JSONOutput.print(Description(methods: methods, types: types)) }
-    var lines: [String] = methods.flatMap { TypeDescription.commentLines($0.comment) + [$0.signature] }
-    lines += types.flatMap(\.lines)
-    if methods.count == 1, let template = methods.first?.requestTemplate {
-      lines += ["// Request template:", template]
-    }
-    for line in lines { try CommandOutput.printLine(line) }
+    let description: SchemaDescription = try await SchemaDescription(
+      of: SchemaName(typed), in: schema, isComplete: self.call.all || self.options.json)
+    if self.options.json { return try JSONOutput.print(description) }
+    for line in description.lines { try CommandOutput.printLine(line) }
   }
 }

@@ -25,6 +25,9 @@ struct RpcOptions: ParsableArguments {
     help: ArgumentHelp("Show a method, a gRPC service or a type, with the types that it uses.", valueName: "name"))
   var describe: String?
 
+  @Flag(help: "With --describe, also show the advanced methods and fields, and all types of a response.")
+  var all: Bool = false
+
   @Option(
     name: [.customShort("H"), .long],
     help: ArgumentHelp("Send metadata, in base64 if the name ends in -bin; may be repeated.", valueName: "name:value"))
@@ -43,6 +46,7 @@ struct RpcOptions: ParsableArguments {
     if self.scope == nil ? (self.service ?? self.descriptors) != nil : self.service == nil {
       throw ValidationError("Name an exposed service with --scope and --service.")
     }
+    if self.all, self.describe == nil { throw ValidationError("Use --all only with --describe.") }
     _ = try self.requestMetadata()
   }
 

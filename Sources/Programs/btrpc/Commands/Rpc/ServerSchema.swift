@@ -28,7 +28,7 @@ actor ServerSchema {
     self.files = Dictionary(files.map { ($0.name, $0) }) { first, _ in first }
   }
 
-  var comments: [String: [String]] { SourceComments(self.files.values).lines }
+  var comments: SourceComments { SourceComments(self.files.values) }
 
   /// Reads a `FileDescriptorSet`. Blocks.
   init(contentsOf path: String) throws {
