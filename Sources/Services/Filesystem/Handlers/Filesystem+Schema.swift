@@ -51,8 +51,7 @@ extension OperationContext {
   ) throws(FilesystemError) {
     try self.init(caller, header, droppable: header.openFile.isEmpty ? droppable : nil)
     if let content { self.fingerprint?.add(content) } else { self.fingerprint = nil }
-    if header.replacedToTrash { self.replacementTrashPolicy = .filesAndEmptyDirectories }
-    self.defaultSecondsInTrash = header.keptSeconds
+    try self.chooseTrash(header)
     self.isFirstAttempt = header.isFirstAttempt
     self.writesByPath = header.openFile.isEmpty
     self.requestedMode = try? header.requestedMode

@@ -27,15 +27,16 @@ extension FilesystemServiceHandler {
 
   /// Lists a directory, and some below it if the request asks for that.
   func listAhead(
-    _ request: Blocktree_V1_ListRequest, _ caller: CallerIdentity, _ abandonment: CallAbandonment?
+    _ request: Blocktree_V1_ListRequest, _ caller: CallerIdentity, _ abandonment: CallAbandonment?,
+    deadline: ContinuousClock.Instant?
   ) async throws(FilesystemError) -> Blocktree_V1_ListResponse {
     guard request.hasAhead, request.hasLease, request.withInfo, request.cursor.isEmpty, !request.trash,
       let lease = try self.parts.leases.beginLeasedRead(request.lease, caller)
-    else { return try await self.list(request, caller, abandonment) }
+    else { return try await self.list(request, caller, abandonment, deadline: deadline) }
     let turns: ReadTurns = ReadTurns(in: self.filesystem, for: caller, abandonment)
     let (requested, ahead) = try await TreeListings(listings: self.parts.listings, turns: turns).list(
       FileReference(request), count: request.entryCountMax, guessing: ListingGuesses(request.ahead), lease: lease,
-      for: caller)
+      filling: PageFilling(deadline: deadline), for: caller)
     return .with {
       $0.entries = requested.page.entries.map(\.message)
       ($0.nextCursor, $0.isStale) = (Data(requested.page.next), requested.page.isStale)

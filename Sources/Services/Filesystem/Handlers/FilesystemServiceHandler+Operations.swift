@@ -33,14 +33,16 @@ extension FilesystemServiceHandler {
   }
 
   func list(
-    _ request: Blocktree_V1_ListRequest, _ caller: CallerIdentity, _ abandonment: CallAbandonment?
+    _ request: Blocktree_V1_ListRequest, _ caller: CallerIdentity, _ abandonment: CallAbandonment?,
+    deadline: ContinuousClock.Instant? = nil
   ) async throws(FilesystemError) -> Blocktree_V1_ListResponse {
     let count: Int = try request.entryCountMax
     let lease = request.hasLease && !request.trash ? try self.parts.leases.beginLeasedRead(request.lease, caller) : nil
     let page = try await self.parts.listings.list(
       FileReference(request), after: Array(request.cursor), count: count,
       withInfo: request.withInfo, inTrash: request.trash, lease: lease,
-      turns: ReadTurns(in: self.filesystem, for: caller, abandonment), for: caller)
+      turns: ReadTurns(in: self.filesystem, for: caller, abandonment), filling: PageFilling(deadline: deadline),
+      for: caller)
     return .with {
       $0.entries = page.entries.map(\.message)
       $0.nextCursor = Data(page.next)
@@ -54,7 +56,7 @@ extension FilesystemServiceHandler {
     request: Blocktree_V1_ListRequest, context: ServerContext
   ) async throws -> Blocktree_V1_ListResponse {
     try await self.performCall(request, context) { request, caller async throws(FilesystemError) in
-      try await self.listAhead(request, caller, context.abandonment)
+      try await self.listAhead(request, caller, context.abandonment, deadline: context.deadline)
     }
   }
 
@@ -133,8 +135,7 @@ extension FilesystemServiceHandler {
     _ request: Blocktree_V1_TruncateRequest, _ caller: CallerIdentity, _ droppable: DroppableChange? = nil
   ) async throws(FilesystemError) -> FileInfo {
     var asked = try OperationContext(caller, request)
-    if request.toTrash { asked.replacementTrashPolicy = .filesAndEmptyDirectories }
-    asked.minimumAgeForTrash = request.minimumAgeSeconds
+    asked.chooseTrash(request)
     if request.hasOrigin { asked.origin = try RequestOrigin(request.origin) }
     if let file = try Self.openFileAddress(request.openFile, insteadOf: request.path) {
       return try await self.openFiles.truncate(file, to: request.size, asked)
@@ -156,12 +157,8 @@ extension FilesystemServiceHandler {
     _ request: Blocktree_V1_RenameRequest, _ caller: CallerIdentity, _ droppable: DroppableChange? = nil
   ) async throws(FilesystemError) -> FileInfo {
     guard !request.keepsMode || request.inheritsAccess else { throw .invalid(field: "keeps_mode") }
-    guard request.replacedToTrash || !request.replacesContents else { throw .invalid(field: "replaces_contents") }
     var asked = try OperationContext(caller, request, droppable: droppable)
-    asked.replacementTrashPolicy =
-      request.replacesContents ? .withContents : request.replacedToTrash ? .filesAndEmptyDirectories : .nothing
-    asked.defaultSecondsInTrash = request.keptSeconds
-    asked.minimumAgeForTrash = request.minimumAgeSeconds
+    try asked.chooseTrash(request)
     if request.hasOrigin { asked.origin = try RequestOrigin(request.origin) }
     return try await self.parts.renames.rename(
       FileReference(request.from, request.hasKnownFrom ? request.knownFrom : nil),
@@ -193,16 +190,9 @@ extension FilesystemServiceHandler {
     }
     guard !request.hasExpected || request.kind == .unchanged else { throw .invalid(field: "expected") }
     guard !request.force || kind == .credential else { throw .invalid(field: "force") }
-    guard request.toTrash || !request.withContents else { throw .invalid(field: "with_contents") }
-    let goesToTrash = request.toTrash || request.prefersTrash || request.minimumAgeSeconds > 0
-    let keeping: TrashPolicy =
-      request.withContents ? .withContents : goesToTrash ? .filesAndEmptyDirectories : .nothing
     var asked = try OperationContext(caller, request, droppable: droppable)
-    asked.defaultSecondsInTrash = request.keptSeconds
-    asked.minimumAgeForTrash = request.minimumAgeSeconds
+    let keeping: TrashPolicy = try asked.chooseTrash(request)
     if request.hasOrigin { asked.origin = try RequestOrigin(request.origin) }
-    asked.prefersTrash = request.prefersTrash && !request.toTrash
-    asked.deletesVersions = request.withVersions
     let file: FileReference = try FileReference(request)
     var item: TrashItem?
     do throws(FilesystemError) {

@@ -21,16 +21,17 @@ package struct Listings: Sendable {
   ///     remove them.
   ///   - lease: asks for a lease of the directory.
   ///   - turns: nil to take no turns.
+  ///   - filling: nil to read only a limited part of a large directory, even if few of its names are wanted.
   /// - Returns: the entries, and the cursor of the next page. Only an empty cursor means that the list has ended.
   package func list(
     _ path: some FileReferenceConvertible, after cursor: [UInt8], count: Int, withInfo: Bool, inTrash: Bool = false,
-    lease: LeaseRequest? = nil, turns: ReadTurns? = nil, for caller: CallerIdentity
+    lease: LeaseRequest? = nil, turns: ReadTurns? = nil, filling: PageFilling? = nil, for caller: CallerIdentity
   ) async throws(FilesystemError) -> (
     entries: [ListedEntry], next: [UInt8], isStale: Bool, isFiltered: Bool, grant: LeaseGrant?
   ) {
     let page: Page = try await self.page(
       of: path, after: cursor, count: count, withInfo: withInfo, inTrash: inTrash, lease: lease, turns: turns,
-      for: caller)
+      filling: filling, for: caller)
     var grant: LeaseGrant?
     if let lease, let read = page.leasedRead { grant = await self.leases.grant(lease, for: read) }
     return (page.entries, page.next, page.isStale, page.isFiltered, grant)
@@ -52,7 +53,7 @@ package struct Listings: Sendable {
   func page(
     of path: some FileReferenceConvertible, after cursor: [UInt8] = [], count: Int, withInfo: Bool = true,
     inTrash: Bool = false, onlyIfLast: Bool = false, lease: LeaseRequest?, turns: ReadTurns? = nil,
-    for caller: CallerIdentity
+    filling: PageFilling? = nil, for caller: CallerIdentity
   ) async throws(FilesystemError) -> Page {
     var start: DirectoryCursor?
     if !cursor.isEmpty {
@@ -97,9 +98,13 @@ package struct Listings: Sendable {
     try await self.core.redirectIfServedElsewhere(
       known.record, at: place.path, then: place.path == path.fileReference.path ? nil : place.path)
     var page: (entries: [DirectoryEntry], next: DirectoryCursor?) = unfiltered
+    if let filling {
+      page = try await filling.complete(
+        page, to: count, inTrash: inTrash, of: state, staleCopy: isCopy ? known : nil, turns: turns, in: self.core)
+    }
     var isStale: Bool = isCopy
     if var filter {
-      let filtered = try await filter.page(from: unfiltered, of: known, after: start, count: count, turns: turns)
+      let filtered = try await filter.page(from: page, of: known, after: start, count: count, turns: turns)
       page = (filtered.entries, filtered.next)
       isStale = isCopy || filtered.isIncomplete
     }

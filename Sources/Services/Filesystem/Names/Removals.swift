@@ -54,7 +54,9 @@ package struct Removals: Sendable {
       if place.isClosedInTrash { throw .permissionDenied }
       if kind == .credential, found.state.type != .credential { throw .wrongType }
       if keysOnly, try await !self.keys.isProcess(place) { throw .invalid(field: "keys_only") }
-      let policy: TrashPolicy = name.isInTrash ? .nothing : keeping
+      // The files of a removed directory are in the trash already, too.
+      let isInTrash: Bool = name.isInTrash || request.prefersTrash && place.isInTrash
+      let policy: TrashPolicy = isInTrash ? .nothing : keeping
       let displacement = await self.trash.displacement(at: place, Retention(.removal, policy, request), request)
       if kind != .file, try displacement.keepsContents() {
         try await RemovalRights(filesystem: self.core).requireContentsRemovable(at: place, for: request.caller)

@@ -21,10 +21,10 @@ struct TreeListings: Sendable {
   /// - Returns: its first page; and whole, leased listings of directories below, parents first.
   func list(
     _ directory: FileReference, count: Int, guessing guesses: ListingGuesses, lease: LeaseRequest,
-    for caller: CallerIdentity
+    filling: PageFilling, for caller: CallerIdentity
   ) async throws(FilesystemError) -> (requested: Listing, ahead: [Listing]) {
     let first: Listings.Page = try await self.listings.page(
-      of: directory, count: count, lease: lease, turns: self.turns, for: caller)
+      of: directory, count: count, lease: lease, turns: self.turns, filling: filling, for: caller)
     var found: [Listing] = [Listing(names: [], page: first)]
     guard first.leasedRead != nil, let keeper = self.listings.core.member?.leases else { return (found[0], []) }
     var guesses: ListingGuesses = guesses

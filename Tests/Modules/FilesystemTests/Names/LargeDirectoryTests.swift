@@ -78,6 +78,44 @@ struct LargeDirectoryTests {
     }
   }
 
+  @Test("A page is filled past any number of names that it leaves out, until its deadline")
+  func filledPage() async throws {
+    try await Self.withFilesystem { _, _, filesystem in
+      let owner = InProcessDomain.owner
+      try await filesystem.makeDirectory("/d")
+      var change = AttributeChange()
+      change.trash = try TrashRule(keptSeconds: 86_400)
+      _ = try await filesystem.setAttributes(path("/d"), follow: true, change, filesystem.asOwner)
+      // With long names, the directory has more leaves than one step reads.
+      for start in stride(from: 0, to: 1_500, by: 300) {
+        try await Self.fill("/d", start..<start + 300, filesystem, ending: String(repeating: "x", count: 220))
+      }
+      try await Self.fill("/d", 0..<20, filesystem)
+      for number in 0..<20 {
+        _ = try await filesystem.remove(
+          path("/d/file-\(number)"), expecting: .any, keeping: .filesAndEmptyDirectories, filesystem.asOwner)
+      }
+      func page(count: Int, inTrash: Bool, after cursor: [UInt8] = [], within time: Duration = .seconds(600))
+        async throws -> (names: [String], next: [UInt8])
+      {
+        let found = try await filesystem.parts.listings.list(
+          path("/d"), after: cursor, count: count, withInfo: false, inTrash: inTrash,
+          turns: ReadTurns(in: filesystem, for: owner, nil), filling: PageFilling(deadline: ContinuousClock.now + time),
+          for: owner)
+        return (found.entries.map(\.name.description), found.next)
+      }
+      let whole = try await page(count: 1_000, inTrash: true)
+      #expect(whole.names.count == 20 && whole.next.isEmpty)
+      let first = try await page(count: 19, inTrash: true)
+      let rest = try await page(count: 19, inTrash: true, after: first.next)
+      #expect(first.names.count == 19 && first.names + rest.names == whole.names)
+      let late = try await page(count: 1_000, inTrash: true, within: .zero)
+      #expect(!late.next.isEmpty)
+      let files = try await page(count: 1_000, inTrash: false)
+      #expect(files.names.count == 1_000)
+    }
+  }
+
   @Test("The change with which a conversion begins is stored, too")
   func firstStep() async throws {
     try await Self.withFilesystem { domain, group, filesystem in

@@ -71,7 +71,7 @@ struct TrashTests {
     }
   }
 
-  @Test("A removal that only prefers the trash succeeds with long names, and loses no items")
+  @Test("A plain removal succeeds with long names, and loses no items")
   func preferred() async throws {
     try await RequestSender.with { _, sender, _ in
       let (filesystem, long) = (sender.filesystem, "/" + String(repeating: "ä", count: 127))
@@ -79,7 +79,7 @@ struct TrashTests {
       try await filesystem.makeDirectory(long)
       for file in [long + long, long + "/short"] { try await filesystem.put(file, [1]) }
       for name in [long + long, long + "/short", long] {
-        try await sender.send("remove { path: '\(name)' kind: REMOVE_KIND_ANY prefers_trash: true }")
+        try await sender.send("remove { path: '\(name)' kind: REMOVE_KIND_ANY }")
       }
       let directory = try #require(try await filesystem.trashed("/").first?.name)
       try await filesystem.move("/\(directory)", to: "/back")

@@ -1,0 +1,115 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import BlocktreeSchema
+import Inodes
+import Sectors
+import SwiftProtobuf
+import TestClusters
+import TestDomains
+import Testing
+import Trust
+
+@testable import Filesystem
+
+@Suite("The trash is the default of requests", .timeLimit(.minutes(5)))
+struct DefaultTrashTests {
+  private static let former: [UInt8] = [1, 2, 3]
+  /// Each takes the content of `/f`. `#` stands for further fields.
+  private static let changes = [
+    "write { header { path: '/f' write_mode: WRITE_MODE_REPLACE # ID } data: 'new' }",
+    "rename { from: '/other' to: '/f' # ID }", "remove { path: '/f' # ID }", "truncate { path: '/f' # ID }",
+  ]
+
+  private func withFile(_ body: (RequestSender) async throws -> Void) async throws {
+    try await RequestSender.with { _, sender, _ in
+      try await sender.send("set_attributes { path: '/' trash { kept_seconds: 86400 } }")
+      try await sender.filesystem.put("/f", Self.former)
+      try await sender.filesystem.put("/other", [4])
+      try await body(sender)
+    }
+  }
+
+  private func trash(of directory: String = "/", _ sender: RequestSender) async throws -> [String] {
+    let request = Blocktree_V1_ListRequest.with { ($0.path, $0.trash) = (directory, true) }
+    return try await sender.handler.list(request, sender.caller, nil).entries.map(\.name)
+  }
+
+  @Test("A plain request keeps the content, and a retry cannot make it permanent", arguments: changes)
+  func plain(change: String) async throws {
+    try await self.withFile { sender in
+      try await sender.send(change.replacing("#", with: ""))
+      await #expect(throws: FilesystemError.sector(.operationReused)) {
+        try await sender.send(change.replacing("#", with: "permanent: true"))
+      }
+      let item = try #require(try await self.trash(sender).first)
+      #expect(try await sender.filesystem.get("/\(item)") == Self.former)
+    }
+  }
+
+  @Test("A permanent request keeps nothing", arguments: changes)
+  func permanent(change: String) async throws {
+    try await self.withFile { sender in
+      try await sender.send(change.replacing("#", with: "permanent: true"))
+      #expect(try await self.trash(sender).isEmpty)
+    }
+  }
+
+  @Test("A copy keeps the file that it replaces, unless it is permanent", arguments: [false, true])
+  func copy(isPermanent: Bool) async throws {
+    try await self.withFile { sender in
+      let request = Blocktree_V1_CopyRequest.with {
+        ($0.source, $0.header.path, $0.header.writeMode, $0.header.permanent) = ("/other", "/f", .replace, isPermanent)
+      }
+      _ = try await CopyCall(sender.handler, request, by: sender.caller).run(isForLeader: true) { _ in }
+      #expect(try await self.trash(sender).count == (isPermanent ? 0 : 1))
+    }
+  }
+
+  @Test(
+    "A permanent removal deletes the versions, unless it leaves them",
+    arguments: [
+      ("", 2), ("permanent: true", 0), ("with_versions: true", 0), ("permanent: true leaves_versions: true", 1),
+    ])
+  func versions(fields: String, itemCount: Int) async throws {
+    try await self.withFile { sender in
+      try await sender.send(Self.changes[0].replacing("#", with: ""))
+      try await sender.send("remove { path: '/f' \(fields) }")
+      #expect(try await self.trash(sender).count == itemCount)
+    }
+  }
+
+  @Test("A plain removal deletes a file that is in the trash, also below a removed directory")
+  func inTrash() async throws {
+    try await self.withFile { sender in
+      try await sender.filesystem.makeDirectory("/d")
+      try await sender.filesystem.put("/d/f", [1])
+      try await sender.send("remove { path: '/d' kind: REMOVE_KIND_ANY with_contents: true }")
+      let item = try #require(try await self.trash(sender).first)
+      try await sender.send("remove { path: '/\(item)/f' }")
+      try await sender.send("remove { path: '/\(item)' kind: REMOVE_KIND_ANY }")
+      #expect(try await self.trash(sender).isEmpty)
+    }
+  }
+
+  @Test("Contradictory fields are refused by name, and change nothing")
+  func contradictions() async throws {
+    try await self.withFile { sender in
+      let (write, rename, remove) = (Self.changes[0], Self.changes[1], Self.changes[2])
+      for (change, fields, name) in [
+        (write, "permanent: true kept_seconds: 1", "kept_seconds"),
+        (rename, "permanent: true kept_seconds: 1", "kept_seconds"),
+        (rename, "permanent: true replaces_contents: true", "replaces_contents"),
+        (remove, "permanent: true kept_seconds: 1", "kept_seconds"),
+        (remove, "permanent: true with_contents: true", "with_contents"),
+        (remove, "with_versions: true to_trash: true", "to_trash"),
+        (remove, "leaves_versions: true", "leaves_versions"),
+      ] {
+        await #expect(throws: FilesystemError.invalid(field: name)) {
+          try await sender.send(change.replacing("#", with: fields))
+        }
+      }
+      let content = try await sender.filesystem.get("/f")
+      #expect(content == Self.former)
+    }
+  }
+}
