@@ -24,11 +24,11 @@ public struct ClientConfiguration: Hashable, Sendable {
   ///
   /// Programs with a tracer for swift-distributed-tracing do not need this: their calls belong to the current span.
   public var traceparent: String?
-  /// Whether files that are replaced by writes and renames go into the trash, if the owner of the directory has enabled
-  /// it.
+  /// Whether content that a write, rename or truncation replaces goes to the trash, where a trash rule applies. To skip
+  /// the trash only for some operations, use ``Client/permanent``.
   public var keepsReplacedFiles: Bool
   /// The age in seconds from which the caller's own content goes to the trash, for programs that do not know about the
-  /// trash, such as those in a mounted directory. 0 for programs that request the trash themselves.
+  /// trash, such as those in a mounted directory. 0 for all other programs.
   package var minimumAgeForTrash: UInt32 = 0
   /// Whether the program has many clients, whose downloads must share one limit on memory.
   package var sharesWindowGrowth: Bool = false
@@ -36,7 +36,7 @@ public struct ClientConfiguration: Hashable, Sendable {
   public init(
     timeout: Duration? = .seconds(30), connectionPatience: Duration = .seconds(10),
     reconnectionPatience: Duration = .seconds(10), dnsServers: [String] = [], traceparent: String? = nil,
-    keepsReplacedFiles: Bool = false
+    keepsReplacedFiles: Bool = true
   ) {
     self.timeout = timeout
     self.connectionPatience = connectionPatience
@@ -90,6 +90,23 @@ public struct Client: FileOperations {
   /// Time limit for each operation of this copy; nil for no limit. See ``ClientConfiguration/timeout``.
   public var timeout: Duration?
 
+  /// A copy of this client that skips the trash. Use it for secrets, temporary files and the jobs of a queue.
+  ///
+  /// ```swift
+  /// try await client.permanent.write(token, to: "/token")  // Keeps no version of the previous token.
+  /// try await client.permanent.remove("/queue/job-7")  // Deletes the file and its versions.
+  /// ```
+  ///
+  /// This also applies to the copy's sessions and open files. Methods that ask for the trash still use it, such as
+  /// ``FileOperations/discard(_:_:withContents:)``.
+  public var permanent: Client {
+    var copy: Client = self
+    copy.skipsTrash = true
+    return copy
+  }
+
+  private(set) var skipsTrash: Bool = false
+
   /// Whether open files are reopened at another process when theirs is lost. Calls for them then time out sooner, and
   /// their locks remain until they are taken over or their lease ends.
   package var reopensFiles = false
@@ -107,8 +124,8 @@ public struct Client: FileOperations {
   /// Set this on a copy that creates, removes, renames or truncates files for another program.
   package var origin: RequestOrigin?
 
-  /// How many seconds removed and replaced files stay in the trash if no directory has a rule for it; 0 to follow
-  /// ``ClientConfiguration/keepsReplacedFiles``. Shared by all copies of the client.
+  /// How many seconds removed and replaced files stay in the trash if no directory has a rule for it; 0 to delete them
+  /// there. Shared by all copies of the client.
   package var trashRetentionSeconds: UInt32 {
     get { self.core.trashRetentionSeconds }
     nonmutating set { self.core.trashRetentionSeconds = newValue }

@@ -76,7 +76,7 @@ struct GlobalOptions: ParsableArguments {
     let timeout = Duration.milliseconds(Int64(self.timeout.seconds * 1000))
     return ClientConfiguration(
       timeout: timeout, connectionPatience: .zero, reconnectionPatience: timeout,
-      dnsServers: Self.dnsServers, keepsReplacedFiles: true)
+      dnsServers: Self.dnsServers)
   }
 
   /// The DNS servers in `$BLOCKTREE_DNS_SERVERS`, which replace those of the system.

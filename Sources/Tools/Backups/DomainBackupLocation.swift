@@ -10,7 +10,8 @@ package struct DomainBackupLocation: BackupLocation {
   /// - Parameter path: the path of the directory in the client's domain.
   package init(_ path: String, of client: Client) {
     self.storePath = path
-    self.client = client
+    // Pruning must free space, and the cache and notes that a backup replaces are of no use afterwards.
+    self.client = client.permanent
   }
 
   private func path(_ file: String) -> String {

@@ -29,7 +29,7 @@ struct ManyPathsTests {
   private func withDomain(_ body: (Client, Shell, EmbeddedCluster) async throws -> Void) async throws {
     let scratch = try Scratch()
     try await EmbeddedCluster.with { cluster in
-      try await withClient(cluster.profile, configuration: ClientConfiguration(keepsReplacedFiles: true)) { client in
+      try await withClient(cluster.profile) { client in
         try await client.makeDirectory("/t")
         try await client.setAttributes("/t", AttributeChanges(trash: .kept(seconds: 86_400)))
         try await body(client, Shell(directory: scratch.path, profile: cluster.profileDirectory), cluster)

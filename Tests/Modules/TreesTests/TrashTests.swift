@@ -13,13 +13,28 @@ struct TrashTests {
   /// Calls `body` with the owner and Bob. Both may write in `/t`, which has a trash.
   private func withUsers(_ body: (_ owner: Client, _ bob: Client) async throws -> Void) async throws {
     try await EmbeddedCluster.with { cluster in
-      let configuration: ClientConfiguration = ClientConfiguration(keepsReplacedFiles: true)
-      try await withClient(cluster.profile, configuration: configuration) { owner in
+      try await withClient(cluster.profile) { owner in
         try await owner.makeDirectory("/t", mode: 0o777)
         try await owner.setAttributes("/t", AttributeChanges(trash: .kept(seconds: 86_400)))
-        try await withClient(cluster.addUser("/bob"), configuration: configuration) { bob in try await body(owner, bob)
-        }
+        try await withClient(cluster.addUser("/bob")) { bob in try await body(owner, bob) }
       }
+    }
+  }
+
+  @Test("A client uses the trash, and its permanent copy does not", arguments: [false, true])
+  func defaultAndPermanent(isPermanent: Bool) async throws {
+    try await self.withUsers { owner, _ in
+      let names = ["emptied", "large", "opened", "removed", "renamed", "written"]
+      for name in names + ["new"] { try await owner.write(Array(name.utf8), to: "/t/\(name)") }
+      let client = isPermanent ? owner.permanent : owner
+      try await client.truncate("/t/emptied", to: 0)
+      try await client.write([UInt8](repeating: 1, count: (1 << 20) + 1), to: "/t/large")
+      try await client.withOpenFile("/t/opened", writes: true) { _ = try await $0.truncate(to: 0) }
+      try await client.remove("/t/removed")
+      try await client.rename("/t/new", to: "/t/renamed")
+      try await client.write([1], to: "/t/written")
+      let kept = try await owner.trash(of: "/t").compactMap(\.trash?.originalName).sorted()
+      #expect(kept == (isPermanent ? [] : names))
     }
   }
 

@@ -71,7 +71,7 @@ struct ConflictWork: Sendable {
         if usesTrash {
           try await client.discard(directory, .directory)
         } else {
-          try await client.remove(directory, .directory)
+          try await client.permanent.remove(directory, .directory)
         }
       }
     }

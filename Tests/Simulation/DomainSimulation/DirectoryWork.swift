@@ -42,7 +42,7 @@ struct DirectoryWork: Sendable {
       case .ensure: try await person.client.makeDirectory(directory, mode: 0o770, makesParents: true)
       case .discard: try await person.client.discard(directory, .directory)
       case .addFile(let name): try await person.client.writeBytes([1], to: "\(directory)/\(name)", .create, mode: 0o660)
-      case .removeFile(let name): try await person.client.remove("\(directory)/\(name)")
+      case .removeFile(let name): try await person.client.permanent.remove("\(directory)/\(name)")
       case .list:
         var names: Set<String> = []
         for try await entry in person.client.list(directory) { names.insert(entry.name) }

@@ -25,10 +25,7 @@ struct Person: Sendable {
   static let timeout = Duration.seconds(30)
 
   private static var configuration: ClientConfiguration {
-    var configuration = ClientConfiguration(
-      timeout: self.timeout, connectionPatience: self.timeout, reconnectionPatience: self.timeout)
-    configuration.keepsReplacedFiles = true
-    return configuration
+    ClientConfiguration(timeout: self.timeout, connectionPatience: self.timeout, reconnectionPatience: self.timeout)
   }
 
   /// Creates the people's credentials and directories, and runs `body` with a client for each person.

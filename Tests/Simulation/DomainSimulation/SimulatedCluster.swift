@@ -41,8 +41,10 @@ final class SimulatedCluster: Sendable {
     (self.program, self.clientProgram) = (program, clientProgram)
     self.environment = defect.map { ["\(DefectNames.variable)=\($0)"] } ?? []
     self.processes = Mutex([])
+    // Work that needs a trash sets a rule for its own directory.
     try Self.run(
-      [program, "init", "--dir", "node1", "--listen", "\(Self.addresses[0]):7777"], at: Self.addresses[0])
+      [program, "init", "--trash-days", "0", "--dir", "node1", "--listen", "\(Self.addresses[0]):7777"],
+      at: Self.addresses[0])
     try Self.copyProfile(from: "node1/profile")
     try await self.start(0)
     for member in 1..<Self.memberCount {

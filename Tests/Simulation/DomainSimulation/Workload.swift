@@ -302,7 +302,7 @@ extension TreeModel.Output {
 
 extension Client {
   func removeIfPresent(_ path: String) async throws {
-    do { try await self.remove(path) } catch let error as BlocktreeError {
+    do { try await self.removeLeavingVersions(path) } catch let error as BlocktreeError {
       guard error.reason == .notFound else { throw error }
     }
   }
@@ -347,7 +347,7 @@ extension Client {
     case .create(let file, let value): try await self.write(value, to: file, .create)
     case .write(let file, let value): try await self.write(value, to: file, .replace)
     case .append(let file, let value): try await self.write(value, to: file, .append)
-    case .remove(let file, toTrash: false): try await self.remove(file.description)
+    case .remove(let file, toTrash: false): try await self.removeWithVersions(file.description)
     case .remove(let file, toTrash: true): try await self.discard(file.description)
     case .rename(let file, let other, let replaces):
       try await self.rename(file.description, to: other.description, replaces: replaces)

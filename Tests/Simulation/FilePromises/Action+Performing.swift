@@ -48,7 +48,7 @@ extension Action {
     case .exchange(let path, let other): try await client.exchange(path, with: other)
     case .discard(let path): try await client.discard(path, .any, withContents: true)
     case .delete(let path, withVersions: true): try await client.removeWithVersions(path, .any)
-    case .delete(let path, withVersions: false): try await client.remove(path, .any)
+    case .delete(let path, withVersions: false): try await client.removeLeavingVersions(path, .any)
     case .changeRights(let path, let change): try await change.send(for: path, client)
     case .rekey(let path): try await client.rekey(path)
     case .setTrashRule(let path, let rule): try await client.setAttributes(path, AttributeChanges(trash: rule))

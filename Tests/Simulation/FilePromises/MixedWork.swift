@@ -70,7 +70,7 @@ package struct MixedWork: Sendable {
         guard entry.isVersion, error.reason == .notFound else { throw error }
       }
     }
-    try await client.remove(self.directory.root, .directory)
+    try await client.removeWithVersions(self.directory.root, .directory)
   }
 
   private mutating func run(_ choice: ActionChooser.Choice) async throws {

@@ -19,9 +19,8 @@ package struct WorkingFolder: Sendable {
 
   package var path: String { self.topology.folder }
 
-  /// Calls `body` with a new client, which keeps replaced files as `btrpc` does.
+  /// Calls `body` with a new client.
   package func withClient(of user: Profile, _ body: (Client) async throws -> Void) async throws {
-    try await BlocktreeClient.withClient(
-      user, configuration: ClientConfiguration(timeout: .seconds(120), keepsReplacedFiles: true), body)
+    try await BlocktreeClient.withClient(user, configuration: ClientConfiguration(timeout: .seconds(120)), body)
   }
 }

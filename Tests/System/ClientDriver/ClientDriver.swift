@@ -12,11 +12,9 @@ enum ClientDriver {
     let profile = try Profile(contentsOf: directory)
     let timeout: Duration? = first.timeout.map { .seconds($0) }
     let servers: [String] = first.dnsServer.map { [$0] } ?? []
-    let operations = Operations(
-      keeping: try Client(
-        profile, configuration: .init(timeout: timeout, dnsServers: servers, keepsReplacedFiles: true)),
-      deleting: try Client(profile, configuration: .init(timeout: timeout, dnsServers: servers)))
-    for client in [operations.keeping, operations.deleting] { Task.detached { await client.run() } }
+    let client = try Client(profile, configuration: .init(timeout: timeout, dnsServers: servers))
+    let operations = Operations(client)
+    Task.detached { await client.run() }
     Exchange(first.id).print([:])
 
     var exchanges: [Int: Exchange] = [:]

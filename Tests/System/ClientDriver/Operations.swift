@@ -6,21 +6,15 @@ private import Synchronization
 
 /// Translates requests into calls of the public API.
 final class Operations: Sendable {
-  /// The client that keeps replaced files.
-  let keeping: Client
-  /// The client for permanent changes.
-  let deleting: Client
+  private let client: Client
   private let lastStat: Mutex<ReplacedFile> = Mutex(.any)
   private let echoCalls: EchoCalls = EchoCalls()
 
-  init(keeping: Client, deleting: Client) {
-    self.keeping = keeping
-    self.deleting = deleting
-  }
+  init(_ client: Client) { self.client = client }
 
   /// - Returns: the value of the result.
   func perform(_ request: Request, _ exchange: Exchange) async throws -> Any? {
-    let client = request.permanent == true ? self.deleting : self.keeping
+    let client = request.permanent == true ? self.client.permanent : self.client
     let (path, file, service) = (request.path ?? "", request.file ?? "", request.service ?? "")
     let bytes = Array((request.text ?? "").utf8)
     let search: FindKind = request.nearest == true ? .nearest : .contained
@@ -34,8 +28,7 @@ final class Operations: Sendable {
       for try await entry in client.list(path) { names.append(entry.name) }
       return names
     case "mkdir": try await client.makeDirectory(path)
-    case "remove" where request.permanent == true: try await client.removeWithVersions(path, .any)
-    case "remove": try await client.discard(path, .any)
+    case "remove": try await client.remove(path, .any)
     case "rename": try await client.rename(path, to: request.to ?? "")
     case "write" where request.ifUnchanged == true:
       try await client.write(to: path, replacing: self.lastStat.withLock { $0 }) { try await $0.write(bytes) }
@@ -104,7 +97,7 @@ final class Operations: Sendable {
     }
     let upload = Task {
       defer { cancellation.finish() }
-      return try await self.keeping.write(source, to: path)
+      return try await self.client.write(source, to: path)
     }
     for await _ in cancellations { upload.cancel() }
     _ = try await upload.value

@@ -61,9 +61,7 @@ import Testing
     of cluster: EmbeddedCluster, _ clients: [String: Client] = [:], _ body: ([String: Client]) async throws -> Void
   ) async throws {
     guard let user = Self.users.first(where: { clients[$0] == nil }) else { return try await body(clients) }
-    var configuration = ClientConfiguration()
-    configuration.keepsReplacedFiles = true
-    try await withClient(cluster.addUser(user), configuration: configuration) { client in
+    try await withClient(cluster.addUser(user)) { client in
       try await Self.withUsers(of: cluster, clients.merging([user: client]) { $1 }, body)
     }
   }

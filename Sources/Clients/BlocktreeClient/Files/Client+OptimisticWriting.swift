@@ -27,6 +27,7 @@ extension Client {
     if self.isKnownDirectory(path) { return .isDirectory }
     let write = Blocktree_V1_WriteRequest.with {
       $0.header = .init(path.description, .replace, mode: mode, modified: nil)
+      self.applyTrashOptions(to: &$0.header)
       $0.data = Data(bytes)
     }
     var mayHaveTakenEffect = false

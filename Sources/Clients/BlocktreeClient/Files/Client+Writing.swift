@@ -164,10 +164,8 @@ extension Client {
   }
 
   func applyTrashOptions(to header: inout Blocktree_V1_WriteHeader) {
-    header.replacedToTrash = self.core.configuration.keepsReplacedFiles
-    let keptSeconds = self.core.trashRetentionSeconds
-    if keptSeconds > 0, header.writeMode != .append, header.writeMode != .atOffset {
-      (header.replacedToTrash, header.keptSeconds) = (true, keptSeconds)
-    }
+    if self.skipsTrash || !self.core.configuration.keepsReplacedFiles { header.skipTrash() }
+    let keptSeconds: UInt32 = self.core.trashRetentionSeconds
+    if keptSeconds > 0 { header.requestTrashingWithoutRule(for: keptSeconds) }
   }
 }

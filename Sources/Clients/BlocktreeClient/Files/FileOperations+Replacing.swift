@@ -17,7 +17,6 @@ extension FileOperations {
       Blocktree_V1_RenameRequest.with {
         $0.from = path
         $0.to = newPath
-        $0.replacedToTrash = true
         $0.replacesContents = true
         $0.keptSeconds = UInt32(clamping: time.components.seconds)
       })

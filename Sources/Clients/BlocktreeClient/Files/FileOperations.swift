@@ -12,6 +12,8 @@ package import Trust
 /// by those that remove, rename or link a name. A change is durable when the method returns, and is retried safely when
 /// its answer was lost.
 ///
+/// Removed and replaced content goes to the trash, where a trash rule applies. ``Client/permanent`` skips the trash.
+///
 /// All methods throw ``BlocktreeError``, or `CancellationError` when the task is cancelled.
 public protocol FileOperations: Sendable {
   /// The id of the domain that paths belong to.
@@ -308,7 +310,8 @@ extension FileOperations {
       })
   }
 
-  /// Removes a name. A symbolic link at the end is not followed. Refuses a user or a node: see
+  /// Removes a name. The file goes to the trash, unless no trash rule applies, the trash has no space for it, or it is
+  /// there already. A symbolic link at the end is not followed. Refuses a user or a node: see
   /// ``Client/removeCredential(_:force:)``.
   public func remove(_ path: String, _ kind: RemovalKind = .file) async throws {
     let path = try self.treePath(path)
@@ -326,7 +329,8 @@ extension FileOperations {
   ///   - version: ``FileInfo/version``, plus one for each other name of the file that was removed since. 0 for a name
   ///     whose file is missing.
   ///   - token: ``FileInfo/contentToken``, if the file has one.
-  ///   - toTrash: whether to move the file to the trash, as ``discard(_:_:withContents:)`` does.
+  ///   - toTrash: whether to move the file to the trash, as ``discard(_:_:withContents:)`` does. Otherwise the file is
+  ///     deleted, as by ``removeLeavingVersions(_:_:)``.
   /// - Throws: with the reason ``BlocktreeError/Reason/fileChanged``. Nothing was removed.
   package func remove(
     _ path: String, ifStill file: FileID, version: UInt64, token: String? = nil, toTrash: Bool = false
@@ -339,7 +343,7 @@ extension FileOperations {
         $0.expected.fileID = file.message
         $0.expected.version = version
         $0.expected.contentToken = token ?? ""
-        $0.toTrash = toTrash
+        ($0.toTrash, $0.permanent, $0.leavesVersions) = (toTrash, !toTrash, !toTrash)
       })
   }
 

@@ -188,7 +188,7 @@ public final class OpenFile: Sendable {
     }
   }
 
-  /// Sets the size of the file. Added bytes read as zeros.
+  /// Sets the size of the file. Added bytes read as zeros. With size 0, the trash keeps up to 16 MiB as a version.
   @discardableResult
   public func truncate(to size: UInt64) async throws -> FileInfo {
     try await self.truncate(to: size, as: OpenFileChange())
@@ -203,7 +203,7 @@ public final class OpenFile: Sendable {
     request.openFile = self.address
     request.size = size
     let configuration = self.client.core.configuration
-    if configuration.keepsReplacedFiles { request.applyTrashRuleToReplaced() }
+    if self.client.skipsTrash || !configuration.keepsReplacedFiles { request.skipTrash() }
     request.applyTrashRule(minimumAge: configuration.minimumAgeForTrash)
     return try await self.ask(for: change) { id in
       if let id { request.operation = id }

@@ -8,6 +8,7 @@ extension Client {
   public func perform(_ request: FileRequest) async throws -> FileResponse {
     var request: FileRequest = request
     if let origin { request.call.setOrigin(origin) }
+    if self.skipsTrash { request.call.skipTrash() }
     // Only separate calls carry a trace.
     let batches: Bool = self.batchesOperations && self.core.configuration.traceparent == nil
     let streams: SharedFileOperationStreams? = batches ? self.core.shared.fileOperationStreams : nil

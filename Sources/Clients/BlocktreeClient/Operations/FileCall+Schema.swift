@@ -116,12 +116,8 @@ extension Blocktree_V1_WriteRequest: FileChange, FileTargetCall, OpenFileMessage
   var transferByteCount: Int { self.data.count + 256 }
   var messageByteCount: Int { self.data.count + 256 }
 
-  /// Only a write of a whole file replaces a file.
-  mutating func applyTrashRuleToReplaced() { self.header.replacedToTrash = self.writesWholeFile }
-  mutating func requestTrashingWithoutRule(for seconds: UInt32) {
-    guard self.writesWholeFile else { return }
-    (self.header.replacedToTrash, self.header.keptSeconds) = (true, seconds)
-  }
+  mutating func skipTrashForReplaced() { self.header.skipTrash() }
+  mutating func requestTrashingWithoutRule(for seconds: UInt32) { self.header.requestTrashingWithoutRule(for: seconds) }
   mutating func setOrigin(_ origin: RequestOrigin) { self.header.origin = origin.message }
 
   func send(over connection: NodeConnection, _ options: CallOptions) async throws -> Outcome {
@@ -153,12 +149,23 @@ extension Blocktree_V1_WriteRequest: FileChange, FileTargetCall, OpenFileMessage
   }
 }
 
+extension Blocktree_V1_WriteHeader {
+  /// Only a write of a whole file replaces a file.
+  private var mayReplaceFile: Bool { ![.atOffset, .append, .enlarge].contains(self.writeMode) }
+
+  mutating func skipTrash() { if self.mayReplaceFile, self.keptSeconds == 0 { self.permanent = true } }
+
+  mutating func requestTrashingWithoutRule(for seconds: UInt32) {
+    if self.mayReplaceFile, !self.permanent { self.keptSeconds = seconds }
+  }
+}
+
 extension Blocktree_V1_TruncateRequest: FileChange, FileTargetCall, OpenFileMessage {
   var sessionOperation: Blocktree_V1_FilesystemOperation.OneOf_Operation { .truncate(self) }
 
   /// Truncating to nothing counts as replacing.
-  mutating func applyTrashRuleToReplaced() { self.toTrash = self.size == 0 }
-  mutating func applyTrashRule(minimumAge seconds: UInt32) { self.minimumAgeSeconds = self.toTrash ? seconds : 0 }
+  mutating func skipTrashForReplaced() { self.permanent = self.size == 0 }
+  mutating func applyTrashRule(minimumAge seconds: UInt32) { self.minimumAgeSeconds = self.size == 0 ? seconds : 0 }
   mutating func setOrigin(_ origin: RequestOrigin) { self.origin = origin.message }
 
   func send(over connection: NodeConnection, _ options: CallOptions) async throws -> Outcome {
@@ -179,10 +186,10 @@ extension Blocktree_V1_RenameRequest: FileChange, TwoNameCall {
     }
   }
 
-  mutating func applyTrashRuleToReplaced() { self.replacedToTrash = true }
+  mutating func skipTrashForReplaced() { self.permanent = !self.replacesContents }
   mutating func applyTrashRule(minimumAge seconds: UInt32) { self.minimumAgeSeconds = seconds }
   mutating func requestTrashingWithoutRule(for seconds: UInt32) {
-    (self.replacedToTrash, self.keptSeconds, self.minimumAgeSeconds) = (true, seconds, 0)
+    if !self.permanent { (self.keptSeconds, self.minimumAgeSeconds) = (seconds, 0) }
   }
   mutating func setOrigin(_ origin: RequestOrigin) { self.origin = origin.message }
 
@@ -192,11 +199,13 @@ extension Blocktree_V1_RenameRequest: FileChange, TwoNameCall {
 }
 
 extension Blocktree_V1_RemoveRequest: FileChange, NameTargetCall {
+  mutating func skipTrash() { self.permanent = !self.toTrash }
   mutating func applyTrashRule(minimumAge seconds: UInt32) {
-    // A minimum age requests the trash, too. An explicit request applies to files of any age.
+    // An explicit request for the trash applies to files of any age.
     if self.kind == .file || self.kind == .directory, !self.toTrash { self.minimumAgeSeconds = seconds }
   }
   mutating func requestTrashingWithoutRule(for seconds: UInt32) {
+    guard !self.permanent else { return }
     // An empty directory has no content to lose, but belongs to a tree that a rule keeps.
     if self.kind == .directory { (self.toTrash, self.minimumAgeSeconds) = (true, 0) }
     guard self.kind == .file else { return }

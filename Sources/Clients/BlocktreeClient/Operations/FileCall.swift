@@ -27,12 +27,14 @@ protocol FileCall: FileMessage {
   /// Sets the files, in the order of the operation's paths.
   mutating func setFileReferences(_ places: [PathAndFileID])
 
-  /// Requests that a replaced file goes into the trash, if a trash rule applies to it.
-  mutating func applyTrashRuleToReplaced()
-  /// Requests that removed files go into the trash, too, if a trash rule applies to them. Files that were created less
-  /// than this many seconds ago are deleted.
+  /// Requests that replaced content is deleted, unless the request asks for the trash.
+  mutating func skipTrashForReplaced()
+  /// Requests that removed and replaced content is deleted, unless the request asks for the trash.
+  mutating func skipTrash()
+  /// Requests that temporary files are deleted: the caller's own, if they are younger than this many seconds.
   mutating func applyTrashRule(minimumAge seconds: UInt32)
   /// Requests that removed and replaced files of any age go into the trash, even if no trash rule applies to them.
+  /// A permanent request stays as it is.
   ///
   /// - Parameter seconds: how long to keep a file to which no rule applies.
   mutating func requestTrashingWithoutRule(for seconds: UInt32)
@@ -45,7 +47,8 @@ protocol FileCall: FileMessage {
 }
 
 extension FileCall {
-  mutating func applyTrashRuleToReplaced() {}
+  mutating func skipTrashForReplaced() {}
+  mutating func skipTrash() { self.skipTrashForReplaced() }
   mutating func applyTrashRule(minimumAge seconds: UInt32) {}
   mutating func requestTrashingWithoutRule(for seconds: UInt32) {}
   mutating func setOrigin(_ origin: RequestOrigin) {}

@@ -39,7 +39,7 @@ extension ClientRouter {
     _ request: FileRequest, timeout: Duration?, _ attempt: FileRequest.Attempt<Result>
   ) async throws -> Result {
     var call = request.call
-    if self.configuration.keepsReplacedFiles { call.applyTrashRuleToReplaced() }
+    if !self.configuration.keepsReplacedFiles { call.skipTrashForReplaced() }
     let minimumAge = self.configuration.minimumAgeForTrash
     if minimumAge > 0 { call.applyTrashRule(minimumAge: minimumAge) }
     let keptSeconds = self.trashRetentionSeconds

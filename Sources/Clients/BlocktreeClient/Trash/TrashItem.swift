@@ -76,8 +76,7 @@ public enum TrashRule: Hashable, Sendable {
 }
 
 extension FileOperations {
-  /// Removes a file as ``remove(_:_:)`` does, but moves it to the trash if the owner of the directory has enabled it.
-  /// Credential files are always deleted.
+  /// Removes a file as ``remove(_:_:)`` does, but fails if a trash rule applies and the trash has no space.
   ///
   /// - Parameter withContents: whether to move a directory with all its contents. This fails with
   ///   ``BlocktreeError/Reason/notEmpty`` if the directory has no trash, or if the caller may not remove everything in
@@ -97,7 +96,7 @@ extension FileOperations {
       })
   }
 
-  /// Removes a file as ``remove(_:_:)`` does, and deletes its former versions.
+  /// Deletes a file and its former versions, instead of moving them to the trash.
   ///
   /// - Returns: nil, unless a directory went to the trash because its own trash still has items.
   @discardableResult
@@ -107,7 +106,18 @@ extension FileOperations {
       keptBy: .with {
         $0.path = path
         $0.kind = kind.message
-        $0.withVersions = true
+        $0.permanent = true
+      })
+  }
+
+  /// Deletes a file whose content is stored elsewhere, or is of no use. Its former versions stay in the trash.
+  package func removeLeavingVersions(_ path: String, _ kind: RemovalKind = .file) async throws {
+    let path: String = try self.treePath(path)
+    _ = try await self.item(
+      keptBy: .with {
+        $0.path = path
+        $0.kind = kind.message
+        ($0.permanent, $0.leavesVersions) = (true, true)
       })
   }
 

@@ -116,7 +116,7 @@ final class TreeRestore: Sendable {
     guard let original, self.report.withLock({ $0.failures.count }) == failureCount else { return }
     try await self.operations.setAttributes(directory.target.description, AttributeChanges(modified: original.modified))
     // The directory stays in the trash if it has versions or other items.
-    try await self.operations.remove(directory.source.description, .directory)
+    try await self.operations.removeWithVersions(directory.source.description, .directory)
   }
 
   private func steps(in directory: Step) async throws -> [Step] {

@@ -53,7 +53,7 @@ struct CopiedOriginal: Sendable {
   /// Deletes the copy. Throws if it may hold the only data: it was changed, is not empty, or its original is gone.
   func deleteCopy(_ client: Client) async throws {
     guard self.isCopyNew else { return }
-    if self.info.type == .directory { return try await client.remove(self.copyPath.text, .directory) }
+    if self.info.type == .directory { return try await client.permanent.remove(self.copyPath.text, .directory) }
     _ = try await client.stat(self.path.text, followsLink: false)
     try await client.remove(
       self.copyPath.text, ifStill: self.copy.id, version: self.copy.version, token: self.copy.contentToken)

@@ -99,7 +99,7 @@ struct CopiedShares: Sendable {
     guard self.isMove, let share = original.share, !share.isAutomatic else { return self }
     do { try await self.client.share(path.text, with: []) } catch {
       // People would take the empty directory for the shared folder. The first error is the one to report.
-      try? await self.client.remove(path.text, .directory)
+      try? await self.client.permanent.remove(path.text, .directory)
       throw error
     }
     for member in share.members {

@@ -230,7 +230,7 @@ package struct CrossClusterMove: Sendable {
       }
       guard present.readcaps.isEmpty, present.owner.utf8.elementsEqual((self.client.profile.person ?? "").utf8) else {
         // Its owner and the holders of its key would get the copy.
-        try await self.client.remove(path.text, .directory)
+        try await self.client.permanent.remove(path.text, .directory)
         return (try await self.client.makeDirectory(path.text, mode: 0o700), true)
       }
       let closed: AttributeChanges = AttributeChanges(mode: 0o700, access: [])
@@ -269,7 +269,7 @@ package struct CrossClusterMove: Sendable {
         try await original.requireSameAccess(self.client, advice: "repeat that change for \(original.copyPath)")
       }
       try await withErrorPath(path.text) {
-        if original.info.type == .directory { return try await self.client.remove(path.text, .directory) }
+        if original.info.type == .directory { return try await self.client.permanent.remove(path.text, .directory) }
         let version = original.info.version + removedNameCounts[original.info.id, default: 0]
         do {
           try await original.removeFile(self.client, version: version)

@@ -18,7 +18,7 @@ extension FileOperations {
     // Use a short name, because the final one may have the maximum length.
     let name = ".btrpc-\(String(UInt64.random(in: .min ... .max), radix: 16))"
     guard let beside = path.renamed(name) else { return try await make(path) }
-    let remove: @Sendable () async throws -> Void = { _ = try await self.remove(beside.text) }
+    let remove: @Sendable () async throws -> Void = { try await self.removeLeavingVersions(beside.text) }
     do {
       // This can fail after the file was made, for example when it gets its attributes.
       _ = try await make(beside)

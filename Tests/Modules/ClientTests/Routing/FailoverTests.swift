@@ -434,7 +434,7 @@ struct FailoverTests {
         try await client.write(Self.content, to: "/file")
       }
       let header = cluster.state.withLock { $0.uploadHeaders.last }
-      #expect(header?.replacedToTrash == true && header?.keptSeconds == 60)
+      #expect(header?.permanent == false && header?.keptSeconds == 60)
     }
   }
 

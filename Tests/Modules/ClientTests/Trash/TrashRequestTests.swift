@@ -13,7 +13,6 @@ struct TrashRequestTests {
   /// - Parameter hasSiblings: whether other folders show the same files.
   private func mounted<Call: FileCall>(_ call: Call, hasSiblings: Bool = false) -> Call {
     var call = call
-    call.applyTrashRuleToReplaced()
     call.applyTrashRule(minimumAge: 3_600)
     if hasSiblings { call.requestTrashingWithoutRule(for: 60) }
     return call
@@ -31,13 +30,32 @@ struct TrashRequestTests {
     #expect(!self.mounted(directory).toTrash && self.mounted(directory).minimumAgeSeconds == 3_600)
 
     let rename = self.mounted(Blocktree_V1_RenameRequest())
-    #expect(rename.replacedToTrash && rename.minimumAgeSeconds == 3_600 && rename.keptSeconds == 0)
+    #expect(!rename.permanent && rename.minimumAgeSeconds == 3_600 && rename.keptSeconds == 0)
     let replacing = self.mounted(Blocktree_V1_RenameRequest(), hasSiblings: true)
-    #expect(replacing.replacedToTrash && replacing.minimumAgeSeconds == 0 && replacing.keptSeconds == 60)
+    #expect(!replacing.permanent && replacing.minimumAgeSeconds == 0 && replacing.keptSeconds == 60)
 
     let emptied = self.mounted(Blocktree_V1_TruncateRequest())
-    #expect(emptied.toTrash && emptied.minimumAgeSeconds == 3_600)
+    #expect(!emptied.permanent && emptied.minimumAgeSeconds == 3_600)
     let shortened = Blocktree_V1_TruncateRequest.with { $0.size = 5 }
     #expect(self.mounted(shortened) == shortened)
+  }
+
+  @Test("No request is both permanent and asks for the trash")
+  func noContradictions() {
+    func permanent<Call: FileCall>(_ call: Call) -> Call {
+      var call = call
+      call.skipTrash()
+      return self.mounted(call, hasSiblings: true)
+    }
+    let removal = permanent(Blocktree_V1_RemoveRequest.with { $0.kind = .file })
+    #expect(removal.permanent && !removal.toTrash && removal.keptSeconds == 0)
+    let rename = permanent(Blocktree_V1_RenameRequest())
+    #expect(rename.permanent && rename.keptSeconds == 0)
+    let write = permanent(Blocktree_V1_WriteRequest())
+    #expect(write.header.permanent && write.header.keptSeconds == 0)
+
+    #expect(!permanent(Blocktree_V1_RemoveRequest.with { $0.toTrash = true }).permanent)
+    #expect(!permanent(Blocktree_V1_RenameRequest.with { $0.replacesContents = true }).permanent)
+    #expect(!permanent(Blocktree_V1_WriteRequest.with { $0.header.keptSeconds = 1 }).header.permanent)
   }
 }

@@ -11,7 +11,7 @@ extension EverydayWork {
   func removedOpenFile() async throws {
     try await self.put("still here", "open")
     try await self.ann.withOpenFile(self.path("open"), writes: true) { file in
-      try await self.ann.remove(self.path("open"))
+      try await self.ann.permanent.remove(self.path("open"))
       try await file.write(Array("STILL".utf8), at: 0)
       #expect(try await file.read(count: 100) == Array("STILL here".utf8))
     }

@@ -47,7 +47,7 @@ extension EverydayWork {
   func hardLinks() async throws {
     try await self.put("text", "one")
     #expect(try await self.ann.makeLink(self.path("two"), to: self.path("one")).linkCount == 2)
-    try await self.ann.remove(self.path("one"))
+    try await self.ann.permanent.remove(self.path("one"))
     #expect(try await self.text("two") == "text")
   }
 

@@ -69,7 +69,7 @@ struct ShareCommand {
     case .exchange(let other): try await client.exchange(path, with: other)
     case .link(let name): try await client.makeLink(name, to: path)
     case .discard: try await client.discard(path, .any, withContents: true)
-    case .delete: try await client.remove(path, .any)
+    case .delete: try await client.removeLeavingVersions(path, .any)
     case .share(let people, let readOnly): _ = try await client.share(path, with: people, readOnly: readOnly)
     case .unshare(let member): _ = try await client.unshare(path, from: [member])
     case .end: _ = try await client.endShare(path)

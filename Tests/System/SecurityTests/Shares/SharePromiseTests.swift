@@ -56,9 +56,7 @@ extension FilePromiseTests {
     _ profiles: ArraySlice<Profile>, _ clients: [Client], _ body: ([Client]) async throws -> Void
   ) async throws {
     guard let profile = profiles.first else { return try await body(clients) }
-    var configuration = ClientConfiguration()
-    configuration.keepsReplacedFiles = true
-    try await withClient(profile, configuration: configuration) {
+    try await withClient(profile) {
       try await Self.withClients(profiles.dropFirst(), clients + [$0], body)
     }
   }

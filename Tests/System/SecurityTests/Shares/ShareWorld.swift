@@ -81,7 +81,7 @@ final class ShareWorld {
       return try await self.succeeds { try await client.writeBytes([2], to: entry.path, .at(offset: 0)) }
     }
     let adds = try await self.succeeds { try await client.writeBytes([], to: entry.path + "/probe") }
-    if adds { try await client.remove(entry.path + "/probe") }
+    if adds { try await client.removeLeavingVersions(entry.path + "/probe") }
     return adds
   }
 

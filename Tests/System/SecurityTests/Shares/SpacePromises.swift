@@ -56,7 +56,7 @@ struct SpacePromises {
       var isFreed = false
       for person in ShareWorld.people + [ShareWorld.rootOwner]
       where !isFreed && tree.parent(of: entry.path)?.mayRemoveFiles(person) == true {
-        isFreed = try await world.succeeds { try await world.client(person).remove(entry.path, .any) }
+        isFreed = try await world.succeeds { try await world.client(person).removeLeavingVersions(entry.path, .any) }
       }
       world.count(entry.trash == nil ? .fileFreed : isFreed ? .itemFreed : .itemLeftToExpire)
       let expires = entry.trash.map { $0.keptUntil.seconds - $0.removed.seconds <= 86_400 } ?? false

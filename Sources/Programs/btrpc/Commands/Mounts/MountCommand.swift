@@ -303,7 +303,6 @@ struct MountCommand: AsyncParsableCommand {
     if let reminder = profile.reminder() { CommandOutput.printError(Terminal.escaped("btrpc: \(reminder)")) }
     let root = try path.treePathCheckingDomain(in: profile)
     var configuration = self.options.clientConfiguration
-    configuration.keepsReplacedFiles = true
     configuration.minimumAgeForTrash = DomainMount.minimumAgeForTrash
     let keptFiles = self.keepsFiles ? try KeptFiles(path, in: profile) : nil
     // Test the connection first, so that the user learns at once if no process can be reached.
