@@ -7,7 +7,13 @@ package import Trust
 
 /// A name in a directory and the inode that it refers to.
 package struct DirectoryEntry: Hashable, Sendable {
-  package var name: PathComponent
+  static let nameEndByteCountMax: Int = 64
+
+  package var name: PathComponent {
+    didSet { if self.name != oldValue { self.nameEnd = [] } }
+  }
+  /// For an item in the trash: the end of the original name that does not fit into ``name``. Another name clears it.
+  package var nameEnd: [UInt8] = []
   package var fileID: FileID
   package var type: FileType
   /// The key of that inode; nil if the inode is not encrypted, or its key is not shared through the directory.
@@ -43,7 +49,7 @@ package struct DirectoryEntry: Hashable, Sendable {
     left.name == right.name && left.fileID == right.fileID && left.type == right.type && left.key == right.key
       && left.safeInDirectoryEpoch == right.safeInDirectoryEpoch
       && left.isMarkedCompromised == right.isMarkedCompromised
-      && left.nextKey == right.nextKey
+      && left.nextKey == right.nextKey && left.nameEnd == right.nameEnd
   }
 
   package func hash(into hasher: inout Hasher) {
@@ -62,15 +68,18 @@ package enum DirectorySector {
   /// An upper bound for the bytes of an entry, including its tag and length.
   package static func byteCountMax(of entry: DirectoryEntry) -> Int {
     Self.byteCountMax(
-      nameByteCount: entry.name.bytes.count, hasKey: entry.key != nil, safeInDirectoryEpoch: entry.safeInDirectoryEpoch,
-      isMarkedCompromised: entry.isMarkedCompromised, hasNextKey: entry.nextKey != nil)
+      nameByteCount: entry.name.bytes.count, nameEndByteCount: entry.nameEnd.count, hasKey: entry.key != nil,
+      safeInDirectoryEpoch: entry.safeInDirectoryEpoch, isMarkedCompromised: entry.isMarkedCompromised,
+      hasNextKey: entry.nextKey != nil)
   }
 
   static func byteCountMax(
-    nameByteCount: Int, hasKey: Bool, safeInDirectoryEpoch: UInt32, isMarkedCompromised: Bool, hasNextKey: Bool
+    nameByteCount: Int, nameEndByteCount: Int, hasKey: Bool, safeInDirectoryEpoch: UInt32, isMarkedCompromised: Bool,
+    hasNextKey: Bool
   ) -> Int {
     // name (3 + 255), file id (2 + 22), type (2), key (34), epoch (6), entry tag and length (3).
     var byteCount = nameByteCount + 3 + 24 + 2 + (hasKey ? 40 : 0) + 4
+    if nameEndByteCount > 0 { byteCount += 2 + nameEndByteCount }
     if safeInDirectoryEpoch > 1 { byteCount += 6 }
     if isMarkedCompromised { byteCount += 2 }
     // The epoch of the next key is not stored: it is always the one after the present key's.
@@ -127,6 +136,7 @@ package enum DirectorySector {
       $0.name = Data(entry.name.bytes)
       $0.fileID = entry.fileID.message
       $0.type = entry.type.message
+      if !entry.nameEnd.isEmpty { $0.nameEnd = Data(entry.nameEnd) }
       guard let key = entry.key else { return }
       $0.key = Data(key.bytes)
       $0.keyEpoch = key.epoch
@@ -146,7 +156,10 @@ package enum DirectorySector {
     } catch {
       throw .malformed
     }
-    guard stored.key.isEmpty == (entry.key == nil) else { throw .malformed }
+    guard stored.key.isEmpty == (entry.key == nil), stored.nameEnd.count <= DirectoryEntry.nameEndByteCountMax else {
+      throw .malformed
+    }
+    if !stored.nameEnd.isEmpty { entry.nameEnd = Array(stored.nameEnd) }
     guard let key = entry.key else {
       guard stored.nextKey.isEmpty else { throw .malformed }
       return entry

@@ -15,6 +15,7 @@ struct EncodedEntry {
   private let fileID: FileID
   private let type: FileType
   private let key: KeyFields?
+  private let nameEnd: Range<Int>?
 
   private struct KeyFields {
     let bytes: Range<Int>
@@ -34,16 +35,20 @@ struct EncodedEntry {
       let fileID = FileID(fields: id, in: bytes), let number = fields.number(3, in: bytes),
       let type = UInt8(exactly: number).flatMap({ FileType(rawValue: $0) })
     else { return nil }
-    let key = fields.isAtEnd ? nil : Self.key(in: bytes, at: fields.index..<fields.end)
-    guard fields.isAtEnd || key != nil else { return nil }
+    let key: KeyFields? = Self.key(in: bytes, &fields)
+    let nameEnd: Range<Int>? = fields.range(10, in: bytes)
+    let nameEndByteCount: Int = nameEnd?.count ?? 0
+    guard fields.isAtEnd, nameEndByteCount <= DirectoryEntry.nameEndByteCountMax else { return nil }
+    self.nameEnd = nameEnd
     self.name = name
     self.end = body.upperBound
     self.fileID = fileID
     self.type = type
     self.key = key
     self.byteCountMax = DirectorySector.byteCountMax(
-      nameByteCount: name.count, hasKey: key != nil, safeInDirectoryEpoch: key?.safeInDirectoryEpoch ?? 1,
-      isMarkedCompromised: key?.isMarkedCompromised ?? false, hasNextKey: key?.next != nil)
+      nameByteCount: name.count, nameEndByteCount: nameEndByteCount, hasKey: key != nil,
+      safeInDirectoryEpoch: key?.safeInDirectoryEpoch ?? 1, isMarkedCompromised: key?.isMarkedCompromised ?? false,
+      hasNextKey: key?.next != nil)
     // Numbers can be encoded with more bytes than they need. A leaf of such entries could outgrow its sector.
     guard self.end - start <= self.byteCountMax else { return nil }
   }
@@ -52,6 +57,7 @@ struct EncodedEntry {
   func decoded(from bytes: [UInt8]) -> DirectoryEntry? {
     guard let name = try? PathComponent(bytes: Array(bytes[self.name])) else { return nil }
     var entry = DirectoryEntry(name: name, fileID: self.fileID, type: self.type, key: nil)
+    if let nameEnd { entry.nameEnd = Array(bytes[nameEnd]) }
     guard let key else { return entry }
     entry.key = FileKey(bytes: bytes[key.bytes], epoch: key.epoch)
     entry.safeInDirectoryEpoch = key.safeInDirectoryEpoch
@@ -68,16 +74,17 @@ struct EncodedEntry {
     return isPlain || (try? PathComponent(bytes: Array(name))) != nil
   }
 
-  /// Reads the fields that follow the type.
-  private static func key(in bytes: [UInt8], at range: Range<Int>) -> KeyFields? {
-    var fields = OrderedFields(index: range.lowerBound, end: range.upperBound)
+  /// Reads the fields of the key. If they are absent or invalid, `position` stays.
+  private static func key(in bytes: [UInt8], _ position: inout OrderedFields) -> KeyFields? {
+    var fields: OrderedFields = position
     guard let key = fields.range(4, in: bytes), key.count == FileKey.byteCount,
       let epoch = fields.number(5, in: bytes).flatMap({ UInt32(exactly: $0) }), epoch > 0, epoch < .max,
       let safeEpoch = UInt32(exactly: fields.number(7, in: bytes) ?? 1)
     else { return nil }
     let isMarkedCompromised = (fields.number(8, in: bytes) ?? 0) != 0
     let next = fields.range(9, in: bytes)
-    guard fields.isAtEnd, next.map({ $0.count == FileKey.byteCount && epoch + 1 < .max }) ?? true else { return nil }
+    guard next.map({ $0.count == FileKey.byteCount && epoch + 1 < .max }) ?? true else { return nil }
+    position = fields
     return KeyFields(
       bytes: key, epoch: epoch, safeInDirectoryEpoch: max(1, safeEpoch), isMarkedCompromised: isMarkedCompromised,
       next: next)

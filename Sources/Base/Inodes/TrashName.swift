@@ -7,7 +7,7 @@ package import Trust
 ///
 /// A removed file stays in its directory under such a name. So one commit removes or restores it, the same principals
 /// can see it, and it moves with its directory. Releases without a trash list it under this name, and `mv` restores it
-/// there.
+/// there. The entry stores the end of a long original name separately: see ``DirectoryEntry/nameEnd``.
 package struct TrashName: Hashable, Sendable {
   /// The name before removal.
   package let original: PathComponent
@@ -43,7 +43,8 @@ package struct TrashName: Hashable, Sendable {
     self.uniqueNumber = mark
   }
 
-  /// Returns nil for any name that ``encodedName`` would not produce.
+  /// Returns nil for any name that ``encodedName`` would not produce. The ``original`` can lack its end, so use
+  /// ``init(of:)`` if it matters.
   package init?(_ name: PathComponent) {
     // Almost all names fail this first check.
     guard name.bytes.starts(with: Self.prefix.utf8) else { return nil }
@@ -58,10 +59,30 @@ package struct TrashName: Hashable, Sendable {
     guard self.encodedName == name else { return nil }
   }
 
-  /// The name in the directory, or nil if it would be too long.
-  package var encodedName: PathComponent? {
-    let text = "\(Self.prefix)\(self.removalTimeMilliseconds)-\(self.keptSeconds)-\(self.uniqueNumber)-"
-    return try? PathComponent(bytes: Array(text.utf8) + self.original.bytes)
+  /// The name of an entry, with its whole original name; nil if the entry is not in the trash.
+  package init?(of entry: DirectoryEntry) {
+    guard let name = TrashName(entry.name) else { return nil }
+    guard !entry.nameEnd.isEmpty, let whole = try? PathComponent(bytes: name.original.bytes + entry.nameEnd) else {
+      self = name
+      return
+    }
+    self = name.renamed(to: whole)
+  }
+
+  /// The name in the directory. It lacks the ``nameEnd``.
+  package var encodedName: PathComponent? { try? PathComponent(bytes: self.parts.name) }
+
+  /// The end of the original name that does not fit into ``encodedName``; usually empty.
+  package var nameEnd: [UInt8] { self.parts.end }
+
+  private var parts: (name: [UInt8], end: [UInt8]) {
+    let text: String = "\(Self.prefix)\(self.removalTimeMilliseconds)-\(self.keptSeconds)-\(self.uniqueNumber)-"
+    let bytes: [UInt8] = Array(text.utf8) + self.original.bytes
+    if bytes.count <= PathComponent.byteCountMax { return (bytes, []) }
+    var count: Int = PathComponent.byteCountMax
+    // A name must be UTF-8, so do not split a character.
+    while (bytes[count] & 0xC0) == 0x80 { count -= 1 }
+    return (Array(bytes[..<count]), Array(bytes[count...]))
   }
 
   /// The name of this item after its file was renamed.
@@ -78,6 +99,16 @@ package struct TrashName: Hashable, Sendable {
   }
 
   package var isCondemned: Bool { self.keptSeconds == 0 }
+}
+
+extension DirectoryEntry {
+  /// This entry under a name in the trash.
+  package func renamed(to name: TrashName) -> DirectoryEntry {
+    var entry: DirectoryEntry = self
+    entry.name = name.encodedName ?? self.name
+    entry.nameEnd = name.nameEnd
+    return entry
+  }
 }
 
 extension PathComponent {

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import Inodes
 import Testing
 import Trust
+
+@testable import Inodes
 
 @Suite("Names in the trash")
 struct TrashNameTests {
@@ -34,9 +35,21 @@ struct TrashNameTests {
     }
   }
 
-  @Test("A long name is shortened to the maximum length")
-  func long() throws {
-    let original = try PathComponent(String(repeating: "x", count: 255))
-    #expect(TrashName(original, removed: 1, keptSeconds: 2, mark: 3).encodedName == nil)
+  @Test("An entry stores the end of a long name", arguments: ["x", "ä", "写", "😀"], [false, true])
+  func long(character: String, hasKey: Bool) throws {
+    let file = FileID(generation: .root, inode: 7)
+    for count in 200...255 {
+      let text = String(repeating: character, count: count / character.utf8.count)
+      let original = try PathComponent(String(repeating: "a", count: count - text.utf8.count) + text)
+      let name = TrashName(original, removed: 1_798_000_000_123, keptSeconds: 2_592_000, mark: 6_000_000)
+      var entry = DirectoryEntry(name: original, fileID: file, type: .file, key: hasKey ? .random() : nil)
+        .renamed(to: name)
+      #expect(entry.name.isInTrash && TrashName(of: entry) == name && entry.nameEnd.isEmpty == (count <= 218))
+      #expect(try DirectorySector.decode(DirectorySector.encode([entry], sectorSize: 4_096)[...]) == [entry])
+      let bytes = try DirectoryLeaf.encode([entry])
+      #expect(EncodedEntry(in: bytes, at: 0)?.decoded(from: bytes) == entry)
+      entry.name = original
+      #expect(entry.nameEnd.isEmpty)
+    }
   }
 }

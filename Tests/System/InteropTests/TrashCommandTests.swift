@@ -208,20 +208,23 @@ struct TrashCommandTests {
       """)
   }
 
-  @Test("'rm -r' names files whose names are too long for the trash, and removes the rest")
+  @Test("files with the longest names have versions, and come back under their names")
   func longNames() async throws {
-    let long = "/long/tree/first/" + String(repeating: "x", count: 240)
-    // The trash cannot take the tree as a whole, because it contains a file that the caller may not remove.
-    try await self.owner.succeed(
+    let start = "/long/" + String(repeating: "x", count: 254)
+    let output = try await self.owner.succeed(
       """
-      btrpc mkdir -p /long/tree/first/closed
-      btrpc trash keep /long 30d
-      btrpc chmod 0777 /long /long/tree /long/tree/first
-      for file in /long/tree/first/closed/file \(long) /long/tree/second; do printf x | btrpc put - $file; done
+      {
+        btrpc mkdir /long
+        btrpc trash keep /long 30d
+        for content in a b; do printf $content | btrpc put - \(start)1; done
+        btrpc mv \(start)1 \(start)2
+        btrpc rm \(start)2
+        btrpc trash restore \(start)2
+      } >&2
+      btrpc versions \(start)2 --show last
+      btrpc cat \(start)2
       """)
-    let end = try await self.alice.run("btrpc rm -r /long/tree")
-    #expect(end.status == 1 && end.errors.contains("\(long): its name is too long for the trash"), "\(end)")
-    #expect(try await self.owner.succeed("btrpc ls /long/tree") == "first\n")
+    #expect(output == "ab")
     try await self.owner.succeed("btrpc rm -r --permanent /long")
   }
 

@@ -25,12 +25,7 @@ extension BlocktreeError {
   package var affectsOneFile: Bool {
     switch self.code {
     case .notFound, .permissionDenied, .failedPrecondition, .invalidArgument, .dataLoss: true
-    default: self.isNameTooLongForTrash
+    default: false
     }
-  }
-
-  /// Whether a file was not removed or replaced because the trash would need a longer name for it.
-  package var isNameTooLongForTrash: Bool {
-    self.reason == .limitReached && self.metadata["limit"] == "name in the trash"
   }
 }

@@ -56,7 +56,8 @@ package struct Renames: Sendable {
       // Having the key lets the caller see that the name is free, but not add an entry.
       guard target.access.isOpen || target.found != nil else { throw .permissionDenied }
       try Filesystem.requireOutsideTrash(target.path)
-      let version = exchanges && sourceParent.fileID == targetParent.fileID ? TrashName(sourceName) : nil
+      let version: TrashName? =
+        exchanges && sourceParent.fileID == targetParent.fileID ? moved.entry.flatMap { TrashName(of: $0) } : nil
       let restoresVersion = version?.original == targetName && moved.state.type == .file
       if exchanges, !restoresVersion { try Filesystem.requireOutsideTrash(source.path) }
       if restoresVersion, version?.isCondemned == true { throw .notFound }

@@ -109,7 +109,7 @@ enum ShareConsent {
   ) async throws(FilesystemError) -> CrossingEffect {
     guard let caller = edit.caller.path else { throw .permissionDenied }
     if try await !edit.filesystem.ownsRootDirectory(edit.caller) {
-      let file: String = (TrashName(entry.name)?.original ?? entry.name).description
+      let file: String = (TrashName(of: entry)?.original ?? entry.name).description
       if crossing.needsConsent(by: caller), owner != caller { throw .shareRefused(.consent(file: file, owner: owner)) }
       if hasOtherNames, !crossing.allowsOtherNames(by: caller) { throw .shareRefused(.otherNames(file: file)) }
     }

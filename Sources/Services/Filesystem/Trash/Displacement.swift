@@ -307,7 +307,7 @@ final class Displacement: Sendable {
     _ history: FileHistory, of entry: DirectoryEntry, in directory: InodeState, _ edit: inout Edit
   ) async throws(FilesystemError) {
     let former = try await edit.attributes(of: entry.fileID)
-    let removed = TrashName(entry.name)
+    let removed = TrashName(of: entry)
     var plan: Plan?
     if removed == nil {
       plan = try await self.plan(for: entry, replacedBy: nil, history, in: directory, self.retention, &edit)
@@ -317,14 +317,8 @@ final class Displacement: Sendable {
       if plan != nil, self.retention.policy == .withContents {
         if try await self.filesystem.containsCredential(entry) { throw .notEmptyForTrash("CREDENTIALS") }
       } else if let seconds = try await TrashEntries.requireEmptyButForTrash(entry, &edit), plan == nil {
-        // The items in the directory's own trash must not be lost, even if its name must be shortened for that.
-        var name = self.newName(.removed, of: removed?.original ?? entry.name, for: seconds, after: [])
-        while name.encodedName == nil,
-          let shorter = try? PathComponent(String("\(name.original)".unicodeScalars.dropLast()))
-        {
-          name = name.renamed(to: shorter)
-        }
-        plan = Plan(name: name)
+        // The items in the directory's own trash must not be lost.
+        plan = Plan(name: self.newName(.removed, of: removed?.original ?? entry.name, for: seconds, after: []))
       }
     }
     if let plan {
@@ -374,12 +368,6 @@ final class Displacement: Sendable {
     guard fate != .delete, let seconds = try self.keptSeconds.get() else { return nil }
     let name: TrashName = self.newName(
       successor == nil ? .removed : .version, of: successor?.name ?? entry.name, for: seconds, after: history.versions)
-    guard name.encodedName != nil else {
-      // Programs that replace a file, or work in a mounted folder, cannot ask for a permanent removal.
-      let mayDelete = retention.cause == .removal ? retention.isForMount : retention.cause != .restoration
-      if mayDelete || retention.prefersTrash { return nil }
-      throw .limitReached("name in the trash")
-    }
     if [.removal, .restoration].contains(self.retention.cause), !self.retention.prefersTrash {
       try await self.trash.ledger.prepareForItem(mayRedirect: !self.retention.mayDeleteInstead)
     }

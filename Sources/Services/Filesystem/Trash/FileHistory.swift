@@ -31,7 +31,7 @@ struct FileHistory: Sendable {
   /// Reads the history of a present or removed file. Other entries have an empty one.
   init(of entry: DirectoryEntry, in directory: InodeState, _ edit: inout Edit) async throws(FilesystemError) {
     self.directory = directory
-    let removed = TrashName(entry.name)
+    let removed = TrashName(of: entry)
     guard entry.type == .file, removed?.kind != .version else { return }
     let original = removed?.original ?? entry.name
     if let list = try await edit.extendedAttributes(of: entry)?.versions {
@@ -59,7 +59,7 @@ struct FileHistory: Sendable {
     var items: [Item] = []
     for name in names {
       if let component = name.encodedName, let entry = try await edit.entry(component, in: directory),
-        entry.type == .file
+        entry.type == .file, entry.nameEnd == name.nameEnd
       {
         items.append(Item(entry: entry, name: name))
       }
@@ -133,6 +133,12 @@ struct FileHistory: Sendable {
     let (name, file) = (version.name.renamed(to: rename.toName), version.entry.fileID)
     let staysInDirectory = rename.from.fileID == rename.to.fileID
     if staysInDirectory, name == version.name { return version }
+    let renamed: DirectoryEntry = version.entry.renamed(to: name)
+    if staysInDirectory, renamed.name == version.entry.name {
+      // Two long names differ only in their ends.
+      try await edit.update(renamed, in: rename.to)
+      return Item(entry: renamed, name: name)
+    }
     guard staysInDirectory || file.generation == rename.to.fileID.generation, let component = name.encodedName,
       try await edit.entry(component, in: rename.to) == nil, let draft = try await edit.intactDraft(file)
     else { return nil }
@@ -162,7 +168,7 @@ struct FileHistory: Sendable {
       return nil
     }
     try await edit.removeEntry(version.entry.name, in: rename.from)
-    return Item(entry: try await rename.insertMoved(version.entry, as: component, &edit), name: name)
+    return Item(entry: try await rename.insertMoved(renamed, as: component, &edit), name: name)
   }
 
   // MARK: Access

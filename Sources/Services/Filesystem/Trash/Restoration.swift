@@ -13,7 +13,7 @@ enum Restoration {
     _ item: inout DirectoryEntry, at place: ResolvedPath, _ rename: Rename, _ edit: inout Edit
   ) async throws(FilesystemError) -> Bool {
     try await KeptMarks.clear(on: item, in: rename.from, &edit)
-    guard item.type == .file, let name = TrashName(item.name) else { return false }
+    guard item.type == .file, let name = TrashName(of: item) else { return false }
     var standing = try await TrashStanding.requireAccess(to: item, at: place, in: rename.from, &edit)
     let present = try await edit.entry(name.original, in: rename.from).flatMap { $0.type == .file ? $0 : nil }
     let replaced = rename.from.fileID == rename.to.fileID && rename.toName == name.original && !rename.noReplace

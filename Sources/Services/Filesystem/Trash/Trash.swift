@@ -95,7 +95,7 @@ struct Trash: Sendable {
   /// The item in the trash for an inode that was removed from a directory; nil when the inode was deleted.
   func item(_ file: FileID, from directory: InodeState) async throws(FilesystemError) -> TrashItem? {
     let entries = try await self.filesystem.newestEntries(in: directory) { $0.fileID == file } ?? []
-    let names = entries.compactMap { TrashName($0.name) }
+    let names = entries.compactMap { TrashName(of: $0) }
     return names.max { $0.removalTimeMilliseconds < $1.removalTimeMilliseconds }.map { TrashItem($0, under: nil) }
   }
 

@@ -15,13 +15,12 @@ enum TrashEntries {
   }
 
   /// The encoded form of a name in the trash that is not in use.
-  ///
-  /// - Throws: `limitReached` when the name would be too long.
   static func requireFree(_ name: TrashName, in directory: InodeState, _ edit: inout Edit) async throws(FilesystemError)
     -> PathComponent
   {
-    guard let component = name.encodedName else { throw .limitReached("name in the trash") }
-    guard try await edit.entry(component, in: directory) == nil else { throw .contended }
+    guard let component = name.encodedName, try await edit.entry(component, in: directory) == nil else {
+      throw .contended
+    }
     return component
   }
 
@@ -32,7 +31,8 @@ enum TrashEntries {
   ) async throws(FilesystemError) -> DirectoryEntry {
     let component = try await Self.requireFree(name, in: directory, &edit)
     try await edit.removeEntry(entry.name, in: directory)
-    return try await Rename(entry.name, to: component, in: directory).insertMoved(entry, as: component, &edit)
+    return try await Rename(entry.name, to: component, in: directory)
+      .insertMoved(entry.renamed(to: name), as: component, &edit)
   }
 
   /// Requires that a removed directory can still be restored, both now and at the commit. Otherwise the trash is

@@ -46,7 +46,7 @@ struct TrashListing: Sendable {
       for read in batch.items {
         let entry: DirectoryEntry = read.entry
         // Items that are being deleted cannot be restored.
-        guard let name = TrashName(entry.name), !name.isCondemned,
+        guard let name = TrashName(of: entry), !name.isCondemned,
           try await rights.mayRemove(entry, with: read.record, in: self.record, self.place.access, self.caller)
         else { continue }
         guard try await kept.isOpen(entry, in: self.directory, access, &edit) else { continue }
@@ -65,7 +65,7 @@ struct TrashListing: Sendable {
   /// Reads the records of the files whose versions are among the entries, because each file lists its versions.
   private func readPresentFiles(of entries: [DirectoryEntry], _ edit: inout Edit) async {
     var files: [DirectoryEntry] = []
-    for name in Set(entries.compactMap { TrashName($0.name) }.filter { $0.kind != .removed }.map(\.original)) {
+    for name in Set(entries.compactMap { TrashName(of: $0) }.filter { $0.kind != .removed }.map(\.original)) {
       // An error comes again when the standing of the version is needed.
       if let file = try? await edit.entry(name, in: self.directory) { files.append(file) }
     }

@@ -54,7 +54,7 @@ struct TrashStandings: Sendable {
   mutating func standing(
     of item: DirectoryEntry, among namesakes: [TrashName]? = nil, _ edit: inout Edit
   ) async throws(FilesystemError) -> TrashStanding {
-    guard item.type == .file, let name = TrashName(item.name), name.kind != .removed else { return .removed }
+    guard item.type == .file, let name = TrashName(of: item), name.kind != .removed else { return .removed }
     if self.unreadFiles[name.original] == nil {
       let items = namesakes ?? TrashEntries.trashNames(of: name.original, in: self.directory, edit) ?? []
       self.unreadFiles[name.original] = items.filter { $0.kind != .version }.compactMap(\.encodedName) + [name.original]

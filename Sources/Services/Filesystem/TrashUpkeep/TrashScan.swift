@@ -212,7 +212,7 @@ struct TrashScan: Sendable {
   private func isExpired(
     _ entry: DirectoryEntry, in directory: InodeState, keptSeconds: UInt32?
   ) async throws(FilesystemError) -> Bool {
-    guard let name = TrashName(entry.name) else { return false }
+    guard let name = TrashName(of: entry) else { return false }
     if name.isCondemned { return true }
     let rule: UInt32? = try await self.trashRetentionSeconds(of: entry, else: keptSeconds)
     let hold: TrashRule? = try await KeptBatch.Item(entry, in: self.filesystem)?.values?.hold
@@ -282,7 +282,7 @@ struct TrashScan: Sendable {
   private func longHistories(
     among entries: [DirectoryEntry], in directory: InodeState
   ) async throws(FilesystemError) -> [[FileHistory.Item]] {
-    let items = entries.compactMap { entry in TrashName(entry.name).map { FileHistory.Item(entry: entry, name: $0) } }
+    let items = entries.compactMap { entry in TrashName(of: entry).map { FileHistory.Item(entry: entry, name: $0) } }
       .sorted { $0.name.removalTimeMilliseconds < $1.name.removalTimeMilliseconds }
     var histories: [[FileHistory.Item]] = []
     for namesakes in Dictionary(grouping: items, by: \.name.original).values where namesakes.count > 2 {

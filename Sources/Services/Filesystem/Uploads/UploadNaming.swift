@@ -74,8 +74,8 @@ enum UploadNaming {
 
   /// Adds the entry and the record of an uploaded file. The name must be free.
   static func insertUploadedFile(
-    _ upload: Upload, as name: PathComponent, change: FileContentIO.ChangedContent, _ rules: AccessRules,
-    _ extendedAttributes: ExtendedAttributes, _ edit: inout Edit
+    _ upload: Upload, as name: PathComponent, nameEnd: [UInt8] = [], change: FileContentIO.ChangedContent,
+    _ rules: AccessRules, _ extendedAttributes: ExtendedAttributes, _ edit: inout Edit
   ) async throws(FilesystemError) -> DirectoryEntry {
     let acting = edit.actingFor
     var draft: Edit.RecordDraft
@@ -109,6 +109,7 @@ enum UploadNaming {
     draft.links = links
     edit.put(draft)
     var entry = DirectoryEntry(name: name, fileID: upload.fileID, type: .file, key: upload.key)
+    entry.nameEnd = nameEnd
     entry.safeInDirectoryEpoch = try edit.originalRecord(of: upload.parent).content.part.keyEpoch
     try await edit.insertUnchecked(entry, in: upload.parent)
     return entry

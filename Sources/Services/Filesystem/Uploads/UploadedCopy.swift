@@ -58,7 +58,7 @@ struct UploadedCopy: TrashCopy {
     let rules = try await edit.attributes(of: entry.fileID).rules
     let values = try await UploadNaming.preservedExtendedAttributes(of: entry, &edit)
     let copy: DirectoryEntry = try await UploadNaming.insertUploadedFile(
-      self.upload, as: component, change: self.content, rules, values, &edit)
+      self.upload, as: component, nameEnd: name.nameEnd, change: self.content, rules, values, &edit)
     // Thinning depends on who wrote the content, not on who caused the copy.
     var draft: Edit.RecordDraft = try await edit.draft(copy.fileID)
     draft.content?.actingFor = self.author

@@ -102,8 +102,6 @@ package enum ErrorText {
       Explanation(
         "this path belonged to a removed user, whose files and permissions a new user would inherit",
         remedy: "use --replace to allow it, or choose another path")
-    case .limitReached where error.isNameTooLongForTrash:
-      Explanation("its name is too long for the trash", remedy: "'btrpc rm --permanent' removes it for good")
     case .processNeeded where error.metadata["cause"] != "relay":
       Explanation(
         "the cluster needs this node now, as other nodes do not run", remedy: "see 'btrpc cluster status'")

@@ -132,7 +132,7 @@ struct FileChanges: Sendable {
       } else if condition != .none, info.type == .file, !isPermanent {
         guard condition.holds(for: info) else { throw ChangeError.conditionFailed }
         // Check the version once more in the removal itself.
-        try await ShorteningRemoval(client: self.client).discard(RemotePath(text: path.text), ifStill: info)
+        try await self.trees.discard(RemotePath(text: path.text), ifStill: info)
       } else {
         try await self.require(condition, at: path)
         if let failure = await self.trees.remove(path, isPermanent: isPermanent, progress: progress) { throw failure }

@@ -47,16 +47,21 @@ struct WebTrees: Sendable {
       guard entry.type == .symbolicLink, let info = entry.info else { throw ChangeError.hasNewFiles }
       links.append((folder.appending(entry.name), info))
     }
-    let removal: ShorteningRemoval = ShorteningRemoval(client: self.client)
     for (link, info) in links {
-      try await removal.discard(link, ifStill: info)
+      try await self.discard(link, ifStill: info)
       progress?.add()
     }
     do {
-      try await removal.discard(folder, .directory, withContents: false)
+      try await self.client.discard(folder.text, .directory)
     } catch let error as BlocktreeError where error.reason == .notEmpty {
       throw ChangeError.hasNewFiles
     }
+  }
+
+  /// Moves a file to the trash. Fails with `fileChanged` unless it is still as described.
+  func discard(_ path: RemotePath, ifStill info: FileInfo) async throws {
+    try await self.client.remove(
+      path.text, ifStill: info.id, version: info.version, token: info.contentToken, toTrash: true)
   }
 
   /// Removes as much as possible, and returns the first failure. Adds the further ones to `progress`.
@@ -66,8 +71,7 @@ struct WebTrees: Sendable {
       step in
       do {
         if !isPermanent {
-          try await ShorteningRemoval(client: self.client).discard(
-            step.path, step.kind, withContents: step.withContents)
+          try await self.client.discard(step.path.text, step.kind, withContents: step.withContents)
         } else if try await self.client.removeWithVersions(step.path.text, step.kind) != nil {
           throw CommandFailure(TreeRemoval.keptDirectoryText)
         }

@@ -51,8 +51,6 @@ enum LoginText {
     case .peerUnreachable, .parentUnreachable, .notLeader, .redirected, .staleIncarnation: self.unavailable
     case .limitReached where error.exceededSpaceLimit != nil:
       ErrorText.spaceLimitText(error, trash: "the trash on the web page")
-    case .limitReached where error.isNameTooLongForTrash:
-      self.fact(of: error, remedy: "shorten the name, or delete the file permanently")
     case .moreReaders: self.fact(of: error, remedy: "choose another folder, or ask the server's owner")
     case .noKey: "the storage has no key for this folder; tell the server's owner"
     case .peerNotTrusted: "the server cannot verify the identity of its storage; tell the server's owner"

@@ -181,7 +181,7 @@ struct Transfer: Sendable {
     guard self.kind == .move, self.progress.failures.count == failureCount else { return }
     // This fails if a file has arrived meanwhile.
     try await self.site.changes.change(step.source) {
-      try await ShorteningRemoval(client: client).discard(RemotePath(text: $0.text), .directory, withContents: false)
+      _ = try await client.discard($0.text, .directory)
     }
   }
 

@@ -251,20 +251,41 @@ struct FileHistoryTests {
     }
   }
 
-  @Test("Versions that cannot follow are open to their owner alone", arguments: [false, true])
-  func stayingBehind(isAtLimit: Bool) async throws {
+  @Test("Versions that cannot follow are open to their owner alone")
+  func stayingBehind() async throws {
     try await self.with(isLarge: true) { ann, bob in
       try await ann.save("/d/f", 1, 2, 3, 4, 5)
-      if isAtLimit {
-        try await ann.filesystem.group.quotas.setQuota(below: ann.stat("/e").fileID, path: path("/e"), limit: 3 * 4_096)
-        try await ann.filesystem.group.countAll()
-      }
-      try await ann.move("/d/f", isAtLimit ? "/e/f" : "/d/" + String(repeating: "x", count: 250))
+      try await ann.filesystem.group.quotas.setQuota(below: ann.stat("/e").fileID, path: path("/e"), limit: 3 * 4_096)
+      try await ann.filesystem.group.countAll()
+      try await ann.move("/d/f", "/e/f")
       try await ann.save("/d/f", 6)
       #expect(try await ann.kept() == [1, 2, 3, 4])
       #expect(try await bob.kept() == [])
       try await ann.move(try #require(try await ann.items().first).path, "/d/back")
       #expect(try await ann.stat("/d/back").rules.mode.rawValue == 0o600)
+    }
+  }
+
+  @Test("Long names that differ only in their ends have their own versions", arguments: [false, true])
+  func longNames(isLarge: Bool) async throws {
+    try await self.with(isLarge: isLarge) { ann, _ in
+      let start = String(repeating: "ä", count: 127)
+      let (a, b, c) = (start + "a", start + "b", start + "c")
+      try await ann.save("/d/short", 1, 2)
+      try await ann.move("/d/short", "/d/\(a)")
+      try await ann.save("/d/\(b)", 7, 8)
+      _ = try await ann.filesystem.truncate(path("/d/\(a)"), to: 0, ann.request)
+      try await ann.move("/d/\(a)", "/d/\(c)")
+      #expect(try await ann.kept(of: c) == [1, 2])
+      #expect(try await ann.kept(of: b) == [7])
+      try await ann.move("/d/\(c)", "/e/\(c)")
+      try await ann.move(try #require(try await ann.items("/e").first).path, "/e/\(c)", exchanges: true)
+      #expect(try await ann.read("/e/\(c)") == 1)
+      try await ann.remove("/d/\(b)")
+      let items = try await ann.items()
+      #expect(items.map(\.item.nameInDirectory.original.description) == [b, b])
+      try await ann.move(try #require(items.first { $0.item.nameInDirectory.kind == .removed }).path, "/d/back")
+      #expect(try await ann.kept(of: "back") == [7])
     }
   }
 

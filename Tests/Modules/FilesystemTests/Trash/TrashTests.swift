@@ -71,7 +71,7 @@ struct TrashTests {
     }
   }
 
-  @Test("A plain removal succeeds with long names, and loses no items")
+  @Test("Files and directories with long names go to the trash")
   func preferred() async throws {
     try await RequestSender.with { _, sender, _ in
       let (filesystem, long) = (sender.filesystem, "/" + String(repeating: "ä", count: 127))
@@ -83,7 +83,7 @@ struct TrashTests {
       }
       let directory = try #require(try await filesystem.trashed("/").first?.name)
       try await filesystem.move("/\(directory)", to: "/back")
-      #expect(try await filesystem.trashed("/back").count == 1)
+      #expect(try await filesystem.trashed("/back").count == 2)
     }
   }
 
@@ -316,11 +316,6 @@ struct TrashTests {
       await #expect(throws: refusal) {
         try await filesystem.makeLink(path("/file"), as: path(name), filesystem.asOwner)
       }
-      try await filesystem.keep("/", for: Self.month)
-      let long = "/" + String(repeating: "x", count: 240)
-      try await filesystem.put(long, [1])
-      await #expect(throws: FilesystemError.limitReached("name in the trash")) { try await filesystem.discard(long) }
-      #expect(try await filesystem.get(long) == [1])
     }
   }
 

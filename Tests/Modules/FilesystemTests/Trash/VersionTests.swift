@@ -274,8 +274,7 @@ struct VersionTests {
           path(name), expecting: .file, keeping: .filesAndEmptyDirectories, request)
       }
       try await self.keep(Self.month, filesystem)
-      let long = "/" + String(repeating: "x", count: 240)
-      for name in ["/removed", "/replaced", "/linked", long] { try await filesystem.put(name, text) }
+      for name in ["/removed", "/replaced", "/linked"] { try await filesystem.put(name, text) }
       let lock = try await filesystem.put("/lock", Array("4194304\n".utf8))
       try await filesystem.put("/empty", [])
       _ = try await filesystem.makeSymbolicLink(path("/symbolic"), target: text, filesystem.asOwner)
@@ -284,7 +283,7 @@ struct VersionTests {
       try await filesystem.put("/new", text)
       try await filesystem.put("/newer", text)
       try await filesystem.group.keepOpen([OpenInode(lock.fileID, opening: .random())], closed: [])
-      for name in ["/lock", "/removed", "/linked", "/new", "/empty", "/symbolic", long] { try await remove(name) }
+      for name in ["/lock", "/removed", "/linked", "/new", "/empty", "/symbolic"] { try await remove(name) }
       _ = try await filesystem.rename(path("/newer"), to: path("/replaced"), noReplace: false, request)
       let names = try await self.trash(filesystem).map { $0.split(separator: "-").last.map(String.init) }
       #expect(Set(names) == ["removed", "replaced", "empty", "symbolic"] && names.count == 4)

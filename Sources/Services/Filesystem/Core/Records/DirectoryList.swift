@@ -68,7 +68,7 @@ struct DirectoryList: Sendable {
 
   /// Updates the count of subdirectories and the names in the trash for a new entry.
   private mutating func countAdded(_ entry: DirectoryEntry) {
-    if let name = TrashName(entry.name) {
+    if let name = TrashName(of: entry) {
       self.trashNamesByOriginal[name.original, default: []].append(name)
     } else if entry.type == .directory {
       self.untrashedSubdirectoryCount += 1
@@ -77,7 +77,7 @@ struct DirectoryList: Sendable {
 
   /// Updates the count of subdirectories and the names in the trash for a removed entry.
   private mutating func countRemoved(_ entry: DirectoryEntry) {
-    if let name = TrashName(entry.name) {
+    if let name = TrashName(of: entry) {
       let others = self.trashNames(of: name.original).filter { $0 != name }
       self.trashNamesByOriginal[name.original] = others.isEmpty ? nil : others
     } else if entry.type == .directory {
@@ -122,6 +122,10 @@ struct DirectoryList: Sendable {
       self.countAdded(entry)
       self.changedSectors.insert(self.sectors.count - 1)
       return
+    }
+    if entry.nameEnd != placed.entry.nameEnd {
+      self.countRemoved(placed.entry)
+      self.countAdded(entry)
     }
     self.sectors[placed.sector].byteCount += byteCount - placed.byteCount
     self.entriesByteCount += byteCount - placed.byteCount
