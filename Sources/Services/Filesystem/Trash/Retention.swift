@@ -23,8 +23,11 @@ struct Retention: Sendable {
   struct File: Sendable {
     var type: FileType
     var size: UInt64
-    /// Seconds since the file was created.
+    /// Seconds since the file was created, or since its modification time if that is earlier, as after a move from
+    /// another disk.
     var age: Int64
+    /// Seconds since its modification time.
+    var contentAge: Int64
     var hasOtherNames: Bool = false
     var mayBeOpen: Bool = false
     /// Seconds since the newest version was kept; nil without versions.
@@ -114,7 +117,8 @@ struct Retention: Sendable {
       return !isTemporary
     case .truncation:
       // Truncating a file does not change when it was created, so the newest version limits the number of copies.
-      let isRepeated: Bool = isOwn && file.newestVersionAge ?? .max < max(self.minimumAge, 1)
+      let isRepeated: Bool =
+        self.minimumAge > 0 && isOwn && max(file.newestVersionAge ?? .max, file.contentAge) < self.minimumAge
       return file.size > 0 && !isTemporary && !isShort && !isRepeated
     case .upload: return file.size > 0
     case .rename:

@@ -66,11 +66,14 @@ struct Trash: Sendable {
 
   /// The properties of a file that ``Retention`` needs. A stored file counts as open; see ``isOpenOrUnknown(_:)``.
   func describe(_ draft: Edit.RecordDraft, newestVersion: TrashName?, for caller: CallerIdentity) -> Retention.File {
-    let created = Int128(draft.currentAttributes?.created ?? 0)
+    let now: Int128 = Int128(self.filesystem.now())
+    let created: Int128 = Int128(draft.currentAttributes?.created ?? 0)
+    let modified: Int128 = draft.old?.modified.sinceEpoch ?? created
     let renamer: TreePath? = draft.old?.links.part.actingFor
     return Retention.File(
       type: draft.currentAttributes?.type ?? .file, size: draft.currentContent?.size ?? 0,
-      age: Int64(clamping: (Int128(self.filesystem.now()) - created) / 1_000_000_000),
+      age: Int64(clamping: (now - min(created, modified)) / 1_000_000_000),
+      contentAge: Int64(clamping: (now - modified) / 1_000_000_000),
       hasOtherNames: draft.currentLinks?.count ?? 0 > 1,
       mayBeOpen: draft.old != nil,
       newestVersionAge: newestVersion.map {

@@ -321,6 +321,29 @@ struct VersionTests {
     }
   }
 
+  @Test("A file that has arrived with an old time is not temporary", arguments: ["remove", "rename", "truncate"])
+  func oldTime(operation: String) async throws {
+    try await InProcessDomain.withClock { _, filesystem in
+      try await self.keep(Self.month, filesystem)
+      let request = self.request(minimumAge: Self.hour)
+      var change = AttributeChange()
+      change.modified = FileTime(sinceEpoch: 1_000_000_000)
+      for round: UInt8 in [1, 2] {
+        if operation == "remove" || round == 1 { try await filesystem.put("/f", []) }
+        _ = try await filesystem.write(.init(repeating: round, count: 20), to: path("/f"), at: 0, filesystem.asOwner)
+        _ = try await filesystem.setAttributes(path("/f"), follow: true, change, filesystem.asOwner)
+        switch operation {
+        case "remove": _ = try await filesystem.remove(path("/f"), expecting: .file, keeping: .withContents, request)
+        case "truncate": _ = try await filesystem.truncate(path("/f"), to: 0, request)
+        default:
+          try await filesystem.put("/new", [])
+          _ = try await filesystem.rename(path("/new"), to: path("/f"), noReplace: false, request)
+        }
+      }
+      #expect(try await self.contents(filesystem).compactMap(\.first).sorted() == [1, 2])
+    }
+  }
+
   @Test("A program that removes and creates its output in each build keeps only the other user's file")
   func rebuilds() async throws {
     try await InProcessDomain.withClock { _, filesystem in

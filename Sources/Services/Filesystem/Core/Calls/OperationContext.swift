@@ -24,8 +24,8 @@ package struct OperationContext: Sendable {
   package var replacementTrashPolicy = TrashPolicy.nothing
   /// Seconds for which removed and replaced files are kept where no directory has a rule of its own.
   package var defaultSecondsInTrash: UInt32 = 0
-  /// Files that were created less than this many seconds ago are deleted instead of moved to the trash. 0 unless the
-  /// request comes from a program that does not know about the trash.
+  /// Files that were created and modified less than this many seconds ago skip the trash. 0 unless the request
+  /// comes from a program that does not know about the trash.
   package var minimumAgeForTrash: UInt32 = 0
   /// Nil unless the request comes through a mount or WebDAV.
   var origin: RequestOrigin?
