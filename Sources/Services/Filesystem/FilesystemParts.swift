@@ -45,7 +45,12 @@ package struct FilesystemParts: Sendable {
   package var uploads: Uploads { Uploads(core: self.core, trash: self.trash) }
   var uploadStarts: UploadStarts { UploadStarts(counts: self.core.overload, state: self.state.uploadStarts) }
   package var reads: FileReads { FileReads(core: self.core, handles: self.handles) }
-  package var writes: FileWrites { FileWrites(core: self.core, handles: self.handles, trash: self.trash) }
+  package var writes: FileWrites {
+    FileWrites(core: self.core, handles: self.handles, trash: self.trash) {
+      path, trash, request async throws(FilesystemError) in
+      try await Uploads(core: trash.filesystem, trash: trash).replaceByEmpty(path, request)
+    }
+  }
   package var attributes: AttributeOperations {
     AttributeOperations(core: self.core, handles: self.handles, trashLedger: self.trashLedger)
   }

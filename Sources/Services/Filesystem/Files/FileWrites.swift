@@ -10,6 +10,8 @@ package struct FileWrites: Sendable {
   let core: Filesystem
   let handles: FileHandles
   let trash: Trash
+  /// Gives a file's name to a new, empty file, as an upload does.
+  let replaceByEmpty: @Sendable (FileReference, Trash, OperationContext) async throws(FilesystemError) -> FileInfo
 
   /// Writes bytes into an existing file in one atomic step. The data is durable when this returns.
   ///
@@ -34,7 +36,8 @@ package struct FileWrites: Sendable {
 
   /// Sets the size of a file in one atomic step. Added bytes read as zeros.
   ///
-  /// If the new size is 0, the request can ask for a copy of the former content in the trash.
+  /// If the new size is 0, the request can ask for the former content in the trash. If that is too large to copy, the
+  /// result can be a new file, unless `path` has the id of the present one.
   package func truncate(
     _ path: some FileReferenceConvertible, to size: UInt64, _ request: OperationContext
   ) async throws(FilesystemError) -> FileInfo {
@@ -58,11 +61,36 @@ package struct FileWrites: Sendable {
         throw .fileChanged
       }
       if try await self.handles.hardLinks.rotateCompromisedKeys(of: known.record.links.part) { return nil }
+      if change.keepsContent(request),
+        let info = try await self.replaceIfLarge(known.record, state, path.fileReference, at: place, request)
+      {
+        return info.seen(by: request.caller, place.access)
+      }
       let emptying: Emptying? = change.keepsContent(request) ? try await Emptying(at: place, self.trash, request) : nil
       return try await self.changeContent(state, change, emptying, place.access, request) {
         record throws(FilesystemError) in
         try self.core.requirePermission(.write, of: record, at: place, for: request.caller)
       }.info?.seen(by: request.caller, place.access)
+    }
+  }
+
+  /// Empties a file that is too large to copy, and makes its inode the version. Nil if it must be emptied in place.
+  private func replaceIfLarge(
+    _ record: InodeRecord, _ state: InodeState, _ path: FileReference, at place: ResolvedPath,
+    _ request: OperationContext
+  ) async throws(FilesystemError) -> FileInfo? {
+    // A caller that names the file by its id goes on using that id.
+    if let known = path.fileByID, known.name == nil { return nil }
+    guard try await Emptying.keepsInode(of: record, at: place, self.trash, request) else { return nil }
+    // A lock outlives its opening if a node has failed.
+    let lock: LockRequest = LockRequest(
+      holder: .random(), kind: .exclusive, range: 0..<UInt64.max, owner: try request.writingPrincipal())
+    guard try await self.handles.conflictingLock(against: lock, on: record.fileID) == nil else { return nil }
+    if let info = try await RepeatedOperation(request, in: self.core).answer(at: state) { return info }
+    do throws(FilesystemError) { return try await self.replaceByEmpty(path, self.trash, request) } catch {
+      // Emptying in place needs no space, and no change of the directory.
+      guard error.mayBeCausedByKeeping || error == .fileChanged || error == .permissionDenied else { throw error }
+      return nil
     }
   }
 

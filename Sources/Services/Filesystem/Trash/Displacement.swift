@@ -470,7 +470,7 @@ extension Displacement.Successor {
 extension FilesystemError {
   /// Whether a change may succeed if it keeps less: the disk or the directory is full, a limit on space is reached, or
   /// the file is damaged.
-  fileprivate var mayBeCausedByKeeping: Bool {
+  var mayBeCausedByKeeping: Bool {
     switch self {
     case .diskFull, .sector(.noSpace), .sector(.diskFull), .sector(.quotaExceeded), .limitReached, .dataLoss,
       .sector(.dataLoss):

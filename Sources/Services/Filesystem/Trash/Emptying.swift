@@ -34,6 +34,26 @@ struct Emptying: Sendable {
     (self.name, self.parent, self.record, self.isShared) = (found.name, parent, record, place.access.share != nil)
   }
 
+  /// Whether the inode of a file is to become the version, instead of a copy. Does not check locks.
+  static func keepsInode(
+    of record: InodeRecord, at place: ResolvedPath, _ trash: Trash, _ request: OperationContext
+  ) async throws(FilesystemError) -> Bool {
+    let retention: Retention = Retention(.truncation, request.replacementTrashPolicy, request)
+    func isReplaced(after newest: TrashName?) -> Bool {
+      var file: Retention.File = trash.describe(Edit.RecordDraft(record), newestVersion: newest, for: request.caller)
+      file.mayBeOpen = false
+      return retention.replacesInsteadOfEmptying(file)
+    }
+    guard record.content.part.size > Retention.copyByteCountMax, !place.isInTrash, let entry = place.found?.entry,
+      let parent = place.parentWithinHome, await trash.displacement(at: place, retention, request).mayKeepFile
+    else { return false }
+    let history: FileHistory = try await trash.filesystem.reading(parent, as: request.caller) {
+      edit throws(FilesystemError) in try await FileHistory(of: entry, in: parent, &edit)
+    }
+    guard isReplaced(after: history.versions.last?.name) else { return false }
+    return await !trash.isOpenOrUnknown(record.fileID)
+  }
+
   /// Empties the file. Call this in the file's queue, so that this node's writes wait for the copy.
   ///
   /// - Parameter attempt: commits a step together with the truncation; returns nil after a conflict.

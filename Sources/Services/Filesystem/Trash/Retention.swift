@@ -100,6 +100,12 @@ struct Retention: Sendable {
     }
   }
 
+  /// Whether a file that is too large to copy is emptied by giving its name to a new inode.
+  func replacesInsteadOfEmptying(_ file: File) -> Bool {
+    self.policy != .nothing && file.type == .file && file.size > Self.copyByteCountMax && !file.hasOtherNames
+      && !file.mayBeOpen && self.isWorthKeeping(file)
+  }
+
   private func isWorthKeeping(_ file: File) -> Bool {
     let isOwn: Bool =
       self.ownContentToken.map { file.type == .directory || $0 == file.contentToken?.description } ?? true

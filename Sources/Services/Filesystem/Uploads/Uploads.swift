@@ -144,6 +144,20 @@ package struct Uploads: Sendable {
     return true
   }
 
+  /// Replaces an existing file by an empty one.
+  ///
+  /// - Throws: `fileChanged` if there is none.
+  func replaceByEmpty(_ path: FileReference, _ request: OperationContext) async throws(FilesystemError) -> FileInfo {
+    var upload: Upload = try await self.beginUpload(
+      path, mode: Mode(truncating: 0o600), mustBeNew: false, replaced: ExpectedFile.any, request)
+    // As for the writes that usually follow.
+    upload.roomRequest = RoomRequest(writer: request.caller.path, reach: .deletableItems)
+    do throws(FilesystemError) { return try await upload.finish(modified: nil) } catch {
+      await upload.abandon()
+      throw error
+    }
+  }
+
   /// Creates an empty file. Throws if the name exists.
   ///
   /// - Parameters:

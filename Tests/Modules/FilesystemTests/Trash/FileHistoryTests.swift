@@ -289,6 +289,36 @@ struct FileHistoryTests {
     }
   }
 
+  enum LargeFile: CaseIterable { case plain, open, locked, linked, namedByID, permanent }
+
+  @Test("An emptied large file becomes the version if nothing else refers to it", arguments: LargeFile.allCases)
+  func largeEmptied(kind: LargeFile) async throws {
+    try await self.with { ann, _ in
+      let (filesystem, size) = (ann.filesystem, Retention.copyByteCountMax + 1)
+      try await ann.save("/d/f", 1, 2)
+      try await ann.chmod("/d/f", 0o640)
+      let former = try await filesystem.truncate(path("/d/f"), to: size, ann.request).fileID
+      var (request, reference) = (ann.request, FileReference(path("/d/f")))
+      switch kind {
+      case .plain: break
+      case .open: try await filesystem.group.keepOpen([OpenInode(former, opening: .random())], closed: [])
+      case .locked:
+        let lock = LockRequest(holder: .random(), kind: .shared, range: 5..<6, owner: path("/ann"))
+        _ = try await filesystem.group.changeLock(lock, on: former)
+      case .linked: _ = try await filesystem.makeLink(path("/d/f"), as: path("/d/g"), request)
+      case .namedByID: reference = FileReference(path("/d/f"), .init(former))
+      case .permanent: request.replacementTrashPolicy = .nothing
+      }
+      let emptied = try await filesystem.truncate(reference, to: 0, request)
+      #expect(emptied.size == 0 && emptied.rules.mode.rawValue == 0o640)
+      #expect((emptied.fileID != former) == (kind == .plain))
+      let items = try await ann.items()
+      #expect(items.map { $0.item.versionOf?.description } == (kind == .plain ? ["f", "f"] : ["f"]))
+      let newest = try await ann.stat(try #require(items.last).path)
+      #expect(kind != .plain || newest.fileID == former && newest.size == size)
+    }
+  }
+
   @Test("A version that was open a moment ago frees its space when a write displaces it")
   func recentlyOpen() async throws {
     try await self.with(isLarge: true) { ann, _ in
