@@ -22,6 +22,10 @@ package enum MountLimits {
   static let lowSpaceByteThreshold: UInt64 = 1 << 30
   /// The largest such content, in bytes.
   static let formerContentSizeMax: UInt64 = 16 << 20
+  /// The largest file that the domain copies to the trash before it is emptied, in bytes.
+  static let copiedVersionSizeMax: UInt64 = 16 << 20
+  /// The most files that show another file's inode number; see ``LargeFileEmptier``.
+  static let exchangedInodeNumbersMax: Int = 65_536
   /// How long it is kept while the program has the file open.
   static let formerContentKeptTime = Duration.seconds(60)
   /// How long one operation may keep opening its file again while one process after another is lost.

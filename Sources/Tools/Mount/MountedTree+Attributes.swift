@@ -108,16 +108,18 @@ extension MountedTree {
   }
 
   func attributesForReply(_ info: FileInfo, linkTarget: [UInt8]? = nil) -> FUSEAttributes {
-    self.state.withLock { state in
+    let inode: UInt64 = self.state.withLock { state in
       state.accessListCache.recordInfo(info)
       state.nodes.recordIdentity(info)
-      guard let node = state.nodes.node(of: info.id) else { return }
-      state.files.recordInfo(info, of: node)
-      state.files.recordReplyToKernel(info, of: node)
+      if let node = state.nodes.node(of: info.id) {
+        state.files.recordInfo(info, of: node)
+        state.files.recordReplyToKernel(info, of: node)
+      }
+      return state.nodes.inodeNumber(of: info.id)
     }
     let (mode, uid, gid, device) = self.localAttributes(info)
     return FUSEAttributes(
-      inode: info.id.inodeNumber, mode: mode, linkCount: info.posixLinkCount, uid: uid, gid: gid, device: device,
+      inode: inode, mode: mode, linkCount: info.posixLinkCount, uid: uid, gid: gid, device: device,
       size: linkTarget.map { UInt64($0.count) } ?? info.size,
       blockCount: (info.storedByteCount - min(info.holeByteCount, info.storedByteCount)) / 512,
       accessed: FUSETime(info.accessed), modified: FUSETime(info.modified),
@@ -341,6 +343,7 @@ extension MountedTree {
       opening.formerContent?.recordChange(info)
       return info
     }
+    if size == 0, let info = try await LargeFileEmptier(self).empty(node, closing: nil) { return info }
     return try await self.tree.truncate(try self.path(of: node), to: size)
   }
 

@@ -108,8 +108,9 @@ extension MountedTree {
       let names = try self.names(handle)
       for entry in names.entriesUnlessDropped(from: Int(clamping: position - 2)) ?? [] {
         position += 1
+        let inode: UInt64 = self.state.withLock { $0.nodes.inodeNumber(of: entry.id) }
         let isAdded = listing.append(
-          name: LocalNameEncoding.bytes(entry.name), inode: entry.id.inodeNumber, mode: self.typeBits(of: entry),
+          name: LocalNameEncoding.bytes(entry.name), inode: inode, mode: self.typeBits(of: entry),
           offset: position
         ) { self.cacheableEntry(entry, in: node) }
         guard isAdded else { return .directory(listing) }

@@ -33,11 +33,12 @@ extension MountedTree {
       state.deferredLookupErrors.recordFailure(node, number, by: request.callingThreadID, at: .now)
       let size = state.files.latestInfo(node)?.size ?? byteCount
       state.nodes[kernelSizeOf: node].recordAnswer(size)
+      let inode: UInt64 = state.nodes.file(node).map { state.nodes.inodeNumber(of: $0) } ?? 0
       let time = FUSETime(seconds: 0, nanoseconds: 0)
       return FUSEEntry(
         node: node,
         attributes: FUSEAttributes(
-          inode: state.nodes.file(node)?.inodeNumber ?? 0, mode: mode, linkCount: 1, uid: self.options.ownership.uid,
+          inode: inode, mode: mode, linkCount: 1, uid: self.options.ownership.uid,
           gid: self.options.ownership.gid, size: size, accessed: time, modified: time, changed: time))
     }
   }

@@ -20,7 +20,7 @@ extension MountedTree {
     creation.mayBeDeferred = flags & (O_EXCL | O_TRUNC) != 0 && flags & (O_APPEND | O_DSYNC) == 0
     if let node = self.state.withLock({ $0.nodes.node(at: place) }) { await self.waitForWrites(node) }
     let asked = ContinuousClock.now
-    let file: Tree.File
+    var file: Tree.File
     var writes = true
     do {
       file = try await self.tree.open(path, writes: true, creation: creation)
@@ -29,20 +29,32 @@ extension MountedTree {
       (file, writes) = (try await self.tree.open(path, writes: false, creation: nil), false)
     }
     do {
-      var info = file.infoAtOpening
+      let found: FileInfo = file.infoAtOpening
+      var info: FileInfo = found
       if flags & O_TRUNC != 0, info.size > 0 || writes && FormerContentKeeper(self).takesOwnership(byEmptying: info) {
         try await RemovalBarrier(self, thread: thread).wait(toDiscard: info.id)
-        info = try await file.truncate(to: 0, as: OpenFileChange())
+        // The kernel did not know that the name exists.
+        if writes, LargeFileEmptier<Tree>.applies(to: found),
+          self.state.withLock({ $0.nodes.node(of: found.id) }) == nil
+        {
+          await file.close()
+          let empty: FileInfo = try await self.tree.empty(path, expecting: found.id)
+          file = try await self.tree.open(
+            PathAndFileID(path.path, .init(empty.id), isLost: path.hasStalePath), writes: true, creation: nil)
+          info = file.infoAtOpening
+        } else {
+          info = try await file.truncate(to: 0, as: OpenFileChange())
+        }
       }
       // Set the final access rules only if this call has created the file, not another machine.
-      if creation.isExclusive || self.isProbablyNew(file.infoAtOpening, creation) {
+      if creation.isExclusive || self.isProbablyNew(found, creation) {
         info = try await self.finishCreation(info, mode: mode, at: place)
       }
       self.cacheChange(of: place, to: info, asked: asked)
       let entry = self.entryForReply(info, at: place, asked: asked)
       return .created(entry, self.registerOpening(file, entry.node, info, writes: writes, flags: flags))
     } catch {
-      self.backgroundWork.start { await file.close() }
+      self.backgroundWork.start { [file] in await file.close() }
       throw error
     }
   }
@@ -84,6 +96,8 @@ extension MountedTree {
   private func opened(_ node: FUSENode, flags: Int32, by thread: UInt32) async throws -> FUSEOpenReply {
     if flags.allowsWriting { try await self.restoreExclusion.beginOpening(node) }
     defer { if flags.allowsWriting { self.restoreExclusion.endOpening(node) } }
+    try await self.replacementExclusion.beginOpening(node)
+    defer { self.replacementExclusion.endOpening(node) }
     // Store pending changes first: they may include the mode that decides about this request.
     await self.waitForWrites(node)
     if !flags.allowsWriting, flags & O_APPEND == 0, !self.state.withLock({ $0.files.isOpenForAppending(node) }) {
@@ -91,7 +105,7 @@ extension MountedTree {
       if let opened = try await self.openSmallFile(node) { return opened }
     }
     let asked = ContinuousClock.now
-    let file: Tree.File =
+    var file: Tree.File =
       if flags.allowsWriting, self.timedLeases != nil, self.state.withLock({ $0.openRetries.canRetry(thread) }) {
         try await self.openForWritingAtCachedPath(node)
       } else {
@@ -113,13 +127,18 @@ extension MountedTree {
         }
         try await keeper.requireRoomToRestore(file, info, within: limits)
         if !limits.isEmpty { formerContent?.beginSave(keeping: await keeper.formerContent(of: file, info)) }
-        info = try await file.truncate(to: 0, as: OpenFileChange())
+        if try await LargeFileEmptier(self).empty(node, closing: file) != nil {
+          file = try await self.open(node, writes: true)
+          info = file.infoAtOpening
+        } else {
+          info = try await file.truncate(to: 0, as: OpenFileChange())
+        }
       }
       self.timedLeases?.recordChange(info, asked: asked)
       return self.registerOpening(
         file, node, info, formerContent: formerContent, writes: flags.allowsWriting, flags: flags)
     } catch {
-      self.backgroundWork.start { await file.close() }
+      self.backgroundWork.start { [file] in await file.close() }
       throw error
     }
   }
@@ -351,6 +370,7 @@ extension MountedTree {
       return (opening, owners)
     }
     guard let opening else { return .done }
+    self.pendingReleases.begin(node)
     self.backgroundWork.start {
       // Until everything is stored, the file counts as open, so that other requests wait for it.
       if opening.writes.hasWritesOrFailure { await opening.writes.waitForWrites() }
@@ -361,6 +381,7 @@ extension MountedTree {
         for waiter in self.state.withLock({ $0.locks.endRelease(of: node) }) { waiter.resume() }
       }
       await self.close(opening)
+      self.pendingReleases.end(node)
       self.forget([FUSEForgottenNode(node: node, lookupCount: 1)])
     }
     return .done

@@ -96,6 +96,8 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
   let notifyKernel: @Sendable (FUSENotification) async -> Void
   let pendingRenames = PendingRenames()
   let restoreExclusion: RestoreExclusion = RestoreExclusion()
+  let replacementExclusion: RestoreExclusion = RestoreExclusion()
+  let pendingReleases: PendingCloses<FUSENode> = PendingCloses()
   let sharedMemoryClaims: SharedMemoryClaims
   let writePacer: Pacer
   let lostWrites: SharedLostWrites

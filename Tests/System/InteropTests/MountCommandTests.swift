@@ -61,6 +61,26 @@ struct MountCommandTests {
       """)
   }
 
+  @Test("an emptied large file becomes a version, and keeps its number", arguments: ["", "--defer", "--cache=5"])
+  func emptiedLarge(options: String) async throws {
+    let top = "/emptied\(options)"
+    try await self.bash.succeed("btrpc mkdir \(top); btrpc trash keep \(top) 1d")
+    try await self.mounted(
+      top, options,
+      """
+      echo old > sparse; truncate -s 17M sparse; echo new > new
+      for name in cp call open; do btrpc put sparse \(top)/$name; done
+      numbers=$(stat -c %i m/cp m/call m/open)
+      cmp sparse m/cp; cp new m/cp
+      perl -e 'truncate("m/call", 0) or die'; cat new >> m/call
+      exec 3< m/open; cp new m/open; test "$(cat <&3)" = new; exec 3<&-
+      sync m
+      test "$(stat -c %i m/cp m/call m/open)" = "$numbers"
+      for name in cp call open; do cmp new m/$name; btrpc cat \(top)/$name | cmp new; done
+      for name in cp call; do btrpc versions \(top)/$name --show last | cmp sparse; done
+      """)
+  }
+
   @Test("a mounted directory is a folder that every program can use")
   func programs() async throws {
     try await self.bash.succeed("btrpc mkdir /m; echo first | btrpc put - /m/a")

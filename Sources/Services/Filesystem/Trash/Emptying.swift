@@ -34,7 +34,7 @@ struct Emptying: Sendable {
     (self.name, self.parent, self.record, self.isShared) = (found.name, parent, record, place.access.share != nil)
   }
 
-  /// Whether the inode of a file is to become the version, instead of a copy. Does not check locks.
+  /// Whether the inode of a file becomes the version, instead of a copy. Does not check locks.
   static func keepsInode(
     of record: InodeRecord, at place: ResolvedPath, _ trash: Trash, _ request: OperationContext
   ) async throws(FilesystemError) -> Bool {

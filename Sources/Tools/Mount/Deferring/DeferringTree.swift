@@ -197,6 +197,11 @@ final class DeferringTree<Base: PreparedFileTree>: DomainTree {
     self.changes.shown(try await self.base.truncate(self.stored(path), to: size))
   }
 
+  func empty(_ name: PathAndFileID, expecting file: FileID) async throws -> FileInfo {
+    let former: PathAndFileID = try await self.stored(PathAndFileID(name.path, .init(file)))
+    return self.changes.shown(try await self.base.empty(self.stored(name), expecting: former.knownFile?.file ?? file))
+  }
+
   func replaceByEmpty(_ path: PathAndFileID) async throws { try await self.base.replaceByEmpty(self.stored(path)) }
 
   func changeExtendedAttribute(

@@ -12,6 +12,7 @@ package struct ClientTree: DomainTree, PreparedFileTree {
   private let backgroundWork: BackgroundWork
   package let leases: MountLeases?
   private let content: SharedOwnContent = SharedOwnContent()
+  private let closes: PendingCloses<FileID> = PendingCloses()
 
   package var ownContent: SharedOwnContent? { self.content }
 
@@ -140,6 +141,14 @@ package struct ClientTree: DomainTree, PreparedFileTree {
     return info
   }
 
+  package func empty(_ name: PathAndFileID, expecting file: FileID) async throws -> FileInfo {
+    try await self.closes.wait(for: file)
+    let client: Client = self.client(for: ProgramRequest(displaced: file))
+    let info: FileInfo = try await client.at(name).truncate(name.description, to: 0)
+    self.content.with { $0.recordChange(info) }
+    return info
+  }
+
   package func replaceByEmpty(_ path: PathAndFileID) async throws {
     let attributes = try await self.extendedAttributes(path)
     // Use the path without the file's id, because the name leads to a new file after this write.
@@ -179,19 +188,21 @@ package struct ClientTree: DomainTree, PreparedFileTree {
         path, writes: writes, creating: creation?.mode, unix: creation?.unix,
         isExclusive: creation?.isExclusive ?? false, reservesIDs: creation?.reservesIDs ?? false)
     }
-    guard let creation else { return ClientFile(try await open(), self.changes, self.content, self.backgroundWork) }
+    guard let creation else { return self.wrap(try await open()) }
     let file = try await self.changes.changeNames(
       path, results: { [creation.isExclusive ? .named($0.info) : .opened($0.info)] },
       created: { creation.unix == nil || $0.info.unix != nil ? $0.info : nil }, change: open)
-    return ClientFile(file, self.changes, self.content, self.backgroundWork)
+    return self.wrap(file)
   }
 
   package func reopenWithoutLocks(_ path: PathAndFileID, writes: Bool, after former: ClientFile) async throws
     -> ClientFile
   {
-    ClientFile(
-      try await self.client.open(path, writes: writes, after: former.file), self.changes, self.content,
-      self.backgroundWork)
+    self.wrap(try await self.client.open(path, writes: writes, after: former.file))
+  }
+
+  private func wrap(_ file: OpenFile) -> ClientFile {
+    ClientFile(file, self.changes, self.content, self.closes, self.backgroundWork)
   }
 }
 
@@ -200,14 +211,17 @@ package final class ClientFile: DomainFile {
   fileprivate let file: OpenFile
   private let changes: OwnChanges
   private let content: SharedOwnContent
+  private let closes: PendingCloses<FileID>
   private let backgroundWork: BackgroundWork
 
   fileprivate init(
-    _ file: OpenFile, _ changes: OwnChanges, _ content: SharedOwnContent, _ backgroundWork: BackgroundWork
+    _ file: OpenFile, _ changes: OwnChanges, _ content: SharedOwnContent, _ closes: PendingCloses<FileID>,
+    _ backgroundWork: BackgroundWork
   ) {
     self.file = file
     self.changes = changes
     self.content = content
+    self.closes = closes
     self.backgroundWork = backgroundWork
     content.with { $0.recordState(file.info) }
   }
@@ -282,5 +296,12 @@ package final class ClientFile: DomainFile {
   package func unlock(_ range: Range<UInt64>) async throws { try await self.file.unlock(range) }
 
   /// Closes the file in the background.
-  package func close() { self.backgroundWork.start { await self.file.close() } }
+  package func close() {
+    let id: FileID = self.file.info.id
+    self.closes.begin(id)
+    self.backgroundWork.start {
+      await self.file.close()
+      self.closes.end(id)
+    }
+  }
 }

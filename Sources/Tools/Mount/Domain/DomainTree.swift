@@ -30,6 +30,8 @@ package protocol DomainTree: Sendable {
   func exchange(_ path: PathAndFileID, with other: PathAndFileID) async throws
   func remove(_ path: PathAndFileID, _ kind: RemovalKind, for request: ProgramRequest) async throws
   func truncate(_ path: PathAndFileID, to size: UInt64) async throws -> FileInfo
+  /// Empties the file with a name, once the tree's closed openings of `file` have ended. The result can be a new file.
+  func empty(_ name: PathAndFileID, expecting file: FileID) async throws -> FileInfo
   /// Replaces a file by an empty one with the same attributes. The former file goes to the trash if replaced files do.
   func replaceByEmpty(_ path: PathAndFileID) async throws
   func setAttributes(_ path: PathAndFileID, _ changes: AttributeChanges) async throws -> FileInfo
@@ -76,6 +78,10 @@ extension DomainFile {
 }
 
 extension DomainTree {
+  package func empty(_ name: PathAndFileID, expecting file: FileID) async throws -> FileInfo {
+    try await self.truncate(name, to: 0)
+  }
+
   package var guaranteedUnchangedDuration: Duration { .zero }
   package var leases: MountLeases? { nil }
   package var deferredChanges: DeferredChanges? { nil }

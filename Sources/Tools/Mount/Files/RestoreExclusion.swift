@@ -3,7 +3,8 @@
 internal import FUSE
 private import Support
 
-/// Keeps programs from opening a file for writing while its ``FormerContent`` is stored again.
+/// Keeps programs from opening a file for writing while its ``FormerContent`` is stored again. Another instance
+/// delays all openings while a ``LargeFileEmptier`` replaces the file.
 final class RestoreExclusion: Sendable {
   private struct State {
     var restoring: Set<FUSENode> = []
@@ -16,9 +17,11 @@ final class RestoreExclusion: Sendable {
   private let state: Mutex<State> = Mutex(State())
 
   /// False if the file is being opened or restored.
-  func beginRestore(of node: FUSENode) -> Bool {
+  ///
+  /// - Parameter count: the number of openings in progress that are the caller's own.
+  func beginRestore(of node: FUSENode, besideOpenings count: Int = 0) -> Bool {
     self.state.withLock { state in
-      if state.opening.contains(node) { return false }
+      if state.opening.count(where: { $0 == node }) > count { return false }
       return state.restoring.insert(node).inserted
     }
   }

@@ -33,7 +33,7 @@ package struct NodeTable: Sendable {
   }
 
   private struct Node {
-    let file: FileID
+    var file: FileID
     /// Whether this is a directory, which has only one name.
     let isDirectory: Bool
     /// When the file was created; nil until it is stored.
@@ -71,6 +71,8 @@ package struct NodeTable: Sendable {
   private var nodes: [FUSENode: Node] = [:]
   private var nodesByFile: [FileID: FUSENode] = [:]
   private var nodesByName: [EntryName: FUSENode] = [:]
+  /// The inode numbers that differ from those of the ids. They are only exchanged, so they stay unique.
+  private var inodeNumbers: [FileID: UInt64] = [:]
   private var lastNumber = FUSENode.root.rawValue
 
   /// - Parameter root: the mounted directory.
@@ -280,6 +282,35 @@ package struct NodeTable: Sendable {
     guard let count = self.nodes[forgotten.node]?.lookupCount else { return }
     self.nodes[forgotten.node]?.lookupCount = count - min(count, forgotten.lookupCount)
     self.freeIfUnused(forgotten.node)
+  }
+
+  // MARK: Replaced files
+
+  /// The number that programs see in `st_ino`.
+  func inodeNumber(of file: FileID) -> UInt64 { self.inodeNumbers[file] ?? file.inodeNumber }
+
+  /// Gives a node and its inode number to the empty file that has taken its name.
+  ///
+  /// - Returns: false if that file has another node. It gets only the number then.
+  mutating func replaceFile(of node: FUSENode, by file: FileID, at place: EntryName) -> Bool {
+    guard let former = self.nodes[node]?.file, !self.isRetired(node) else { return false }
+    if former == file { return true }
+    if self.inodeNumbers.count + 2 <= MountLimits.exchangedInodeNumbersMax {
+      let (shown, other): (UInt64, UInt64) = (self.inodeNumber(of: former), self.inodeNumber(of: file))
+      self.inodeNumbers[file] = shown
+      self.inodeNumbers[former] = other
+    }
+    guard self.nodesByFile[file] == nil else { return false }
+    self.nodesByFile[former] = nil
+    self.nodesByFile[file] = node
+    self.nodes[node]?.file = file
+    self.nodes[node]?.created = nil
+    self.nodes[node]?.byteCount = 0
+    // The versions of the two files cannot be compared.
+    if self.hasPages(of: node) { self.nodes[node]?.pages = .mixed }
+    // A concurrent request may have found that the former file has lost the name.
+    if self.nodesByName[place] == nil, self.isDirectory(place.directory) { self.add(place, to: node) }
+    return true
   }
 
   // MARK: Restores

@@ -195,6 +195,10 @@ package struct OfflineTree<Live: DomainTree>: DomainTree {
     try await self.change { try await $0.truncate(path, to: size) }
   }
 
+  package func empty(_ name: PathAndFileID, expecting file: FileID) async throws -> FileInfo {
+    try await self.change { try await $0.empty(name, expecting: file) }
+  }
+
   package func replaceByEmpty(_ path: PathAndFileID) async throws {
     try await self.change { try await $0.replaceByEmpty(path) }
   }
