@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import GRPCCore
-internal import GRPCProtobuf
+package import GRPCProtobuf
 package import SwiftProtobuf
 
 /// An entry of a ``CallTable``: a call with one request and one answer, and its handler.
@@ -27,20 +27,23 @@ package struct UnaryCall: Sendable {
   }
 
   /// Answers a request that has arrived as bytes within another call. The server has checked only that outer call, so
-  /// this applies the admission, the limits on fields and the ``CallerCheck`` that a direct call would have met.
+  /// this applies the admission, the checks of fields and the ``CallerCheck`` that a direct call would have met.
   ///
   /// - Parameters:
   ///   - admit: the server's ``ServerCallHooks/admit``.
   ///   - countFields: the server's counter of fields.
+  ///   - makeRequestCheck: the server's ``ServerCallHooks/makeRequestCheck``.
   package func answerNested(
     _ request: [UInt8], within outer: ServerContext, admit: (ServerContext) async throws -> Void,
-    countFields: (_ message: [UInt8], _ path: String, _ limit: Int) -> Int
+    countFields: (_ message: [UInt8], _ path: String, _ limit: Int) -> Int,
+    makeRequestCheck: (MethodDescriptor) -> (@Sendable ([UInt8]) -> GoogleRPCStatus?)?
   ) async throws -> [UInt8] {
     var context: ServerContext = outer
     context.descriptor = self.method.descriptor
     try await admit(context)
+    let check: ServerCallHooks.RequestCheck? = makeRequestCheck(context.descriptor)
     let answer: [UInt8]
-    do { answer = try await self.answerWithinLimits(request, context, countFields: countFields) } catch {
+    do { answer = try await self.answerWithinLimits(request, context, check, countFields: countFields) } catch {
       if let refusal = context.callerCheck?.refusalOfFailure() { throw refusal }
       throw error
     }
@@ -49,12 +52,14 @@ package struct UnaryCall: Sendable {
   }
 
   private func answerWithinLimits(
-    _ request: [UInt8], _ context: ServerContext, countFields: (_ message: [UInt8], _ path: String, _ limit: Int) -> Int
+    _ request: [UInt8], _ context: ServerContext, _ check: ServerCallHooks.RequestCheck?,
+    countFields: (_ message: [UInt8], _ path: String, _ limit: Int) -> Int
   ) async throws -> [UInt8] {
     let limit: Int = TransportLimits.maxMessageFieldCount
     let fieldCount: Int = countFields(request, "/\(context.descriptor.fullyQualifiedMethod)", limit)
-    if fieldCount <= TransportLimits.maxEventLoopFieldCount { return try await self.answer(request, context) }
     guard fieldCount <= limit else { throw RPCError(MessageRefusal.tooManyFields(limit: limit).status) }
+    if let refusal = check?(request) { throw RPCError(refusal) }
+    if fieldCount <= TransportLimits.maxEventLoopFieldCount { return try await self.answer(request, context) }
     return try await withThrowingTaskGroup(of: [UInt8].self) { group in
       group.addTask(executorPreference: globalConcurrentExecutor) { try await self.answer(request, context) }
       return try await group.next() ?? []

@@ -48,15 +48,7 @@ package struct MessageFieldCounter: Sendable {
   private var requestMessageIndexes: [String: Int] = [:]
 
   init(_ set: Google_Protobuf_FileDescriptorSet) {
-    var descriptors: [(name: String, Google_Protobuf_DescriptorProto)] = []
-    func add(_ descriptor: Google_Protobuf_DescriptorProto, _ prefix: String) {
-      let name = "\(prefix).\(descriptor.name)"
-      descriptors.append((name, descriptor))
-      for nested in descriptor.nestedType { add(nested, name) }
-    }
-    for file in set.file {
-      for message in file.messageType { add(message, ".\(file.package)") }
-    }
+    let descriptors: [(name: String, descriptor: Google_Protobuf_DescriptorProto)] = set.messageTypes
     let places = Dictionary(
       descriptors.enumerated().map { ($0.element.name, $0.offset) }, uniquingKeysWith: { first, _ in first })
     self.messageTypes = descriptors.map { _, descriptor in
@@ -103,48 +95,5 @@ package struct MessageFieldCounter: Sendable {
       case .plain: break
       }
     }
-  }
-}
-
-/// Steps through the fields of one serialized message, as the decoder does.
-private struct FieldScanner {
-  private var rest: Slice<UnsafeRawBufferPointer>
-  /// The schema has no groups. The decoder skips unknown ones with their content, and decodes the fields after them.
-  private var openGroupCount = 0
-
-  init(_ bytes: UnsafeRawBufferPointer) { self.rest = bytes[...] }
-
-  /// The next field; nil at the end, and at malformed bytes. Only a length-delimited field outside of groups has a
-  /// `content`.
-  mutating func next() -> (number: UInt32, content: UnsafeRawBufferPointer?)? {
-    guard let tag = self.readVarint() else { return nil }
-    var content: UnsafeRawBufferPointer?
-    switch tag & 7 {
-    case 0: if self.readVarint() == nil { return nil }
-    case 1: self.rest = self.rest.dropFirst(8)
-    case 2:
-      guard let length = self.readVarint(), length <= UInt64(self.rest.count) else { return nil }
-      if self.openGroupCount == 0 { content = UnsafeRawBufferPointer(rebasing: self.rest.prefix(Int(length))) }
-      self.rest = self.rest.dropFirst(Int(length))
-    case 3: self.openGroupCount += 1
-    case 4:
-      guard self.openGroupCount > 0 else { return nil }
-      self.openGroupCount -= 1
-    case 5: self.rest = self.rest.dropFirst(4)
-    default: return nil
-    }
-    return (UInt32(truncatingIfNeeded: tag >> 3), content)
-  }
-
-  /// Reads a varint of up to ten bytes; nil if the bytes end before.
-  private mutating func readVarint() -> UInt64? {
-    var value: UInt64 = 0
-    var shift: UInt64 = 0
-    while shift < 64, let byte = self.rest.popFirst() {
-      value |= UInt64(byte & 0x7F) << shift
-      if byte < 0x80 { return value }
-      shift += 7
-    }
-    return nil
   }
 }

@@ -16,3 +16,19 @@ public enum SchemaDescriptors {
   public static let fileSet: Google_Protobuf_FileDescriptorSet =
     (try? Google_Protobuf_FileDescriptorSet(serializedBytes: Self.serialized)) ?? Google_Protobuf_FileDescriptorSet()
 }
+
+extension Google_Protobuf_FileDescriptorSet {
+  /// All message types, including nested ones, each with its full name after a leading dot.
+  var messageTypes: [(name: String, descriptor: Google_Protobuf_DescriptorProto)] {
+    var types: [(name: String, descriptor: Google_Protobuf_DescriptorProto)] = []
+    func add(_ descriptor: Google_Protobuf_DescriptorProto, _ prefix: String) {
+      let name: String = "\(prefix).\(descriptor.name)"
+      types.append((name, descriptor))
+      for nested in descriptor.nestedType { add(nested, name) }
+    }
+    for file in self.file {
+      for message in file.messageType { add(message, ".\(file.package)") }
+    }
+    return types
+  }
+}

@@ -34,7 +34,8 @@ package struct BuiltInMessageServices: Sendable {
     let answer: [UInt8]
     do {
       answer = try await call.answerNested(
-        payload.data, within: context, admit: self.admit, countFields: MessageFieldCounter.countFields(_:to:limit:))
+        payload.data, within: context, admit: self.admit, countFields: MessageFieldCounter.countFields(_:to:limit:),
+        makeRequestCheck: { StrictCall.check(for: $0) })
     } catch is UnaryCall.MalformedRequest {
       throw MessageError.invalid(field: "data")
     }

@@ -10,6 +10,8 @@ package enum MessageError: Error, Hashable, Sendable {
   case permissionDenied
   /// A malformed request field, by name.
   case invalid(field: String)
+  /// A message in a session has a field that this release does not know.
+  case unknownField(GoogleRPCStatus)
   case tooLarge(field: String, limit: Int, found: Int)
   /// No program at this process hosts the service.
   case noSuchService
@@ -39,6 +41,7 @@ extension MessageError: StatusConvertible {
     case .permissionDenied: .init(.permissionDenied, "You may not do this.", reason: "PERMISSION_DENIED")
     case .invalid(let field):
       .init(.invalidArgument, "A field is malformed.", reason: "INVALID_REQUEST", ["field": field])
+    case .unknownField(let status): status
     case .tooLarge(let field, let limit, let found):
       .init(
         .invalidArgument, "A field is too large.", reason: "TOO_LARGE",

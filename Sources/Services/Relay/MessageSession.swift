@@ -61,6 +61,8 @@ final class MessageSession: OperationReceiver {
     init(_ destination: MessageDestination) { self.destination = destination }
   }
 
+  private static let strictCall: StrictCall? = StrictCall.all[Blocktree_V1_RelayService.Method.Session.descriptor]
+
   let port: StreamPort
   var inProgress: ReceivedOperations<Operation>
   private let hub: MessageHub
@@ -106,6 +108,8 @@ final class MessageSession: OperationReceiver {
     }
     // Check the credential again: it may have been removed since the stream began.
     guard self.permissions.confirms(self.caller) else { throw MessageError.permissionDenied }
+    var refusals: [Int: GoogleRPCStatus] = [:]
+    if request.mayHaveUnknownFields, let call = Self.strictCall { refusals = try call.refusedOperations(in: message) }
     if request.acceptsResultsOfSends { self.oneWayMessages.callerAcceptsDeliveryReceipts = true }
     for address in request.newDestinations {
       guard self.destinations.count < MessageLimits.sessionAddressesMax, self.destinations[address.number] == nil else {
@@ -120,8 +124,9 @@ final class MessageSession: OperationReceiver {
     }
     let caller = MessageSenderIdentity(
       self.caller.actingPath, mayUseReserve: self.permissions.mayUseReserve(self.caller))
-    for (message, place) in zip(request.messages, places) {
+    for (index, (message, place)) in zip(request.messages, places).enumerated() {
       do throws(MessageError) {
+        if let refusal = refusals[index] { throw MessageError.unknownField(refusal) }
         let payload = try MessagePayload(message.payload)
         let timeout = try Duration(timeout: message.timeoutMs)
         var sender = if let origin = message.origin { caller.at(try MessageOrigin(origin)) } else { caller }

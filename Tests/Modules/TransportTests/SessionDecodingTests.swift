@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import GRPCProtobuf
 import NIOCore
 import NIOPosix
 import Synchronization
@@ -17,7 +18,7 @@ struct SessionDecodingTests {
     }
 
     func heldByteCount(of operation: [UInt8]) -> Int { 1 }
-    func refusal(of operation: [UInt8], _ reason: ServerStopping) -> [UInt8] { [] }
+    func refusal(of operation: [UInt8], _ status: GoogleRPCStatus) -> [UInt8] { [] }
     func messageByteCount(of answer: [UInt8]) -> Int { 1 }
     func response(_ answers: [[UInt8]]) -> [UInt8] { answers.flatMap { $0 } }
 

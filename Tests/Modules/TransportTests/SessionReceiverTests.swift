@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import GRPCProtobuf
 import NIOCore
 import NIOEmbedded
 import Testing
@@ -23,7 +24,7 @@ struct SessionReceiverTests {
   private struct Service: SessionService {
     func operations(in request: [Operation]) -> [Operation] { request }
     func heldByteCount(of operation: Operation) -> Int { 1 }
-    func refusal(of operation: Operation, _ reason: ServerStopping) -> UInt8 { 0 }
+    func refusal(of operation: Operation, _ status: GoogleRPCStatus) -> UInt8 { 0 }
     func messageByteCount(of answer: UInt8) -> Int { 1 }
     func response(_ answers: [UInt8]) -> [UInt8] { answers }
 

@@ -2,6 +2,7 @@
 
 internal import BlocktreeSchema
 package import GRPCCore
+internal import GRPCProtobuf
 internal import SwiftProtobuf
 
 /// Blocktree's own API as a single server. It leads each call to the right node with the client's routing, failover and
@@ -16,9 +17,21 @@ package struct RoutedAPI: ByteCallee {
   /// - Parameter method: with its type.
   /// - Throws: the errors of the call's closures, or ``BlocktreeError``.
   package func call(_ method: MethodDescriptor, _ call: ByteCall) async throws {
-    try await call.reportingOwnErrors { call in
+    try await Self.refusingUnknownFields(call, of: method).reportingOwnErrors { call in
       do { try await self.route(method, call) } catch { throw try BlocktreeError(thrown: error) }
     }
+  }
+
+  /// A node cannot do this alone: routing makes new requests, which would lack the unknown fields.
+  private static func refusingUnknownFields(_ call: ByteCall, of method: MethodDescriptor) -> ByteCall {
+    guard let check = StrictCall.check(for: method) else { return call }
+    var checked: ByteCall = call
+    checked.next = {
+      guard let request = try await call.next() else { return nil }
+      if let refusal = check(request) { throw try BlocktreeError(thrown: RPCError(refusal)) }
+      return request
+    }
+    return checked
   }
 
   private func route(_ method: MethodDescriptor, _ call: ByteCall) async throws {

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import GRPCCore
+internal import GRPCProtobuf
 internal import NIOCore
 internal import Support
 internal import Trust
@@ -26,6 +27,7 @@ final class CallDispatcher: Sendable {
     let descriptor: MethodDescriptor
     /// Whether a ``StreamReceiver`` handles the messages.
     let isDirect: Bool
+    let requestCheck: ServerCallHooks.RequestCheck?
     /// Serves the method's calls faster, without the gRPC runtime; nil if the runtime must serve them.
     var singleRequestMethod: SingleRequestMethod?
     var streamedRequestMethod: StreamedRequestMethod?
@@ -52,8 +54,11 @@ final class CallDispatcher: Sendable {
 
   /// Sets the methods that the server has.
   func setMethods(_ methods: [MethodDescriptor]) {
-    let methods = methods.map { method in
-      ("/\(method.fullyQualifiedMethod)", Method(descriptor: method, isDirect: self.directMethods.contains(method)))
+    let methods: [(String, Method)] = methods.map { descriptor in
+      let method: Method = Method(
+        descriptor: descriptor, isDirect: self.directMethods.contains(descriptor),
+        requestCheck: self.callHooks.makeRequestCheck?(descriptor))
+      return ("/\(descriptor.fullyQualifiedMethod)", method)
     }
     self.state.withLock { $0.methods = Dictionary(methods, uniquingKeysWith: { first, _ in first }) }
   }
@@ -93,6 +98,7 @@ final class CallDispatcher: Sendable {
         let status = CallStatus(Status(code: .unimplemented, message: message))
         return stream.sendStatus(status, self.callHooks.answerMetadata)
       }
+      stream.requestCheck = method.requestCheck
       if let single = method.singleRequestMethod {
         self.serveSingleRequest(stream, single, connection.identity, workers)
       } else {

@@ -108,6 +108,8 @@ extension HTTP2Stream {
     if self.owningCall?.isPastDeadline == true, [.unavailable, .cancelled].contains(end.status.code) {
       end = CallStatus(Status(code: .deadlineExceeded, message: "The deadline of the call has passed."))
     }
+    // The handler can end first, and knows only that its request broke off.
+    if let refusal = self.refusal, case .failedCheck = refusal { end = CallStatus(refusal) }
     if !self.hasSentHead { end.metadata.add(contentsOf: metadata) }
     self.sendEnd(.end(end.status, end.metadata, isTrailersOnly: !self.hasSentHead))
     self.owningCall?.statusSent(end.status)

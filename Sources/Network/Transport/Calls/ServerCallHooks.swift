@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import GRPCCore
+package import GRPCProtobuf
 package import Trust
 
 /// The rules that a server applies to every call of every method.
@@ -8,12 +9,17 @@ package import Trust
 /// They are not interceptors, because the runtime wraps every call in generic closures for those, which takes longer
 /// than most small calls.
 package struct ServerCallHooks: Sendable {
+  /// Returns the error that ends a call because of one of its messages; nil to accept the message. Runs on event loops.
+  package typealias RequestCheck = @Sendable ([UInt8]) -> GoogleRPCStatus?
+
   /// Whether handlers get a cancellation when the grace period begins, so that endless calls can end early.
   var announcesDraining: Bool = true
   /// Runs before the handler of a call, and refuses the call by throwing.
   package var admit: (@Sendable (ServerContext) async throws -> Void)?
   /// Runs before ``admit`` for a caller with a certificate. Returns the check for the call's answers, if they need one.
   package var makeCallerCheck: (@Sendable (VerifiedCredential, MethodDescriptor) -> CallerCheck?)?
+  /// Runs once for each method. Returns the check for each message of its calls, if they need one.
+  package var makeRequestCheck: (@Sendable (MethodDescriptor) -> RequestCheck?)?
   /// Turns an error thrown by ``admit`` or by the handler of a ``SingleRequestMethod`` into a status.
   package var makeRPCError: @Sendable (any Error, ServerContext) -> RPCError = { error, _ in
     switch error {

@@ -2,6 +2,7 @@
 
 internal import CNghttp2
 internal import GRPCCore
+internal import GRPCProtobuf
 internal import NIOCore
 
 /// The user of an ``HTTP2Stream``: a call that is made or served. Called on the event loop of the connection.
@@ -71,6 +72,8 @@ final class HTTP2Stream {
   private var inflation: Inflation?
   /// A message with more fields is refused.
   var fieldCountMax = TransportLimits.maxMessageFieldCount
+  /// Checks each received message before the owner gets it.
+  var requestCheck: ServerCallHooks.RequestCheck?
   /// The status with which this side has ended a call that it made; nil if it has not.
   private(set) var localEndStatus: Status?
   /// The error code with which the stream has ended; nil while it is open.
@@ -162,6 +165,7 @@ final class HTTP2Stream {
     guard self.connection.hasAtMost(fields: self.fieldCountMax, message, to: self.head.path) else {
       return self.refuseTakenMessage(.tooManyFields(limit: self.fieldCountMax))
     }
+    if let status = self.requestCheck?(message) { return self.refuseTakenMessage(.failedCheck(status)) }
     return message
   }
 

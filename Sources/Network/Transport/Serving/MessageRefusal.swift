@@ -21,6 +21,8 @@ enum MessageRefusal: Error, Hashable {
   case notSingleMessage
   /// A message has flags without a meaning, or its compressed bytes are damaged.
   case malformed
+  /// The method's ``ServerCallHooks/RequestCheck`` has refused a message.
+  case failedCheck(GoogleRPCStatus)
   /// A message is compressed, but the call did not announce a compression.
   case unannouncedCompression
   case unknownCompression(String)
@@ -51,6 +53,7 @@ enum MessageRefusal: Error, Hashable {
     case .malformed:
       GoogleRPCStatus(
         .invalidArgument, "A message is malformed.", reason: "INVALID_REQUEST", ["field": "message"])
+    case .failedCheck(let status): status
     case .unannouncedCompression:
       GoogleRPCStatus(
         .internalError, "A message is compressed, but the call has no grpc-encoding.", reason: "INVALID_REQUEST",

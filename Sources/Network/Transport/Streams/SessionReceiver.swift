@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import GRPCProtobuf
+
 /// Runs the operations of one session stream, on the stream's event loop. See ``SessionStream``.
 final class SessionReceiver<Service: SessionService>: OperationReceiver {
   struct Answer: Sendable {
@@ -8,8 +10,14 @@ final class SessionReceiver<Service: SessionService>: OperationReceiver {
     let heldByteCount: Int
   }
 
+  struct Operation: Sendable {
+    let request: Service.Operation
+    /// Nil if the operation may begin. A refused operation also waits for room, which limits the unsent answers.
+    let refusal: GoogleRPCStatus?
+  }
+
   let port: StreamPort
-  var inProgress: ReceivedOperations<Service.Operation>
+  var inProgress: ReceivedOperations<Operation>
   private let service: Service
   private let answers: Outbox<Answer>
   private let tasks: SessionTasks
@@ -38,7 +46,15 @@ final class SessionReceiver<Service: SessionService>: OperationReceiver {
 
   func decodeOperations(_ message: [UInt8]) throws {
     guard self.port.isQuickToDecode(message) else { return self.decodeInBackground(message) }
-    self.add(try self.service.operations(in: self.decodeRequest(message)))
+    self.add(try Self.operations(in: message, self.service, self.decodeRequest))
+  }
+
+  private static func operations(
+    in message: [UInt8], _ service: Service, _ decode: ([UInt8]) throws -> Service.Request
+  ) throws -> [Operation] {
+    let requests: [Service.Operation] = try service.operations(in: decode(message))
+    let refusals: [Int: GoogleRPCStatus] = try service.refusedOperations(in: message)
+    return requests.indices.map { Operation(request: requests[$0], refusal: refusals[$0]) }
   }
 
   /// The port delivers no further messages meanwhile, so the operations keep their order.
@@ -46,7 +62,7 @@ final class SessionReceiver<Service: SessionService>: OperationReceiver {
     let (service, decodeRequest) = (self.service, self.decodeRequest)
     self.inProgress.isDecoding = true
     self.decoding = BackgroundDecoding(on: self.port.eventLoop) {
-      Result<[Service.Operation], any Error> { try service.operations(in: decodeRequest(message)) }
+      Result<[Operation], any Error> { try Self.operations(in: message, service, decodeRequest) }
     } then: { [weak self] result in
       guard let self else { return }
       self.decoding = nil
@@ -56,15 +72,24 @@ final class SessionReceiver<Service: SessionService>: OperationReceiver {
     }
   }
 
-  private func add(_ operations: [Service.Operation]) {
-    for operation in operations { self.inProgress.add(operation, byteCount: self.service.heldByteCount(of: operation)) }
+  private func add(_ operations: [Operation]) {
+    for operation in operations {
+      self.inProgress.add(operation, byteCount: self.service.heldByteCount(of: operation.request))
+    }
   }
 
-  func startPerforming(_ items: [ReceivedOperations<Service.Operation>.Item]) {
+  func startPerforming(_ items: [ReceivedOperations<Operation>.Item]) {
+    guard items.contains(where: { $0.operation.refusal != nil }) else { return self.perform(items) }
+    self.decline(items.filter { $0.operation.refusal != nil })
+    let accepted: [ReceivedOperations<Operation>.Item] = items.filter { $0.operation.refusal == nil }
+    if !accepted.isEmpty { self.perform(accepted) }
+  }
+
+  private func perform(_ items: [ReceivedOperations<Operation>.Item]) {
     let (service, outbox) = (self.service, self.answers)
     // Do not use key paths here. A key path of a generic type is created on each use, which takes a tenth of the time
     // of a small operation.
-    let (operations, byteCounts) = (items.map { $0.operation }, items.map { $0.byteCount })
+    let (operations, byteCounts) = (items.map { $0.operation.request }, items.map { $0.byteCount })
     let answers = SessionAnswerSender<Service.Answer> { answer, index in
       outbox.putIgnoringLimits(
         Answer(answer: answer, heldByteCount: byteCounts[index]), byteCount: service.messageByteCount(of: answer))
@@ -72,9 +97,9 @@ final class SessionReceiver<Service: SessionService>: OperationReceiver {
     self.tasks.begin { await service.perform(operations, answers) }
   }
 
-  func decline(_ items: [ReceivedOperations<Service.Operation>.Item]) {
+  func decline(_ items: [ReceivedOperations<Operation>.Item]) {
     for item in items {
-      let answer = self.service.refusal(of: item.operation, ServerStopping())
+      let answer = self.service.refusal(of: item.operation.request, item.operation.refusal ?? ServerStopping().status)
       self.answers.putIgnoringLimits(
         Answer(answer: answer, heldByteCount: item.byteCount), byteCount: self.service.messageByteCount(of: answer))
     }

@@ -16,6 +16,10 @@ package protocol SessionService: Sendable {
   /// Returns the operations in a message. An error ends the stream, after the earlier operations have been answered.
   func operations(in request: Request) throws -> [Operation]
 
+  /// Returns the errors of the operations that must not begin, by their indexes in the message. An error ends the
+  /// stream, as with ``operations(in:)``.
+  func refusedOperations(in message: [UInt8]) throws -> [Int: GoogleRPCStatus]
+
   /// The bytes that an operation holds until its answer is written: its request, and the maximum size of its answer.
   func heldByteCount(of operation: Operation) -> Int
 
@@ -23,14 +27,18 @@ package protocol SessionService: Sendable {
   /// operations are passed in concurrent calls.
   func perform(_ operations: [Operation], _ answers: SessionAnswerSender<Answer>) async
 
-  /// Returns the answer to an operation that was not begun because the server is shutting down.
-  func refusal(of operation: Operation, _ reason: ServerStopping) -> Answer
+  /// Returns the answer to an operation that was not begun, because it is refused or the server is shutting down.
+  func refusal(of operation: Operation, _ status: GoogleRPCStatus) -> Answer
 
   /// Returns the size of an answer in a message. It decides how many answers share a message.
   func messageByteCount(of answer: Answer) -> Int
 
   /// Combines answers into one message. An error ends the stream.
   func response(_ answers: [Answer]) throws -> Response
+}
+
+extension SessionService {
+  package func refusedOperations(in message: [UInt8]) throws -> [Int: GoogleRPCStatus] { [:] }
 }
 
 /// Takes the answers to the operations that `SessionService.perform` was called with.

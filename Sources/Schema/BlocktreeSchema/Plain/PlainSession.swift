@@ -20,6 +20,8 @@ package struct FastMessageSessionRequest: Sendable {
   package var newDestinations: [Blocktree_V1_ServiceAddress] = []
   package var messages: [Message] = []
   package var acceptsResultsOfSends = false
+  /// False if the fast parser has read the request, because it accepts only known fields.
+  package private(set) var mayHaveUnknownFields: Bool = false
 
   package init() {}
 
@@ -37,6 +39,7 @@ package struct FastMessageSessionRequest: Sendable {
       self.newDestinations = request.addresses
       self.messages = request.messages.map(Message.init)
       self.acceptsResultsOfSends = request.takesResultsOfSends
+      self.mayHaveUnknownFields = true
     }
   }
 

@@ -81,6 +81,12 @@ struct FilesystemSession: SessionService {
     return request.operations
   }
 
+  private static let strictCall: StrictCall? = StrictCall.all[Blocktree_V1_FilesystemService.Method.Session.descriptor]
+
+  func refusedOperations(in message: [UInt8]) throws -> [Int: GoogleRPCStatus] {
+    try Self.strictCall?.refusedOperations(in: message) ?? [:]
+  }
+
   func heldByteCount(of operation: Blocktree_V1_FilesystemOperation) -> Int {
     switch operation.operation {
     case .write(let write): Self.overheadByteCount + write.data.count
@@ -198,10 +204,10 @@ struct FilesystemSession: SessionService {
     }
   }
 
-  func refusal(of operation: Operation, _ reason: ServerStopping) -> Answer {
+  func refusal(of operation: Operation, _ status: GoogleRPCStatus) -> Answer {
     .with {
       $0.id = operation.id
-      $0.failure = Blocktree_V1_Failure(reason.status)
+      $0.failure = Blocktree_V1_Failure(status)
     }
   }
 

@@ -48,6 +48,12 @@ struct SectorSession: SessionService {
     return request.operations
   }
 
+  private static let strictCall: StrictCall? = StrictCall.all[Blocktree_V1_SectorService.Method.Session.descriptor]
+
+  func refusedOperations(in message: [UInt8]) throws -> [Int: GoogleRPCStatus] {
+    try Self.strictCall?.refusedOperations(in: message) ?? [:]
+  }
+
   func heldByteCount(of operation: Blocktree_V1_SectorOperation) -> Int {
     switch operation.operation {
     case .commit(let commit):
@@ -154,7 +160,7 @@ struct SectorSession: SessionService {
         commits.append(try Commit(operations[index].commit, sectorSize: self.cluster.sectorSize))
         taken.append(index)
       } catch {
-        answers.send(.failed(operations[index].id, error), for: index)
+        answers.send(.failed(operations[index].id, error.status), for: index)
       }
     }
     let (accepted, places) = (commits, taken)
@@ -172,7 +178,7 @@ struct SectorSession: SessionService {
                 $0.id = id
                 $0.commit = Blocktree_V1_CommitResponse(repeating: operation)
               }), for: index)
-        case .failure(let error): answers.send(.failed(id, error), for: index)
+        case .failure(let error): answers.send(.failed(id, error.status), for: index)
         }
       }
     }
@@ -203,8 +209,8 @@ struct SectorSession: SessionService {
     return result
   }
 
-  func refusal(of operation: Blocktree_V1_SectorOperation, _ reason: ServerStopping) -> Answer {
-    .failed(operation.id, reason)
+  func refusal(of operation: Blocktree_V1_SectorOperation, _ status: GoogleRPCStatus) -> Answer {
+    .failed(operation.id, status)
   }
 
   func response(_ answers: [Answer]) throws -> Blocktree_V1_SectorServiceSessionResponse {
@@ -231,11 +237,11 @@ struct SectorSession: SessionService {
 }
 
 extension SectorSession.Answer {
-  fileprivate static func failed(_ id: UInt64, _ error: some StatusConvertible) -> Self {
+  fileprivate static func failed(_ id: UInt64, _ status: GoogleRPCStatus) -> Self {
     .result(
       .with {
         $0.id = id
-        $0.failure = Blocktree_V1_Failure(error.status)
+        $0.failure = Blocktree_V1_Failure(status)
       })
   }
 }
