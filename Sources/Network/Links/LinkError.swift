@@ -39,8 +39,7 @@ extension LinkError: StatusConvertible {
   package var status: GoogleRPCStatus {
     switch self {
     case .permissionDenied: .init(.permissionDenied, "You may not do this.", reason: "PERMISSION_DENIED")
-    case .invalid(let field):
-      .init(.invalidArgument, "A field is malformed.", reason: "INVALID_REQUEST", ["field": field])
+    case .invalid(let field): .invalidRequest(field: field)
     case .refused(let refusal):
       .init(
         .permissionDenied, "The request for a connection is refused.", reason: "OFFER_REFUSED",

@@ -40,8 +40,7 @@ extension DiscoveryError: StatusConvertible {
     switch self {
     case .invalidPath(let rule):
       .init(.invalidArgument, "The path breaks a rule.", reason: "INVALID_PATH", ["rule": rule.rawValue])
-    case .invalid(let field):
-      .init(.invalidArgument, "A field is malformed.", reason: "INVALID_REQUEST", ["field": field])
+    case .invalid(let field): .invalidRequest(field: field)
     case .permissionDenied: .init(.permissionDenied, "You may not do this.", reason: "PERMISSION_DENIED")
     case .notServing:
       .init(.unavailable, "This node cannot answer now.", reason: "NOT_SERVING")

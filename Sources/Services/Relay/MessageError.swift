@@ -39,12 +39,11 @@ extension MessageError: StatusConvertible {
   package var status: GoogleRPCStatus {
     switch self {
     case .permissionDenied: .init(.permissionDenied, "You may not do this.", reason: "PERMISSION_DENIED")
-    case .invalid(let field):
-      .init(.invalidArgument, "A field is malformed.", reason: "INVALID_REQUEST", ["field": field])
+    case .invalid(let field): .invalidRequest(field: field)
     case .unknownField(let status): status
     case .tooLarge(let field, let limit, let found):
       .init(
-        .invalidArgument, "A field is too large.", reason: "TOO_LARGE",
+        .invalidArgument, "Too large: \(field).", reason: "TOO_LARGE",
         ["field": field, "limit": "\(limit)", "found": "\(found)"])
     case .noSuchService: .init(.notFound, "No program hosts the service here.", reason: "NO_SUCH_SERVICE")
     case .noReachableHost(let member):

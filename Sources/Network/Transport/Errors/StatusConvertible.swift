@@ -40,6 +40,17 @@ extension GoogleRPCStatus {
     let metadata = StatusSizeLimit.truncatedToLimit(metadata)
     var details: [ErrorDetails] = [.errorInfo(reason: reason, domain: Self.errorDomain, metadata: metadata)]
     if let delay { details.append(.retryInfo(delay: delay)) }
-    self.init(code: code, message: StatusSizeLimit.truncatedToLimit(message), details: details)
+    var text: String = message
+    // Stock gRPC clients show only the text.
+    if reason == "INVALID_REQUEST", let field = metadata["field"], !field.isEmpty, !message.contains(field) {
+      text += " See the field \(field)."
+    }
+    self.init(code: code, message: StatusSizeLimit.truncatedToLimit(text), details: details)
+  }
+
+  /// The status for a field of a request that is missing, or has a value that the call does not accept.
+  package static func invalidRequest(field: String) -> GoogleRPCStatus {
+    GoogleRPCStatus(
+      .invalidArgument, "The field \(field) is missing or invalid.", reason: "INVALID_REQUEST", ["field": field])
   }
 }

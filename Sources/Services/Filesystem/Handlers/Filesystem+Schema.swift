@@ -139,6 +139,7 @@ extension AttributeChange {
       do { self.trash = try TrashRule(request.trash) } catch { throw .invalid(field: "trash") }
       self.trash?.isInherited = false
     }
+    guard request.setAccess || request.access.isEmpty else { throw .invalid(field: "set_access") }
     if request.setAccess {
       do { self.access = try request.access.map { try AccessEntry($0) } } catch { throw .invalid(field: "access") }
     }

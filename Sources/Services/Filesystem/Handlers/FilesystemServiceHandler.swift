@@ -199,6 +199,8 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
   package func cutOff(
     request: Blocktree_V1_CutOffRequest, context: ServerContext
   ) async throws -> Blocktree_V1_CutOffResponse {
+    // A forgotten value must not undo the isolation.
+    guard request.hasIsCutOff else { throw FilesystemError.invalid(field: "is_cut_off") }
     let info = try await self.performAccessChange(context) { caller async throws(FilesystemError) in
       try await self.followingMovedFile(OperationContext(caller, request), at: TreePath(request: request.path)) {
         asked, path async throws(FilesystemError) in

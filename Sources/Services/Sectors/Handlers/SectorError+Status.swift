@@ -42,8 +42,7 @@ extension SectorError: StatusConvertible {
       .init(
         .invalidArgument, "A record is malformed.", reason: "INVALID_REQUEST",
         ["field": error.field].merging(file.map { ["file": "\($0)"] } ?? [:]) { first, _ in first })
-    case .invalid(let field):
-      .init(.invalidArgument, "A field is malformed.", reason: "INVALID_REQUEST", ["field": field])
+    case .invalid(let field): .invalidRequest(field: field)
     case .tooLarge(let what, let limit, let found):
       .init(
         .invalidArgument, "Too large: \(what).", reason: "TOO_LARGE",
