@@ -16,14 +16,20 @@ struct AddressedMessage: Sendable {
   let timeout: Duration?
   let isCall: Bool
 
+  /// - Parameter deadline: the gRPC deadline, for a call without `timeoutMs`.
   init(
     to destination: MessageDestination, from sender: MessageSenderIdentity, _ payload: MessagePayload,
-    timeoutMs: UInt32, isCall: Bool
+    timeoutMs: UInt32, isCall: Bool, deadline: ContinuousClock.Instant? = nil
   ) throws(MessageError) {
     self.destination = destination
     self.sender = sender
     self.payload = payload
-    self.timeout = try Duration(timeout: timeoutMs) ?? (isCall ? MessageLimits.timeoutDefault : nil)
+    let requested: Duration? = try Duration(timeout: timeoutMs)
+    if requested == nil, isCall {
+      self.timeout = MessageTimeouts.ofPlainCall(timeLeft: deadline.map { ContinuousClock.now.duration(to: $0) })
+    } else {
+      self.timeout = requested
+    }
     self.isCall = isCall
   }
 

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import BlocktreeSchema
+
 /// Limits for programs and their callers. The schema documents them.
 package enum MessageLimits {
   /// Size of a payload, in bytes.
@@ -57,6 +59,5 @@ package enum MessageLimits {
   /// How long another process may take to accept a connection, or to list its programs.
   package static let peerTimeout: Duration = .seconds(2)
   package static let actorEndWaitMax = Duration.seconds(60)
-  package static let timeoutMax = Duration.seconds(600)
-  package static let timeoutDefault = Duration.seconds(10)
+  package static let timeoutMax: Duration = MessageTimeouts.longest
 }

@@ -105,7 +105,9 @@ package struct MessageRelayServiceHandler: Blocktree_V1_RelayService.SimpleServi
       answer = try await self.own.call(service, payload, context)
     } else {
       answer = try await self.deliverOrForward(
-        AddressedMessage(to: destination, from: sender, payload, timeoutMs: request.timeoutMs, isCall: true))
+        AddressedMessage(
+          to: destination, from: sender, payload, timeoutMs: request.timeoutMs, isCall: true,
+          deadline: context.deadline))
     }
     return .with { $0.payload = answer.message }
   }
@@ -168,7 +170,10 @@ package struct MessageRelayServiceHandler: Blocktree_V1_RelayService.SimpleServi
     // Needs no limit of its own: messages in flight are limited.
     let answers = Outbox<MessageSession.Answer>(countMax: .max, byteCountMax: .max)
     defer { answers.close() }
-    try await context.directStream.run { MessageSession(hub, caller, permissions, answers, $0, traces: traces) }
+    let deadline: ContinuousClock.Instant? = context.deadline
+    try await context.directStream.run {
+      MessageSession(hub, caller, permissions, answers, $0, traces: traces, deadline: deadline)
+    }
   }
 
   package func watchActors(

@@ -72,13 +72,15 @@ final class MessageSession: OperationReceiver {
   private var oneWayMessages = SessionOneWayMessages()
   /// Nil if tracing is off.
   private let traces: TraceRecorder?
+  /// The stream's gRPC deadline, for calls without a timeout.
+  private let deadline: ContinuousClock.Instant?
   private var destinations: [UInt32: NumberedDestination] = [:]
 
   /// - Parameter answers: the owner must close it when the stream has ended.
   init(
     _ hub: MessageHub, _ caller: VerifiedCredential, _ permissions: MessageRelayServiceHandler.MessagePermissions,
     _ answers: Outbox<Answer>,
-    _ port: StreamPort, traces: TraceRecorder?
+    _ port: StreamPort, traces: TraceRecorder?, deadline: ContinuousClock.Instant? = nil
   ) {
     var limits = SessionLimits()
     limits.operationCountMax = MessageLimits.sessionInFlightCountMax
@@ -90,6 +92,7 @@ final class MessageSession: OperationReceiver {
     self.answers = answers
     self.port = port
     self.traces = traces
+    self.deadline = deadline
     answers.connect(to: port) { try self.write($0) }
   }
 
@@ -238,9 +241,11 @@ final class MessageSession: OperationReceiver {
 
   private func call(_ message: ClientMessage, _ item: Item) {
     let (answers, id, byteCount) = (self.answers, item.operation.id, item.byteCount)
+    let timeout: Duration =
+      message.timeout
+      ?? MessageTimeouts.ofPlainCall(timeLeft: self.deadline.map { ContinuousClock.now.duration(to: $0) })
     self.hub.startCall(
-      message.numberedDestination.destination, from: message.sender, message.payload,
-      within: message.timeout ?? MessageLimits.timeoutDefault
+      message.numberedDestination.destination, from: message.sender, message.payload, within: timeout
     ) { [span = message.span] answer in
       if case .failure(let error) = answer { span?.fail(error) }
       span?.end()

@@ -31,6 +31,9 @@ package struct ByteCall: Sendable {
     )
   }
 
+  /// How long the caller waits from now; nil for no limit.
+  var timeLeft: Duration? { self.timeout ?? self.deadline.map { ContinuousClock.now.duration(to: $0) } }
+
   /// This call, with a request that was already taken from it in front.
   func prepending(_ request: [UInt8]) -> ByteCall {
     let first: Mutex<[UInt8]?> = Mutex(request)

@@ -39,6 +39,12 @@ package struct RoutedAPI: ByteCallee {
     if method == Blocktree_V1_FilesystemService.Method.Write.descriptor {
       return try await RoutedWrite(node, self.writeMemory).run()
     }
+    if method == Blocktree_V1_RelayService.Method.Session.descriptor {
+      // The node needs the stream's deadline for calls without `timeout_ms`.
+      var limited: ByteCall = call
+      limited.timeout = call.timeLeft
+      return try await node.passStream(limited)
+    }
     guard method.type == .unary || method.type == .serverStreaming else { return try await node.passStream(call) }
     guard let bytes = try await call.next(), try await call.next() == nil else {
       throw BlocktreeError(code: .invalidArgument, message: "The call takes exactly one request.")
@@ -115,10 +121,7 @@ package struct RoutedAPI: ByteCallee {
 
   private static func routeRelayCall(_ request: RoutedRequest) async throws {
     switch request.node.method.method {
-    case "Call":
-      let message: Blocktree_V1_CallRequest = try request.decoded()
-      let timeout: Duration = .milliseconds(message.timeoutMs == 0 ? 10_000 : message.timeoutMs)
-      try await request.relay(to: message.service, in: message.scope, actor: message.actor, timeout: timeout)
+    case "Call": try await request.callService()
     case "Send":
       let message: Blocktree_V1_SendRequest = try request.decoded()
       let timeout: Duration? = message.timeoutMs == 0 ? nil : .milliseconds(message.timeoutMs)

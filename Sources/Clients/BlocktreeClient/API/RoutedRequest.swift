@@ -189,6 +189,18 @@ struct RoutedRequest: Sendable {
 
   // MARK: By a scope
 
+  /// Delivers a `Call`. The node gets a later deadline than the caller's, so the request must state its timeout.
+  func callService() async throws {
+    var message: Blocktree_V1_CallRequest = try self.decoded()
+    var request: RoutedRequest = self
+    if message.timeoutMs == 0 {
+      message.timeoutMs = Client.milliseconds(MessageTimeouts.ofPlainCall(timeLeft: self.node.call.timeLeft))
+      request = RoutedRequest(node: self.node, bytes: try message.serializedBytes())
+    }
+    try await request.relay(
+      to: message.service, in: message.scope, actor: message.actor, timeout: .milliseconds(message.timeoutMs))
+  }
+
   /// Asks the nodes of a scope in turn, as long as they say that they do not host the service.
   ///
   /// - Parameter timeout: the message's own; nil for no limit.
