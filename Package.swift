@@ -356,7 +356,7 @@ package.targets += folder(
     tests("ReplicationTests", ["Raft", "Replication", "SectorStore", "StoreSimulation", "Support", "TestSupport"]),
     tests("ResolverTests", ["DNSFixture", "Resolver", "TestSupport"]),
     tests("RoutesTests", ["Routes", "TestDomains", "TestSupport", "Trust"]),
-    tests("SchemaTests", ["BlocktreeSchema", "TestSupport", .protobuf]),
+    tests("SchemaTests", ["BlocktreeSchema", "TestSupport", .grpcCore, .grpcProtobuf, .protobuf]),
     tests(
       "SectorsTests",
       [

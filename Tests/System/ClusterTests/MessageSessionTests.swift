@@ -1,8 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import BlocktreeSchema
 import DaemonClusters
 import EmbeddedClusters
 import Foundation
+import GRPCCore
+import SwiftProtobuf
 import Synchronization
 import TestSupport
 import Testing
@@ -64,6 +67,28 @@ struct MessageSessionTests {
       }
       #expect(sum == 1_499 * 1_500)
     }
+  }
+
+  @Test(
+    "a call without timeout_ms gets the time until its gRPC deadline, at a node and through the endpoint",
+    arguments: [nil, 300, 3_600] as [Int?])
+  func plainTimeout(deadline: Int?) async throws {
+    let told = Mutex<[Duration]>([])
+    try await self.hosting(["clock"]) { message in
+      told.withLock { $0.append(message.timeLeft ?? .zero) }
+      return Self.payload(0)
+    } _: { _, caller in
+      let request = Blocktree_V1_CallRequest.with { ($0.scope, $0.service) = ("/", "clock") }
+      let bytes: [UInt8] = try request.serializedBytes()
+      let method = Blocktree_V1_RelayService.Method.Call.descriptor
+      let timeout: Duration? = deadline.map { .seconds($0) }
+      let call = ByteCall(timeout: timeout, next: { nil }, answered: { _ in })
+      try await NodeCall(client: caller, method: method, call: call).pass(bytes, followsRedirects: false)
+      try await RoutedAPI(caller).call(method, call.sending(only: bytes))
+    }
+    let limit: Duration = .seconds(min(deadline ?? 10, 600))
+    let times = told.withLock { $0 }
+    #expect(times.count == 2 && times.allSatisfy { $0 <= limit && ($0 > .seconds(10)) == (deadline != nil) })
   }
 
   @Test("messages of one caller are received in order, and each is acknowledged")

@@ -222,11 +222,12 @@ final class Domain: Sendable {
 /// Gives a suite a domain of its own.
 struct DomainTrait: SuiteTrait, TestScoping {
   var isSharing: Bool = false
+  var kind: Domain.Kind = .publicDomain
 
   func provideScope(
     for test: Test, testCase: Test.Case?, performing body: @concurrent @Sendable () async throws -> Void
   ) async throws {
-    try await Domain.with(isSharing: self.isSharing, body)
+    try await Domain.with(isSharing: self.isSharing, kind: self.kind, body)
   }
 }
 

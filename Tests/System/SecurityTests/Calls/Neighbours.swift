@@ -51,7 +51,7 @@ enum Neighbours {
     return try await visit.ask(request)
   }
 
-  private static func offer(of identity: Domain.Identity?, _ visit: Visit) throws -> Blocktree_V1_ConnectRequest {
+  static func offer(of identity: Domain.Identity?, _ visit: Visit) throws -> Blocktree_V1_ConnectRequest {
     // A caller without an identity uses another principal's certificate.
     let somebody = try #require(identity ?? visit.domain.identities[.person])
     let offer = DialBackOffer(
