@@ -62,7 +62,7 @@ final class SessionReceiver<Service: SessionService>: OperationReceiver {
     let (service, decodeRequest) = (self.service, self.decodeRequest)
     self.inProgress.isDecoding = true
     self.decoding = BackgroundDecoding(on: self.port.eventLoop) {
-      Result<[Operation], any Error> { try Self.operations(in: message, service, decodeRequest) }
+      Result<[Operation], any Error> { try SessionReceiver.operations(in: message, service, decodeRequest) }
     } then: { [weak self] result in
       guard let self else { return }
       self.decoding = nil
