@@ -55,6 +55,7 @@ package struct FileWrites: Sendable {
           path, for: request.caller, follow: true, rotating: .ofDirectoriesAndFile)
       else { return nil }
       try self.core.requirePermission(.write, of: known.record, at: place, for: request.caller)
+      if let info = try await RepeatedOperation(request, in: self.core).answer(elsewhereThanAt: place) { return info }
       guard state.type != .directory else { throw .isDirectory }
       guard state.type == .file else { throw .notRegularFile(known.record) }
       guard file == nil || file == state.fileID else {

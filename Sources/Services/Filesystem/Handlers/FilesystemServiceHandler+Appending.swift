@@ -28,6 +28,12 @@ extension FilesystemServiceHandler {
     _ path: FileReference, with data: ArraySlice<UInt8>, mode: Mode, unix: UnixAttributes?, _ request: OperationContext
   ) async throws(FilesystemError) -> FileInfo {
     var upload = try await self.parts.uploads.beginUpload(path, mode: mode, unix: unix, mustBeNew: true, request)
+    // In a site's top directory, an earlier attempt may have written to a file of the site that is gone now.
+    if upload.fileID.generation != upload.parent.fileID.generation,
+      let file = try await self.filesystem.results.find(request.identifiedOperation, in: upload.fileID.generation)
+    {
+      return try await RepeatedOperation(request, at: path, in: self.filesystem).describe(file)
+    }
     do throws(FilesystemError) {
       try await upload.append(Array(data))
       return try await upload.finish(modified: nil)

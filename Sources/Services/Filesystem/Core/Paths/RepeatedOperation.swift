@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Inodes
+internal import Sectors
 internal import Trust
 
 /// Answers the retry of an operation that was already applied.
@@ -79,6 +80,23 @@ struct RepeatedOperation: Sendable {
     guard let file = try await self.core.results.find(self.request.identifiedOperation, in: inode.fileID.generation)
     else { return nil }
     return try await self.describe(file, visible: inode)
+  }
+
+  /// The answer if the operation was applied in another cluster than that of the file at `place`; nil if not.
+  ///
+  /// Two clusters store the files of a site's top directory. An earlier attempt may have created the name, or changed a
+  /// file that has been replaced since. Everywhere else, this asks no cluster.
+  func answer(elsewhereThanAt place: ResolvedPath) async throws(FilesystemError) -> FileInfo? {
+    guard let directory = place.parentWithinHome, let present = place.found?.state else { return nil }
+    let serving: Generation? = directory.lastCachedVersion?.record.attributes.part.servedByGeneration
+    let candidates: [Generation?] = [directory.fileID.generation, serving]
+    for case let generation? in candidates {
+      if generation == present.fileID.generation || generation == self.core.sectors.generation { continue }
+      if let file = try await self.core.results.find(self.request.identifiedOperation, in: generation) {
+        return try await self.describe(file, visible: present).seen(by: self.request.caller, place.access)
+      }
+    }
+    return nil
   }
 
   /// The answer if the operation was applied; nil if not. The request's path need not exist.
