@@ -144,6 +144,10 @@ func (l load) upload(connection *grpc.ClientConn) (int, error) {
 	for err = stream.SendMsg(&l.question); err == nil && count < l.uploadByteCount; count += chunkByteCount {
 		err = stream.SendMsg(&piece)
 	}
+	if err == nil && l.uploadByteCount > 0 {
+		total := binary.AppendUvarint([]byte{4 << 3}, uint64(count)) // The field total_byte_count.
+		_ = stream.SendMsg(&total)
+	}
 	// RecvMsg returns the cause of any failure.
 	_ = stream.CloseSend()
 	var answer []byte

@@ -26,6 +26,7 @@ struct ManyUploadsTests {
             try await stream.write(.with { ($0.header.path, $0.header.writeMode) = (path, .create) })
             await stall()
             try await stream.write(contentsOf: [piece, piece, piece])
+            try await stream.write(.with { $0.totalByteCount = 144 << 10 })
           }
           #expect(response.info.size == 144 << 10)
         }

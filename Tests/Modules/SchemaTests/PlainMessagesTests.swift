@@ -152,6 +152,13 @@ struct PlainMessagesTests {
     }
   }
 
+  @Test("Empty data of a write stays present")
+  func emptyBulk() throws {
+    let bytes: [UInt8] = try Blocktree_V1_WriteRequest().serializedParts(bulk: [[]]).reduce([], +)
+    #expect(try Blocktree_V1_WriteRequest(sharing: bytes).hasData)
+    #expect(try !Blocktree_V1_WriteRequest(sharing: []).hasData)
+  }
+
   @Test("Session requests are encoded and decoded as by SwiftProtobuf")
   func requests() throws {
     var maker = Maker(random: SeededRandom())

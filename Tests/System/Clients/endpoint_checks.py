@@ -69,13 +69,14 @@ def refused_append_says_whether_a_part_may_be_stored(domain: Domain, files: Any)
 
 def running_write_survives_an_orderly_stop(domain: Domain, files: Any, endpoint: Any, socket: str) -> None:
     def messages() -> Iterator[fs.WriteRequest]:
-        yield fs.WriteRequest(header=fs.WriteHeader(path="/late", write_mode=fs.WRITE_MODE_CREATE), data=b"a")
+        yield fs.WriteRequest(header=fs.WriteHeader(path="/late", write_mode=fs.WRITE_MODE_CREATE))
+        yield fs.WriteRequest(data=b"a")
         # The answer proves that the endpoint has the write, too, which uses the same connection.
         files.Stat(fs.StatRequest(path="/"))
         endpoint.terminate()
         eventually("the endpoint stops", lambda: not os.path.exists(socket))
         domain.btrpc("ls", "/")
-        yield fs.WriteRequest(data=b"b")
+        yield fs.WriteRequest(data=b"b", total_byte_count=2)
 
     files.Write(messages())
     expect_equal(domain.btrpc("cat", "/late"), b"ab")

@@ -95,7 +95,7 @@ struct AnyMemberTests {
             let header = Blocktree_V1_WriteHeader.with { ($0.path, $0.writeMode) = ("/home/new", .replace) }
             _ = try await Self.retrying("the file is stored") {
               try await Files.Client(wrapping: connection.client).write {
-                try await $0.write(.with { $0.header = header })
+                try await $0.write(.with { ($0.header, $0.data) = (header, Data()) })
               }
             }
           }
@@ -170,6 +170,7 @@ struct AnyMemberTests {
       let written = try await client.write { writer in
         try await writer.write(.with { $0.header = header })
         for _ in 0..<3 { try await writer.write(.with { $0.data = Data("text".utf8) }) }
+        try await writer.write(.with { $0.totalByteCount = 12 })
       }
       #expect(written.info.size == 12)
     }
@@ -356,6 +357,7 @@ struct AnyMemberTests {
               // A commit on the same connection gives the leader time to accept the write.
               _ = try await files.makeDirectory(.with { $0.path = "\(path).before" })
               try await cluster.transferLeadership(to: next)
+              try await stream.write(.with { $0.totalByteCount = UInt64(size) })
             }
           } catch let error as RPCError where isRedirected && StatusDetails(describing: error).reason == "NOT_LEADER" {
             redirection = error

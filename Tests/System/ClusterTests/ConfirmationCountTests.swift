@@ -64,7 +64,8 @@ struct ConfirmationCountTests {
             .with {
               if number == 1 { ($0.header.path, $0.header.writeMode) = ("\(top)/\(name)", mode) }
               $0.data = Data(repeating: 1, count: messages == 1 ? 4_096 : 512 << 10)
-              if messages == 1 { $0.totalByteCount = 4_096 }
+              if messages > 1, number == 1 { $0.header.endsExplicitly = true }
+              if messages > 1, number == messages { $0.totalByteCount = UInt64(messages) * (512 << 10) }
             })
         }
       }

@@ -398,9 +398,12 @@ struct CommandTests {
     try await self.shell(
       """
       printf '%s\\n' '{"header": {"path": "/called", "writeMode": "WRITE_MODE_CREATE"}}' '{"data": "Y2FsbGVk"}' \\
-        | btrpc rpc blocktree.v1.FilesystemService/Write -
+        '{"totalByteCount": 6}' | btrpc rpc blocktree.v1.FilesystemService/Write -
       test "$(btrpc cat /called)" = called
-      btrpc rpc -d '{"header": {"path": "/short", "writeMode": "WRITE_MODE_CREATE"}} {"data": "Y2FsbGVk"}' Write
+      btrpc rpc -d '{"header": {"path": "/short"}} {"data": "Y2FsbGVk", "totalByteCount": 6}' Write
+      (btrpc rpc -d '{"header": {"path": "/short"}} {"data": "aGk="}' Write 2>&1 || true) | grep total_byte_count
+      btrpc rpc Write '{"header": {"path": "/called"}, "data": ""}'
+      test -z "$(btrpc cat /called)"
       echo '{"path": "/short"}' | btrpc rpc -d @ blocktree.v1.FilesystemService.Stat | grep '"size":"6"'
       btrpc rpc --describe StatRequest | grep 'string path = 1'
       test $(btrpc rpc --describe Write | wc -l) -le 60

@@ -74,18 +74,21 @@ extension TableTests {
       Blocktree_V1_WriteRequest.with {
         $0.header.path = path
         $0.header.writeMode = .create
+        $0.totalByteCount = 0
       }
     },
     PathCall("FilesystemService/Write") { path in
       Blocktree_V1_WriteRequest.with {
         $0.header.path = path
         $0.header.writeMode = .replace
+        $0.totalByteCount = 0
       }
     },
     PathCall("FilesystemService/Write") { path in
       Blocktree_V1_WriteRequest.with {
         $0.header.path = path
         $0.header.writeMode = .append
+        $0.totalByteCount = 0
       }
     },
     PathCall("FilesystemService/Truncate") { path in Blocktree_V1_TruncateRequest.with { $0.path = path } },

@@ -101,8 +101,8 @@ struct NodeCall: Sendable {
     }
   }
 
-  func inLane<Result>(near connection: NodeConnection, _ body: (NodeConnection) async throws -> Result) async throws
-    -> Result
+  private func inLane<Result>(near connection: NodeConnection, _ body: (NodeConnection) async throws -> Result)
+    async throws -> Result
   {
     if Self.shortCalls.contains(self.method.method) { return try await body(connection) }
     return try await self.client.core.shared.lanes.run(near: connection, body)

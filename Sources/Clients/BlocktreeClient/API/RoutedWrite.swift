@@ -35,7 +35,7 @@ struct RoutedWrite: Sendable {
       throw BlocktreeError.invalid("The write has no header.", field: "header")
     }
     let first: Blocktree_V1_WriteRequest = try Blocktree_V1_WriteRequest(request: bytes)
-    let header: Blocktree_V1_WriteHeader = first.header
+    var header: Blocktree_V1_WriteHeader = first.header
     guard header.openFile.isEmpty, !header.hasOperation, (try? TreePath(parsing: header.path)) != nil else {
       let call: ByteCall = self.node.call.prepending(bytes)
       if try await self.node.pass(call, toNodeOf: header.openFile) { return }
@@ -43,6 +43,12 @@ struct RoutedWrite: Sendable {
     }
     var content: WriteContent = WriteContent(header, next: self.node.call.next)
     var parts: [DataWithTrailingHole] = [try content.accept(first)]
+    if content.hasEndMessage {
+      // A further message must be refused before a node gets any data.
+      _ = try await content.next()
+      // If memory is short, the node gets a stream, and cannot see the size.
+      if !header.hasAnnouncedByteCount, first.zeros == 0 { header.announcedByteCount = UInt64(first.data.count) }
+    }
     let info: Blocktree_V1_FileInfo
     if let stored = try await self.sendIfSmall(&parts, &content, header) {
       info = stored
@@ -79,19 +85,9 @@ struct RoutedWrite: Sendable {
   {
     let request: Blocktree_V1_WriteRequest = .with {
       ($0.header, $0.data, $0.zeros) = (header, part.data, part.trailingZeros)
-      ($0.header.endsExplicitly, $0.totalByteCount) = (true, part.byteCount)
+      $0.totalByteCount = part.byteCount
     }
     return try await self.node.client.performUnchanged(request) { request, connection, options in
-      // Only a session accepts an append with an operation id.
-      if request.header.writeMode == .append, request.hasOperation {
-        let outcome: FileMessage.Outcome = try await self.node.inLane(near: connection) {
-          try await request.send(over: $0, options)
-        }
-        guard case .info(let info) = outcome else {
-          throw BlocktreeError.malformedAnswer("result")
-        }
-        return info
-      }
       let answers: [[UInt8]] = try await self.node.exchange(request, over: connection, options)
       return try Blocktree_V1_WriteResponse(serializedBytes: answers.first ?? []).info
     }
@@ -108,8 +104,7 @@ struct RoutedWrite: Sendable {
       var rest: WriteContent = rest
       while let part = try await rest.next() { if part.byteCount > 0 { try await file.sink(part) } }
     })
-    let isWholeFile: Bool = [.replace, .create, .copy, .replaceUnchanged].contains(header.writeMode)
-    return try await StreamedWrite(header, from: source, isWholeFile: isWholeFile, client).run()
+    return try await StreamedWrite(header, from: source, isWholeFile: header.writesWholeFile, client).run()
   }
 }
 
@@ -123,44 +118,40 @@ private final class FirstParts: Sendable {
 /// Reads the content of a write, and refuses the messages that a node would refuse. The node gets other messages, so it
 /// cannot check these.
 private struct WriteContent: Sendable {
-  private static let incomplete: BlocktreeError = BlocktreeError(
-    code: .invalidArgument, reason: .init(rawValue: "UPLOAD_INCOMPLETE"),
-    message: "The write did not end with the size of its data.")
-
-  private let header: Blocktree_V1_WriteHeader
   private let nextMessage: @Sendable () async throws -> [UInt8]?
-  private var byteCount: UInt64 = 0
-  private var hasEnded: Bool = false
+  private var framing: WriteFraming
+  private var isClosed: Bool = false
+
+  var hasEndMessage: Bool { self.framing.hasEndMessage }
 
   init(_ header: Blocktree_V1_WriteHeader, next: @escaping @Sendable () async throws -> [UInt8]?) {
-    (self.header, self.nextMessage) = (header, next)
+    (self.framing, self.nextMessage) = (WriteFraming(header), next)
   }
 
   mutating func next() async throws -> DataWithTrailingHole? {
-    guard let bytes = try await self.nextMessage() else {
-      if self.header.endsExplicitly, !self.hasEnded { throw Self.incomplete }
-      return nil
+    if !self.isClosed, let bytes = try await self.nextMessage() {
+      return try self.accept(Blocktree_V1_WriteRequest(request: bytes))
     }
-    let message: Blocktree_V1_WriteRequest = try Blocktree_V1_WriteRequest(request: bytes)
-    guard !message.hasHeader else {
-      throw BlocktreeError.invalid("Only the first message has a header.", field: "header")
-    }
-    return try self.accept(message)
+    self.isClosed = true
+    // An aborted stream can end without an error.
+    try Task.checkCancellation()
+    do throws(WriteFault) { try self.framing.requireComplete() } catch { throw Self.refusal(for: error) }
+    return nil
   }
 
   mutating func accept(_ message: Blocktree_V1_WriteRequest) throws -> DataWithTrailingHole {
-    guard !self.hasEnded else { throw BlocktreeError.invalid("A message follows the end.", field: "total_byte_count") }
-    guard self.header.writeMode == .copy && max(message.zeros, self.byteCount) < 1 << 62 || message.zeros == 0 else {
-      throw BlocktreeError.invalid("The write cannot have these zeros.", field: "zeros")
-    }
-    guard message.data.count <= Client.transferByteCountMax else {
-      throw BlocktreeError(
-        code: .invalidArgument, reason: .tooLarge, message: "A message has too much data.",
-        metadata: ["field": "data", "limit": "\(Client.transferByteCountMax)", "found": "\(message.data.count)"])
-    }
-    self.byteCount += UInt64(message.data.count) + message.zeros
-    self.hasEnded = message.hasTotalByteCount
-    if self.hasEnded, message.totalByteCount != self.byteCount { throw Self.incomplete }
+    do throws(WriteFault) { try self.framing.accept(message) } catch { throw Self.refusal(for: error) }
     return DataWithTrailingHole(data: message.data, trailingZeros: message.zeros)
+  }
+
+  private static func refusal(for fault: WriteFault) -> BlocktreeError {
+    switch fault {
+    case .incomplete: BlocktreeError(code: .invalidArgument, reason: .uploadIncomplete, message: fault.message)
+    case .tooMuchData(let byteCount):
+      BlocktreeError(
+        code: .invalidArgument, reason: .tooLarge, message: fault.message,
+        metadata: ["field": fault.field, "limit": "\(WriteFraming.dataByteCountMax)", "found": "\(byteCount)"])
+    default: BlocktreeError.invalid(fault.message, field: fault.field)
+    }
   }
 }

@@ -109,10 +109,9 @@ extension Blocktree_V1_WriteRequest: FileChange, FileTargetCall, OpenFileMessage
     get { self.header.operation }
     set { self.header.operation = newValue }
   }
-  /// False for a write at an offset by path: the process performs it in several steps, and could not recognise a retry.
-  var takesOperationID: Bool { self.writesWholeFile || self.appendsByPath }
-  private var writesWholeFile: Bool { [.replace, .create, .copy, .replaceUnchanged].contains(self.header.writeMode) }
-  private var appendsByPath: Bool { self.header.writeMode == .append && self.header.openFile.isEmpty }
+  /// A write to an open file gets its id from ``OpenFile``.
+  var takesOperationID: Bool { self.header.openFile.isEmpty }
+  private var writesWholeFile: Bool { self.header.writesWholeFile }
   var transferByteCount: Int { self.data.count + 256 }
   var messageByteCount: Int { self.data.count + 256 }
 
@@ -121,31 +120,13 @@ extension Blocktree_V1_WriteRequest: FileChange, FileTargetCall, OpenFileMessage
   mutating func setOrigin(_ origin: RequestOrigin) { self.header.origin = origin.message }
 
   func send(over connection: NodeConnection, _ options: CallOptions) async throws -> Outcome {
-    if self.appendsByPath, self.hasOperation { return try await self.sendInSession(over: connection, options) }
     let response = try await connection.filesystem.write(options: options) { stream in
       var request = self
-      if !self.header.hasAnnouncedByteCount { request.header.announcedByteCount = UInt64(self.data.count) }
-      (request.header.endsExplicitly, request.totalByteCount) = (true, UInt64(self.data.count) &+ self.zeros)
+      // The size also completes a request without data.
+      request.totalByteCount = UInt64(self.data.count) &+ self.zeros
       try await stream.write(request)
     }
     return .info(response.info)
-  }
-
-  /// `Write` accepts no operation id for an append by path, but `Session` does.
-  private func sendInSession(over connection: NodeConnection, _ options: CallOptions) async throws -> Outcome {
-    let operation = Blocktree_V1_FilesystemOperation.with { ($0.id, $0.write) = (1, self) }
-    let outcome: Outcome? = try await connection.filesystem.session(options: options) { stream in
-      try await stream.write(.with { $0.operations = [operation] })
-    } onResponse: { response in
-      var outcome: Outcome?
-      for try await message in response.messages { outcome = outcome ?? message.results.first?.result }
-      return outcome
-    }
-    guard let outcome else {
-      throw BlocktreeError(code: .unavailable, message: "The node stopped before it answered.", retry: .elsewhere)
-    }
-    if case .failure(let failure) = outcome { throw BlocktreeError(failure) }
-    return outcome
   }
 }
 

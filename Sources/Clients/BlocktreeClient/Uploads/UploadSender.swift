@@ -78,7 +78,6 @@ final class UploadSender: Sendable {
     -> Blocktree_V1_FileInfo
   {
     var header: Blocktree_V1_WriteHeader = header
-    header.endsExplicitly = true
     header.isFirstAttempt = header.hasOperation && !self.state.hasSentAll
     self.shared.withLock { $0.wasRepeated = $0.hasSentAll }
     if header.hasOperation, self.resumes { return try await self.upload(header, connection, options) }

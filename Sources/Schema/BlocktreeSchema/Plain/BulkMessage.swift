@@ -25,9 +25,10 @@ extension BulkMessage {
   }
 
   /// The parts of the encoded message, with `bulk` as its bulk field. That field must be empty in this value.
+  /// Empty slices make the field present, which tells an empty file from the beginning of a stream.
   package func serializedParts(bulk: [ArraySlice<UInt8>]) throws -> [ArraySlice<UInt8>] {
     let (fields, byteCount): ([UInt8], Int) = (try self.serializedBytes(), bulk.reduce(0) { $0 + $1.count })
-    guard byteCount > 0 else { return [fields[...]] }
+    guard !bulk.isEmpty else { return [fields[...]] }
     var writer: FieldWriter = FieldWriter(reserving: fields.count + 8)
     writer.append(fields)
     writer.beginField(.bytes(Self.bulkFieldNumber), byteCount: byteCount)

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+package import BlocktreeSchema
 internal import GRPCCore
 package import GRPCProtobuf
 package import Inodes
@@ -82,8 +83,10 @@ package enum FilesystemError: Error, Hashable, Sendable {
   case fileChanged
   /// The write names a predecessor that is not the last change made through the open file.
   case outOfOrder
-  /// The write ended without its announced last message, or that message has another size.
+  /// The write ended without its size, or with a wrong one.
   case uploadIncomplete
+  /// The messages of a write do not fit together, or do not fit its mode.
+  case invalidWrite(WriteFault)
   /// The token cannot continue an upload.
   case uploadGone
   /// The process of the actor that owns the open file cannot be reached.
@@ -172,8 +175,9 @@ extension FilesystemError: StatusConvertible {
       .init(.invalidArgument, "The path breaks a rule.", reason: "INVALID_PATH", ["rule": rule.rawValue])
     case .notFound: .init(.notFound, "The file does not exist.", reason: "NOT_FOUND")
     case .notOpen: .init(.notFound, "The actor does not exist any more.", reason: "NO_SUCH_ACTOR")
-    case .uploadIncomplete:
-      .init(.invalidArgument, "The write did not end with the size of its data.", reason: "UPLOAD_INCOMPLETE")
+    case .uploadIncomplete: .init(.invalidArgument, WriteFault.incomplete.message, reason: "UPLOAD_INCOMPLETE")
+    case .invalidWrite(let fault):
+      .init(.invalidArgument, fault.message, reason: "INVALID_REQUEST", ["field": fault.field])
     case .uploadGone:
       .init(
         .failedPrecondition,

@@ -104,7 +104,7 @@ extension Blocktree_V1_WriteHeader {
   }
 
   /// Whether the file replaces the name itself, instead of following a symbolic link.
-  var replacesSymbolicLink: Bool { self.writeMode == .copy && self.takesName || self.hasPrepared }
+  var replacesSymbolicLink: Bool { self.takesName || self.hasPrepared }
 
   /// The modification time to set; nil for none.
   var requestedModificationTime: FileTime? {

@@ -341,7 +341,7 @@ extension FilesystemServiceHandler {
     return response
   }
 
-  /// Writes in one atomic step, for session streams.
+  /// Performs a write of one message, in one atomic step.
   func writeInOneMessage(
     _ request: Blocktree_V1_WriteRequest, _ caller: CallerIdentity, _ droppable: DroppableChange? = nil
   ) async throws(FilesystemError) -> FileInfo {
@@ -363,39 +363,27 @@ extension FilesystemServiceHandler {
     let header = request.header
     let attributes = try AttributeChange(header, of: path)
     let mode = try header.requestedMode
-    let replaced = try header.expectedFile
-    switch header.writeMode {
-    case .replace, .create, .copy, .replaceUnchanged:
-      let modified = try header.requestedModificationTime
-      var upload = try await self.parts.uploads.beginUpload(
-        path.fileReference, mode: mode, unix: header.requestedUnix, mustBeNew: header.mustBeNew,
-        takesName: header.replacesSymbolicLink, replaced: replaced, asked)
-      upload.modificationTime = modified
-      // The zeros can end within a sector, which is stored then.
-      let size: UInt64 = UInt64(request.data.count) + min(request.zeros, UInt64(upload.change.content.sectorSize))
-      upload.announcedByteCount = header.hasAnnouncedByteCount ? min(header.announcedByteCount, size) : size
+    if header.writesWholeFile {
+      var upload: Upload = try await self.parts.uploads.beginUpload(header: header, asked)
+      upload.announceSize(ofOnly: request)
       do throws(FilesystemError) {
         try await upload.append(Array(request.data))
         try await upload.append(zeros: request.zeros)
-        return try await upload.finish(modified: modified)
+        return try await upload.finish(modified: upload.modificationTime)
       } catch {
         await upload.abandon()
         throw error
       }
-    case .atOffset:
-      return try await self.writeAtomically(
-        Array(request.data)[...], to: path, at: header.offset, setting: attributes, after: header.precedingOperation,
-        asked)
-    case .append:
-      if case .path(let path) = path {
-        return try await self.append(
-          Array(request.data)[...], to: path, mode: mode, unix: header.requestedUnix, asked)
-      }
-      return try await self.writeAtomically(
-        Array(request.data)[...], to: path, at: nil, setting: attributes, after: header.precedingOperation, asked)
-    case .enlarge: return try await self.enlarge(path, request, asked)
-    case .unspecified, .UNRECOGNIZED: throw .invalid(field: "write_mode")
     }
+    // This refuses a condition, which only a whole file can have.
+    _ = try header.expectedFile
+    if header.writeMode == .enlarge { return try await self.enlarge(path, request, asked) }
+    let offset: UInt64? = header.writeMode == .append ? nil : header.offset
+    if offset == nil, case .path(let path) = path {
+      return try await self.append(Array(request.data)[...], to: path, mode: mode, unix: header.requestedUnix, asked)
+    }
+    return try await self.writeAtomically(
+      Array(request.data)[...], to: path, at: offset, setting: attributes, after: header.precedingOperation, asked)
   }
 
   /// Extends an open file to the size in the request. Does nothing if the file is longer.

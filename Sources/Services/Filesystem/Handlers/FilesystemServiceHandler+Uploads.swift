@@ -77,7 +77,8 @@ extension FilesystemServiceHandler {
     let asked: OperationContext = try OperationContext(uploader.caller, header, content: nil, droppable: droppable)
     var call: UploadCall
     do throws(FilesystemError) {
-      let upload: Upload = try await self.parts.uploads.beginUpload(header, asked, isForLeader: isForLeader)
+      var upload: Upload = try await self.parts.uploads.beginUpload(header, asked, isForLeader: isForLeader)
+      if first.hasTotalByteCount, !first.resumesUpload { upload.announceSize(ofOnly: first) }
       call = try await UploadCall(upload, first, by: uploader)
     } catch {
       // The final answer may have been lost before the directory was renamed, or got another key.

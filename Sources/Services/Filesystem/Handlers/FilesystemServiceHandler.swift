@@ -348,36 +348,40 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
     let mode = try header.requestedMode
     _ = try header.expectedFile
     let asked = try OperationContext(caller, header, content: nil, droppable: droppable)
-    var info: FileInfo
-    switch header.writeMode {
-    case .replace, .create, .copy, .replaceUnchanged:
-      info = try await self.parts.uploads.write(&messages, asked, isForLeader: isForLeader, checkCaller: checkCaller)
-    case .atOffset, .append:
-      try await checkCaller()
-      let former = try header.precedingOperation
-      if header.hasOperation {
-        // Only an open file supports operation ids here, because its write is one atomic step.
-        guard case .openFile(let file) = path, let operation = asked.operation else {
-          throw FilesystemError.invalid(field: "operation")
-        }
-        info = try await self.openFiles.delayingDependentWrites(operation, to: file, for: caller) {
-          // Renew the lease with each message: a slow write can outlast the lease, and the client's other messages wait
-          // behind it.
-          let data = try await Self.collectWriteData(of: header.stepByteCount, first, &messages) {
-            self.openFiles.renewLease(file, for: caller)
-          }
-          return try await self.writeAtomically(
-            data[...], to: path, at: header.writeMode == .append ? nil : header.offset, setting: attributes,
-            after: former, OperationContext(caller, header, content: messages.checksum))
-        }
-        break
+    if header.writesWholeFile {
+      let info: FileInfo = try await self.parts.uploads.write(
+        &messages, asked, isForLeader: isForLeader, checkCaller: checkCaller)
+      return .with { $0.info = info.message }
+    }
+    try await checkCaller()
+    let former: OperationID? = try header.precedingOperation
+    let info: FileInfo
+    if header.writeMode == .enlarge {
+      while let message = try await messages.next() {
+        guard message.data.isEmpty else { throw FilesystemError.invalid(field: "data") }
       }
+      info = try await self.enlarge(path, first, OperationContext(caller, header, content: messages.checksum))
+    } else if case .openFile(let file) = path, let operation = asked.operation {
+      info = try await self.openFiles.delayingDependentWrites(operation, to: file, for: caller) {
+        // Renew the lease with each message: a slow write can outlast the lease, and the client's other messages wait
+        // behind it.
+        let data = try await Self.collectWriteData(&messages) { self.openFiles.renewLease(file, for: caller) }
+        return try await self.writeAtomically(
+          data[...], to: path, at: header.writeMode == .append ? nil : header.offset, setting: attributes,
+          after: former, OperationContext(caller, header, content: messages.checksum))
+      }
+    } else if header.hasOperation {
+      // An operation id stands for one atomic step.
+      guard messages.hasEndMessage else { throw FilesystemError.invalidWrite(.operationOfSeveralSteps) }
+      _ = try await messages.next()
+      info = try await RetryBudget.begin { () async throws(FilesystemError) -> FileInfo in
+        try await self.filesystem.confirmingReads { () async throws(FilesystemError) -> FileInfo in
+          try await self.writeInOneMessage(first, caller, droppable)
+        }
+      }
+    } else {
       info = try await self.writeInPlace(
         first, &messages, header: header, mode: mode, path: path, setting: attributes, caller, asked.droppable)
-    case .enlarge:
-      try await checkCaller()
-      info = try await self.enlarge(path, first, OperationContext(caller, header, content: messages.checksum))
-    case .unspecified, .UNRECOGNIZED: throw FilesystemError.invalid(field: "write_mode")
     }
     return .with { $0.info = info.message }
   }
@@ -385,22 +389,18 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
   /// Receives the data for one atomic write.
   ///
   /// - Parameter heard: called after each message.
-  private static func collectWriteData(
-    of byteCount: UInt32, _ first: Blocktree_V1_WriteRequest,
-    _ messages: inout WriteMessages, heard: () -> Void
-  ) async throws -> [UInt8] {
-    let limit = FileWrites.openFileWriteByteCountMax
-    guard byteCount <= limit else { throw FilesystemError.tooLarge("data", limit: limit, found: Int(byteCount)) }
+  private static func collectWriteData(_ messages: inout WriteMessages, heard: () -> Void) async throws -> [UInt8] {
+    let limit: Int = FileWrites.openFileWriteByteCountMax
+    let expected: Int = Int(messages.first.header.stepByteCount)
+    guard expected <= limit else { throw FilesystemError.tooLarge("data", limit: limit, found: expected) }
     var data: [UInt8] = []
-    data.reserveCapacity(Int(byteCount))
-    data += first.data
-    while data.count <= byteCount, let message = try await messages.next() {
+    data.reserveCapacity(expected)
+    data += messages.first.data
+    while let message = try await messages.next() {
       data += message.data
+      guard data.count <= limit else { throw FilesystemError.tooLarge("data", limit: limit, found: data.count) }
       heard()
     }
-    try Task.checkCancellation()
-    // An aborted stream must not write incomplete data.
-    guard data.count == byteCount else { throw FilesystemError.invalid(field: "step_byte_count") }
     return data
   }
 
@@ -414,7 +414,7 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
     header: Blocktree_V1_WriteHeader, mode: Mode, path: WriteTarget, setting attributes: AttributeChange?,
     _ caller: CallerIdentity, _ droppable: DroppableChange?
   ) async throws -> FileInfo {
-    /// Nil for the end of the file: clients may send any offset with an append.
+    /// Nil for the end of the file.
     var offset = header.writeMode == .append ? nil : header.offset
     var buffer = Array(first.data)
     var info: FileInfo?

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeSchema
+internal import Foundation
 internal import Inodes
 internal import Sectors
 
@@ -37,6 +38,7 @@ extension Uploads {
         return messages.validator
       }
     }
+    if messages.hasEndMessage { upload.announceSize(ofOnly: first) }
     do {
       try await upload.receive(first.data, zeros: first.zeros)
       while let message = try await messages.next() { try await upload.receive(message.data, zeros: message.zeros) }
@@ -69,36 +71,51 @@ extension Uploads {
   func beginUpload(
     _ header: Blocktree_V1_WriteHeader, _ request: OperationContext, isForLeader: Bool
   ) async throws(FilesystemError) -> Upload {
-    let modified: FileTime? = try header.requestedModificationTime
-    var upload: Upload = try await self.core.confirmingStep { () async throws(FilesystemError) in
-      try await self.beginUpload(
-        WriteTarget(header).fileReference, mode: header.requestedMode, unix: header.requestedUnix,
-        mustBeNew: header.mustBeNew, takesName: header.replacesSymbolicLink, replaced: header.expectedFile,
-        request)
+    let upload: Upload = try await self.core.confirmingStep { () async throws(FilesystemError) in
+      try await self.beginUpload(header: header, request)
     }
-    upload.modificationTime = modified
-    if header.hasAnnouncedByteCount { upload.announcedByteCount = header.announcedByteCount }
     // A client that sent an operation id can resend the stream, so redirect it to the leader to save a hop.
     if isForLeader, header.hasOperation { try await self.core.requireLeading() }
+    return upload
+  }
+
+  /// Begins the upload that a header describes. All modes for whole files differ only in these conditions.
+  func beginUpload(header: Blocktree_V1_WriteHeader, _ request: OperationContext) async throws(FilesystemError)
+    -> Upload
+  {
+    let modified: FileTime? = try header.requestedModificationTime
+    var upload: Upload = try await self.beginUpload(
+      WriteTarget(header).fileReference, mode: header.requestedMode, unix: header.requestedUnix,
+      mustBeNew: header.mustBeNew, takesName: header.replacesSymbolicLink, replaced: header.expectedFile, request)
+    upload.modificationTime = modified
+    if header.hasAnnouncedByteCount { upload.announcedByteCount = header.announcedByteCount }
     return upload
   }
 }
 
 extension ContentMessage {
   /// Whether this first message begins a new upload of a whole file, and further messages may follow.
-  var beginsLongUpload: Bool { !self.hasTotalByteCount && !self.resumesUpload && self.header.writesWholeFile }
+  var beginsLongUpload: Bool {
+    !self.hasTotalByteCount && !self.isWholeWrite && !self.resumesUpload && self.header.writesWholeFile
+  }
 }
 
 extension Blocktree_V1_WriteHeader {
-  fileprivate var writesWholeFile: Bool { [.replace, .create, .copy, .replaceUnchanged].contains(self.writeMode) }
-
   func requireWholeFile() throws(FilesystemError) {
     guard self.writesWholeFile else { throw .invalid(field: "write_mode") }
     guard !self.hasAttributes else { throw .invalid(field: "attributes") }
+    do throws(WriteFault) { try self.requireFieldsOfMode() } catch { throw FilesystemError(error) }
   }
 }
 
 extension Upload {
+  /// Announces the size of a message that is the whole file, unless its header has announced less.
+  mutating func announceSize(ofOnly message: some ContentMessage) {
+    // The zeros can end within a sector, which is stored then.
+    let size: UInt64 = UInt64(message.data.count) + min(message.zeros, UInt64(self.change.content.sectorSize))
+    self.announcedByteCount = min(self.announcedByteCount ?? size, size)
+  }
+
   /// Finishes the upload of a stream.
   mutating func finish(
     _ header: Blocktree_V1_WriteHeader, _ checksum: ContentChecksum, isForLeader: Bool

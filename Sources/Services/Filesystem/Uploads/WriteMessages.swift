@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeSchema
+internal import Foundation
 internal import GRPCCore
 
 /// Receives the messages of one write. Checks each of them, and that the write is complete.
@@ -15,14 +16,16 @@ struct WriteMessages {
   private var rest: Iterator?
   private(set) var validator: WriteValidator
 
-  /// - Parameter rest: nil for a write of one message.
+  /// - Parameter rest: nil for a write in a session, which is one message.
   init(first: Blocktree_V1_WriteRequest?, rest: Iterator?) throws(FilesystemError) {
-    guard let first, first.hasHeader else { throw .invalid(field: "header") }
+    guard var first, first.hasHeader else { throw .invalidWrite(.misplacedHeader) }
+    // A session's write cannot be cut short, so absent data means empty data.
+    if rest == nil, !first.hasData { first.data = Data() }
     self.first = first
     self.rest = rest
     self.validator = WriteValidator(first.header)
     try self.validator.accept(first)
-    if rest == nil { try self.requireComplete() }
+    if rest == nil { try self.validator.requireComplete() }
   }
 
   /// The next message after the first; nil when the write is complete.
@@ -31,14 +34,10 @@ struct WriteMessages {
       self.rest = nil
       // An aborted stream can end without an error.
       try Task.checkCancellation()
-      try self.requireComplete()
+      try self.validator.requireComplete()
       return nil
     }
     try self.validator.accept(message)
     return message
-  }
-
-  private func requireComplete() throws(FilesystemError) {
-    if self.first.header.endsExplicitly, !self.validator.hasEndMessage { throw .uploadIncomplete }
   }
 }

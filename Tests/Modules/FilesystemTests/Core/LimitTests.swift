@@ -170,7 +170,7 @@ struct RequestTests {
       let context = ServerContext(
         descriptor: Blocktree_V1_FilesystemService.Method.Write.descriptor, remotePeer: "", localPeer: "",
         cancellation: .init())
-      await #expect(throws: FilesystemError.invalid(field: "operation")) {
+      await #expect(throws: FilesystemError.invalidWrite(.operationOfSeveralSteps)) {
         try await self.handler(filesystem).write(request: RPCAsyncSequence(wrapping: messages), context: context)
       }
     }

@@ -56,12 +56,13 @@ struct RepeatedOperationTests {
       let data = "data: '\(String(repeating: "a", count: 1 << 20))'"
       let messages =
         ["header { path: '/d/f' write_mode: WRITE_MODE_REPLACE ID }"] + repeatElement(data, count: mebibytes)
-      let first = try await one.stream(messages)
-      #expect(try await other.stream(messages) == first)
+      let whole = messages + ["total_byte_count: \(mebibytes << 20)"]
+      let first = try await one.stream(whole)
+      #expect(try await other.stream(whole) == first)
       try await one.send("rename { from: '/d' to: '/moved' ID }", id: 2)
-      #expect(try await other.stream(messages) == first)
+      #expect(try await other.stream(whole) == first)
       await #expect(throws: FilesystemError.sector(.operationReused)) {
-        try await other.stream(messages + ["data: 'b'"])
+        try await other.stream(messages + ["data: 'b' total_byte_count: \((mebibytes << 20) + 1)"])
       }
     }
   }

@@ -61,13 +61,16 @@ struct ReusedOperationTests {
   func upload() async throws {
     try await RequestSender.with { _, one, other in
       let header = "path: '/f' write_mode: WRITE_MODE_COPY ID"
-      try await one.stream(["header { \(header) is_first_attempt: true }", "data: 'abc' zeros: 9"])
+      try await one.stream(["header { \(header) is_first_attempt: true }", "data: 'abc' zeros: 9 total_byte_count: 12"])
       try await other.stream([
         "header { \(header) announced_byte_count: 3 ends_explicitly: true } data: 'a'", "data: 'bc' zeros: 4",
         "zeros: 5 total_byte_count: 12",
       ])
       try await other.send("write { header { \(header) } data: 'abc' zeros: 9 }")
-      for rest in [["data: 'abd' zeros: 9"], ["data: 'abc'"], ["zeros: 9", "data: 'abc'"]] {
+      for rest in [
+        ["data: 'abd' zeros: 9 total_byte_count: 12"], ["data: 'abc' total_byte_count: 3"],
+        ["zeros: 9", "data: 'abc' total_byte_count: 12"],
+      ] {
         await #expect(throws: Self.reused) { try await other.stream(["header { \(header) }"] + rest) }
       }
     }

@@ -137,6 +137,7 @@ struct WrittenAttributesTests {
         for start in stride(from: 0, to: byteCount, by: 128 << 10) {
           stream.yield(.with { $0.data = Data(count: min(128 << 10, byteCount - start)) })
         }
+        stream.yield(.with { $0.totalByteCount = UInt64(byteCount) })
         stream.finish()
       }
       let answer = try await Self.handler(process).write(RPCAsyncSequence(wrapping: messages), InProcessDomain.owner)

@@ -121,7 +121,7 @@ struct CopyCallTests {
   func sparse() async throws {
     try await RequestSender.with { _, one, _ in
       try await one.stream([
-        "header { path: '/f' write_mode: WRITE_MODE_COPY } data: 'a' zeros: 3000000", "data: 'b' zeros: 50001",
+        "header { path: '/f' }", "data: 'a' zeros: 3000000", "data: 'b' zeros: 50001 total_byte_count: 3050003",
       ])
       #expect(try await self.copy("/f", one).holeBytes > 3_000_000)
       #expect(try await Data(one.filesystem.get("/copy")) == Data(one.filesystem.get("/f")))

@@ -98,7 +98,7 @@ struct StreamedStepTests {
   @Test("An interrupted write, or one with more data than announced, is not applied", arguments: [9, 11])
   func brokenOff(byteCount: UInt32) async throws {
     try await Self.with { process, file, session in
-      await #expect(throws: FilesystemError.invalid(field: "step_byte_count")) {
+      await #expect(throws: FilesystemError.invalidWrite(.wrongStepSize)) {
         try await Self.write([UInt8](repeating: 5, count: 10), pieceByteCount: 3, in: process) {
           $0.openFile = file
           $0.operation.session = Data(session)
@@ -130,6 +130,7 @@ struct StreamedStepTests {
           if number == 0 {
             $0.header.path = "/file"
             $0.header.writeMode = .atOffset
+            $0.header.endsExplicitly = true
           }
           $0.data = Data(repeating: 5, count: FileWrites.writeByteCountMax)
         }
@@ -142,14 +143,15 @@ struct StreamedStepTests {
     }
   }
 
-  @Test("A write to the end of the file ignores the offset in its header")
-  func ignoredOffset() async throws {
+  @Test("A write to the end of the file refuses an offset in its header")
+  func strayOffset() async throws {
     try await Self.with { process, file, _ in
-      let size = try await Self.write([5, 6], in: process) {
-        $0.openFile = file
-        $0.offset = .max
+      await #expect(throws: FilesystemError.invalidWrite(.strayOffset)) {
+        try await Self.write([5, 6], in: process) {
+          $0.openFile = file
+          $0.offset = .max
+        }
       }
-      #expect(size == 6)
     }
   }
 

@@ -98,6 +98,9 @@ class Client {
       request.set_data(piece(start).substr(0, std::min<std::size_t>(pieceByteCount, count - start)));
       isOpen = stream->Write(request);
     }
+    WriteRequest last;
+    last.set_total_byte_count(count);
+    if (isOpen) stream->Write(last);
     stream->WritesDone();
     check(stream->Finish(), "writing");
     read();

@@ -172,6 +172,9 @@ func (c client) file() error {
 			return err
 		}
 	}
+	if err := stream.Send(&blocktree.WriteRequest{TotalByteCount: uint64(c.count)}); err != nil && err != io.EOF {
+		return err
+	}
 	if _, err := stream.CloseAndRecv(); err != nil {
 		return fmt.Errorf("writing: %w", err)
 	}

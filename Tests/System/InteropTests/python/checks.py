@@ -114,6 +114,7 @@ class Caller:
             yield fs.WriteRequest(header=fs.WriteHeader(path=path, write_mode=mode, **header))
             for start in range(0, len(data), piece):
                 yield fs.WriteRequest(data=data[start : start + piece])
+            yield fs.WriteRequest(total_byte_count=len(data))
 
         return self.files.Write(parts(), timeout=TIMEOUT).info
 

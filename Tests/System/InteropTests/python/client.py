@@ -221,7 +221,7 @@ def sends_40_streams_with_gzip(scene):
         folder = scene.folder(owner, "gzip")
         for number in range(40):
             header = fs.WriteHeader(path=f"{folder}/{number}", write_mode=fs.WRITE_MODE_CREATE)
-            parts = [fs.WriteRequest(header=header), fs.WriteRequest(data=b"text " * 1000)]
+            parts = [fs.WriteRequest(header=header), fs.WriteRequest(data=b"text " * 1000, total_byte_count=5000)]
             answer = owner.files.Write(iter(parts), compression=grpc.Compression.Gzip, timeout=TIMEOUT)
             same(answer.info.size, 5000)
         same(owner.read(f"{folder}/39"), b"text " * 1000)

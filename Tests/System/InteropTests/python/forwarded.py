@@ -21,6 +21,7 @@ def content():
     yield WriteRequest(header=WriteHeader(path=path, write_mode=WRITE_MODE_REPLACE))
     for start in range(0, size, 1 << 17):
         yield WriteRequest(data=data[start : start + (1 << 17)])
+    yield WriteRequest(total_byte_count=size)
 
 
 with profile.channel(address=address, name=name) as channel:

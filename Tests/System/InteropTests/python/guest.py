@@ -433,7 +433,7 @@ def changes(entry, domain):
         ("MakeDirectory", {"path": new}),
         ("MakeSymbolicLink", {"path": new, "target": "new"}),
         ("Rename", {"from": entry.path, "to": beside["path"]}),
-        ("Write", {"header": {"path": new, "write_mode": "WRITE_MODE_CREATE"}}),
+        ("Write", {"header": {"path": new, "write_mode": "WRITE_MODE_CREATE"}, "data": b"new"}),
         (
             "Upload",
             {"header": {**path, "write_mode": "WRITE_MODE_REPLACE", "operation": operation}, "total_byte_count": 0},
@@ -641,7 +641,7 @@ def try_watches_and_leases(domain):
         btrpc("mv", file, directory)
         btrpc("rm", "-r", directory)
     # A file that leaves the album must not show where it goes.
-    domain.ask("Write", header={"path": f"{domain.album}/leaving", "write_mode": "WRITE_MODE_CREATE"})
+    domain.ask("Write", header={"path": f"{domain.album}/leaving"}, data=b"new")
     domain.ask("Rename", **{"from": f"{domain.album}/leaving", "to": f"{beside}/{marker('name')}"})
     domain.ask("MakeDirectory", path=f"{domain.album}/last")
     watches += [guest.files.Watch(fs.WatchRequest(path=top, recursive=True, position=starts[0]), timeout=TIMEOUT)]

@@ -159,9 +159,8 @@ def unknown_calls_and_values(scene):
             raw(owner, "NoSuchMethod")(b"", timeout=TIMEOUT)
         with refused(grpc.StatusCode.UNIMPLEMENTED):
             owner.channel.unary_unary("/no.Service/Call", bytes, bytes)(b"", timeout=TIMEOUT)
-        for mode in [0, 99]:
-            with refused(INVALID, "INVALID_REQUEST", field="write_mode"):
-                owner.write(f"{folder}/f", b"", mode=mode)
+        with refused(INVALID, "INVALID_REQUEST", field="write_mode"):
+            owner.write(f"{folder}/f", b"", mode=99)
         with refused(INVALID, "INVALID_REQUEST"):
             owner.files.MakeDirectory(fs.MakeDirectoryRequest(path=f"{folder}/d", mode=0o200000), timeout=TIMEOUT)
         with refused(INVALID, "INVALID_REQUEST", field="header"):

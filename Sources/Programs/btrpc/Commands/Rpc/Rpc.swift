@@ -17,7 +17,7 @@ struct Rpc: ClientCommand {
       EXAMPLES:
         btrpc rpc --list
         btrpc rpc --describe Stat
-        btrpc rpc Stat '{"path": "/"}'
+        btrpc rpc Write '{"header": {"path": "/a.txt"}, "data": "aGk="}'
 
       --list shows all methods. --describe shows one method with its comments, its types, and a request to start from. \
       It leaves out advanced fields, unless you add --all or --json.
@@ -37,6 +37,9 @@ struct Rpc: ClientCommand {
       line each, or pretty-printed.
 
         btrpc rpc Write - < messages.jsonl
+
+      A Write of several messages must begin with the header alone, and end with totalByteCount. So the old file stays \
+      if the input ends early.
 
       Blocktree's own calls are routed by their path or scope, as with 'btrpc connect', and a change is applied once.
 
