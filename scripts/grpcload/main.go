@@ -112,9 +112,10 @@ func field(number byte, value []byte) []byte {
 	return append(binary.AppendUvarint([]byte{number<<3 | 2}, uint64(len(value))), value...)
 }
 
-// header returns the first message of a write.
+// header returns the first message of a write. It is permanent, so that repeated uploads do not fill the trash.
 func header(path string, mode byte) []byte {
-	return field(1, append(field(1, []byte(path)), 16, mode))
+	const writeMode, permanent = 2 << 3, 12 << 3
+	return field(1, append(field(1, []byte(path)), writeMode, mode, permanent, 1))
 }
 
 // A kind of call. Messages are bytes, so that decoding them takes the same for all.
@@ -145,8 +146,9 @@ func (l load) upload(connection *grpc.ClientConn) (int, error) {
 		err = stream.SendMsg(&piece)
 	}
 	if err == nil && l.uploadByteCount > 0 {
-		total := binary.AppendUvarint([]byte{4 << 3}, uint64(count)) // The field total_byte_count.
-		_ = stream.SendMsg(&total)
+		const totalByteCount = 4 << 3
+		last := binary.AppendUvarint([]byte{totalByteCount}, uint64(count))
+		_ = stream.SendMsg(&last)
 	}
 	// RecvMsg returns the cause of any failure.
 	_ = stream.CloseSend()

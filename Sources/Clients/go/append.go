@@ -31,7 +31,7 @@ func (c *Client) Append(ctx context.Context, path string, data []byte) error {
 	return nil
 }
 
-// appendStep uses a Session call, because Write accepts no operation id for an append by path.
+// appendStep appends data in one atomic step.
 func appendStep(ctx context.Context, a *attempt, data []byte) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

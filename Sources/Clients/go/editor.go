@@ -70,7 +70,7 @@ func (e *Editor) Create(ctx context.Context, path string) io.WriteCloser {
 
 // Upload is [Client.Upload] with the editor's options.
 func (e *Editor) Upload(ctx context.Context, path string, source io.Reader) (*FileInfo, error) {
-	header := &blocktreev1.WriteHeader{Path: path, ReplacedToTrash: !e.isPermanent}
+	header := &blocktreev1.WriteHeader{Path: path, Permanent: e.isPermanent}
 	switch {
 	case !e.isConditional:
 		header.WriteMode = blocktreev1.WriteMode_WRITE_MODE_REPLACE
@@ -93,7 +93,7 @@ func (e *Editor) Upload(ctx context.Context, path string, source io.Reader) (*Fi
 // Remove is [Client.Remove] with the editor's options.
 func (e *Editor) Remove(ctx context.Context, path string) error {
 	request := &blocktreev1.RemoveRequest{
-		Path: path, Kind: blocktreev1.RemoveKind_REMOVE_KIND_ANY, PrefersTrash: !e.isPermanent, WithVersions: e.isPermanent,
+		Path: path, Kind: blocktreev1.RemoveKind_REMOVE_KIND_ANY, Permanent: e.isPermanent,
 	}
 	if e.isConditional {
 		file, err := e.expectedFile()
@@ -114,7 +114,7 @@ func (e *Editor) Rename(ctx context.Context, from string, to string) error {
 	if e.isConditional {
 		return newInvalidError("Rename does not support IfUnchanged: write the file instead")
 	}
-	_, err := e.client.files().Rename(ctx, &blocktreev1.RenameRequest{From: from, To: to, ReplacedToTrash: !e.isPermanent})
+	_, err := e.client.files().Rename(ctx, &blocktreev1.RenameRequest{From: from, To: to, Permanent: e.isPermanent})
 	return err
 }
 

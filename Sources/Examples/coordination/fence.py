@@ -56,8 +56,8 @@ class Fence:
             try:
                 for name in self._names(directory):
                     with ignoring(grpc.StatusCode.NOT_FOUND):
-                        self._files.Remove(RemoveRequest(path=f"{directory}/{name}"))
-                self._files.Remove(RemoveRequest(path=directory, kind="REMOVE_KIND_DIRECTORY"))
+                        self._files.Remove(RemoveRequest(path=f"{directory}/{name}", permanent=True))
+                self._files.Remove(RemoveRequest(path=directory, kind="REMOVE_KIND_DIRECTORY", permanent=True))
                 return
             except grpc.RpcError as error:
                 if error.code() == grpc.StatusCode.NOT_FOUND:

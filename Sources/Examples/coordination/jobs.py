@@ -23,10 +23,20 @@ NAME_BYTES_MAX: int = 255 - len(f"{me}.")
 
 
 def names(directory: str) -> list[str]:
-    """Skips unfinished jobs, which begin with a dot. The first page is enough, because each round lists again."""
-    return [
-        entry.name for entry in files.List(ListRequest(path=f"{queue}/{directory}")).entries if entry.name[0] != "."
-    ]
+    """Skips unfinished jobs, which begin with a dot."""
+    request = ListRequest(path=f"{queue}/{directory}")
+    found: list[str] = []
+    while True:
+        page = files.List(request)
+        found += (entry.name for entry in page.entries if entry.name[0] != ".")
+        if not page.next_cursor:
+            return found
+        request.cursor = page.next_cursor
+
+
+def delete(path: str) -> None:
+    """Skips the trash, which would otherwise keep every finished job."""
+    files.Remove(RemoveRequest(path=f"{queue}/{path}", permanent=True))
 
 
 def move(source: str, target: str) -> None:
@@ -53,7 +63,7 @@ def redeliver() -> None:
                 locks.callback(Lock(channel, f"{queue}/workers/{worker}", wait_ms=0, shared=True).close)
             for job in (job for owner, job in claims if owner == worker):
                 move(f"claimed/{worker}.{job}", f"ready/{job}")
-            files.Remove(RemoveRequest(path=f"{queue}/workers/{worker}"))
+            delete(f"workers/{worker}")
 
 
 def succeeds(path: str) -> bool:
@@ -79,7 +89,7 @@ with contextlib.closing(Lock(channel, f"{queue}/workers/{me}")) as lock:
                 claimed: str = f"claimed/{me}.{job}"
                 move(f"ready/{job}", claimed)
                 if succeeds(f"{queue}/{claimed}"):
-                    files.Remove(RemoveRequest(path=f"{queue}/{claimed}"))
+                    delete(claimed)
                 else:
                     set_aside(claimed, job)
             if not lock.is_valid():

@@ -19,7 +19,7 @@ MIB: int = 1 << 20
 def write(path: str, data: bytes, token: str = "") -> None:
     """Replaces the content that has this token. Without a token, the file must be new."""
     mode: str = "WRITE_MODE_REPLACE_UNCHANGED" if token else "WRITE_MODE_CREATE"
-    header = WriteHeader(path=path, write_mode=mode, replaced_token=token, ends_explicitly=True)
+    header = WriteHeader(path=path, write_mode=mode, replaced_token=token)
     chunks = [WriteRequest(data=data[start : start + MIB]) for start in range(0, len(data), MIB)]
     files.Write(iter([WriteRequest(header=header), *chunks, WriteRequest(total_byte_count=len(data))]))
 

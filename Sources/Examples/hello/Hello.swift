@@ -9,10 +9,8 @@ enum Hello {
     guard CommandLine.arguments.count == 3 else { return print("usage: hello PROFILE DIRECTORY") }
     let directory: String = CommandLine.arguments[2]
     let path: String = directory == "/" ? "/hello.txt" : "\(directory)/hello.txt"
-    var configuration: ClientConfiguration = ClientConfiguration()
-    configuration.keepsReplacedFiles = true
 
-    try await withClient(Profile(contentsOf: CommandLine.arguments[1]), configuration: configuration) { client in
+    try await withClient(Profile(contentsOf: CommandLine.arguments[1])) { client in
       let (stream, continuation) = AsyncThrowingStream<WatchEvents, any Error>.makeStream()
       let watch: Task<Void, Never> = Task {
         do { try await client.watch(directory) { continuation.yield($0) } } catch {

@@ -15,7 +15,6 @@ import (
 
 	v1 "example.org/blocktree/blocktreev1"
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/proto"
 )
 
 func must[T any](value T, err error) T {
@@ -33,12 +32,9 @@ func main() {
 	reports := must(files.Watch(ctx, &v1.WatchRequest{Path: directory}))
 	must(reports.Recv()) // After the first report, the watch misses no change.
 
-	header := &v1.WriteHeader{
-		Path: file, WriteMode: v1.WriteMode_WRITE_MODE_REPLACE, ReplacedToTrash: true, EndsExplicitly: true,
-	}
 	write := must(files.Write(ctx))
 	// If Send fails, CloseAndRecv returns the cause.
-	_ = write.Send(&v1.WriteRequest{Header: header, Data: []byte("hello"), TotalByteCount: proto.Uint64(5)})
+	_ = write.Send(&v1.WriteRequest{Header: &v1.WriteHeader{Path: file}, Data: []byte("hello")})
 	must(write.CloseAndRecv())
 
 	var content []byte

@@ -18,8 +18,7 @@ with grpc.insecure_channel(address) as channel:
     reports = files.Watch(WatchRequest(path=directory))
     next(reports)  # After the first report, the watch misses no change.
 
-    header = WriteHeader(path=path, write_mode="WRITE_MODE_REPLACE", replaced_to_trash=True, ends_explicitly=True)
-    files.Write(iter([WriteRequest(header=header, data=b"hello", total_byte_count=5)]))
+    files.Write(iter([WriteRequest(header=WriteHeader(path=path), data=b"hello")]))
     print("read:", b"".join(part.data for part in files.Read(ReadRequest(path=path))).decode())
     print("listed:", *sorted(entry.name for entry in files.List(ListRequest(path=directory)).entries))
     print("changed:", next(reports).events[0].path)

@@ -12,8 +12,7 @@ path = File.join(directory, "hello.txt")
 reports = files.watch(V1::WatchRequest.new(path: directory))
 reports.next # After the first report, the watch misses no change.
 
-header = { path: path, write_mode: :WRITE_MODE_REPLACE, replaced_to_trash: true, ends_explicitly: true }
-files.write([V1::WriteRequest.new(header: header, data: "hello", total_byte_count: 5)])
+files.write([V1::WriteRequest.new(header: { path: path }, data: "hello")])
 puts "read: #{files.read(V1::ReadRequest.new(path: path)).map(&:data).join}"
 puts "listed: #{files.list(V1::ListRequest.new(path: directory)).entries.map(&:name).sort.join(" ")}"
 puts "changed: #{reports.next.events.first.path}"

@@ -10,10 +10,7 @@ exec {reports}< <(exec btrpc rpc FilesystemService/Watch "$(jq --null-input '{pa
 trap "kill $!" EXIT
 read -r -u "$reports" # After the first report, the watch misses no change.
 
-call Write '{
-  header: {path: env.path, writeMode: "WRITE_MODE_REPLACE", replacedToTrash: true, endsExplicitly: true},
-  data: "hello" | @base64, totalByteCount: 5
-}' > /dev/null
+call Write '{header: {path: env.path}, data: "hello" | @base64}' > /dev/null
 call Read '{path: env.path}' | jq -rs '"read: " + (map(.data // "" | @base64d) | add)'
 call List '{path: env.directory}' | jq -r '"listed: " + ([.entries[].name] | sort | join(" "))'
 head -n 1 <&"$reports" | jq -r '"changed: " + .events[0].path'

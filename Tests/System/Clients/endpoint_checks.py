@@ -54,7 +54,7 @@ def new_session_follows_the_leader(domain: ReplicatedDomain, files: Any) -> None
 
 
 def refused_append_says_whether_a_part_may_be_stored(domain: Domain, files: Any) -> None:
-    header = fs.WriteHeader(path="/appended", write_mode=fs.WRITE_MODE_APPEND, ends_explicitly=True)
+    header = fs.WriteHeader(path="/appended", write_mode=fs.WRITE_MODE_APPEND)
     for count, may_be_done in [(1, False), (4, True)]:
         messages = [fs.WriteRequest(header=header), *[fs.WriteRequest(data=bytes(MIB))] * count]
         error = files.Write.future(iter(messages)).exception()
@@ -65,6 +65,20 @@ def refused_append_says_whether_a_part_may_be_stored(domain: Domain, files: Any)
     messages[0].header.path, messages[0].header.open_file = "", handle
     error = files.Write.future(iter(messages)).exception()
     expect("blocktree-may-be-done" in dict(error.trailing_metadata()), error.details())
+
+
+def only_complete_writes_are_stored(domain: Domain, files: Any) -> None:
+    def first(**fields: Any) -> fs.WriteRequest:
+        return fs.WriteRequest(header=fs.WriteHeader(path="/whole"), **fields)
+
+    more = fs.WriteRequest(data=b"b")
+    files.Write(iter([first(data=b"old")]))
+    for messages in [[first()], [first(), more], [first(data=b"a"), more], [first(total_byte_count=1)]]:
+        expect_equal(files.Write.future(iter(messages)).code(), grpc.StatusCode.INVALID_ARGUMENT)
+        expect_equal(domain.btrpc("cat", "/whole"), b"old")
+    for empty in [first(data=b""), first(total_byte_count=0)]:
+        files.Write(iter([first(data=b"old")]))
+        expect_equal(files.Write(iter([empty])).info.size, 0)
 
 
 def running_write_survives_an_orderly_stop(domain: Domain, files: Any, endpoint: Any, socket: str) -> None:

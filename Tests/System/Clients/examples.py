@@ -96,6 +96,7 @@ def main() -> None:
                         files = FilesystemServiceStub(channel)
                         endpoint_checks.handles_of_two_nodes(files)
                         endpoint_checks.refused_append_says_whether_a_part_may_be_stored(domain, files)
+                        endpoint_checks.only_complete_writes_are_stored(domain, files)
                         endpoint_checks.running_write_survives_an_orderly_stop(domain, files, endpoint, socket)
 
 

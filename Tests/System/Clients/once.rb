@@ -5,8 +5,8 @@ require "blocktree/v1/filesystem_services_pb"
 address, directory, count = ARGV
 files = Blocktree::V1::FilesystemService::Stub.new(address, :this_channel_is_insecure)
 write = lambda do |name, mode, data|
-  header = { path: "#{directory}/#{name}", write_mode: mode, ends_explicitly: true }
-  files.write([Blocktree::V1::WriteRequest.new(header: header, data: data, total_byte_count: data.size)])
+  header = { path: "#{directory}/#{name}", write_mode: mode }
+  files.write([Blocktree::V1::WriteRequest.new(header: header, data: data)])
 end
 
 $stdout.sync = true

@@ -299,6 +299,7 @@ def fencing(domain: ReplicatedDomain, programs: Programs) -> None:
         expect_equal(domain.btrpc("cat", "/fenced/state"), state)
         fence.replace("/fenced/state", b"second")
     expect_equal(domain.btrpc("cat", "/fenced/state"), b"second")
+    expect_equal(domain.query("trash", "list", "/fenced/staging"), [])
     domain.repair()
 
 
@@ -349,6 +350,8 @@ def examples(domain: ReplicatedDomain, programs: Programs) -> None:
     worker = programs.python(EXAMPLES / "jobs.py", "unix:api", "/queue", "cat")
     expect_equal(sorted(worker.stdout.readline() for _ in range(3)), ["a\n", "b\n", "c\n"])
     eventually("the jobs are acknowledged", lambda: not domain.btrpc("ls", "/queue/claimed"))
+    for directory in ("claimed", "workers"):
+        expect_equal(domain.query("trash", "list", f"/queue/{directory}"), [])
 
     for name in "abcdef":
         Path(name).write_text(name)

@@ -397,14 +397,17 @@ struct CommandTests {
     #expect(try await self.shell("btrpc rpc grpc.health.v1.Health/Check") == #"{"status":"SERVING"}"# + "\n")
     try await self.shell(
       """
-      printf '%s\\n' '{"header": {"path": "/called", "writeMode": "WRITE_MODE_CREATE"}}' '{"data": "Y2FsbGVk"}' \\
-        '{"totalByteCount": 6}' | btrpc rpc blocktree.v1.FilesystemService/Write -
+      printf '%s\\n' '{"header": {"path": "/called"}}' '{"data": "Y2FsbGVk"}' '{"totalByteCount": 6}' \\
+        | btrpc rpc blocktree.v1.FilesystemService/Write -
       test "$(btrpc cat /called)" = called
       btrpc rpc -d '{"header": {"path": "/short"}} {"data": "Y2FsbGVk", "totalByteCount": 6}' Write
       (btrpc rpc -d '{"header": {"path": "/short"}} {"data": "aGk="}' Write 2>&1 || true) | grep total_byte_count
+      echo '{"path": "/short"}' | btrpc rpc -d @ blocktree.v1.FilesystemService.Stat | grep '"size":"6"'
+      btrpc rpc Write '{"header": {"path": "/called"}, "data": "aGk="}'
+      if btrpc rpc Write '{"header": {"path": "/called"}}'; then exit 1; fi
+      test "$(btrpc cat /called)" = hi
       btrpc rpc Write '{"header": {"path": "/called"}, "data": ""}'
       test -z "$(btrpc cat /called)"
-      echo '{"path": "/short"}' | btrpc rpc -d @ blocktree.v1.FilesystemService.Stat | grep '"size":"6"'
       btrpc rpc --describe StatRequest | grep 'string path = 1'
       test $(btrpc rpc --describe Write | wc -l) -le 60
       btrpc rpc --describe Write --all | grep 'known = 43'

@@ -31,7 +31,6 @@ class CallError(Exception):
 
 
 def messages(header: fs.WriteHeader, pieces: Iterable[bytes]) -> Iterator[fs.WriteRequest]:
-    header.ends_explicitly = True
     yield fs.WriteRequest(header=header)
     byte_count = 0
     for piece in pieces:
@@ -41,7 +40,7 @@ def messages(header: fs.WriteHeader, pieces: Iterable[bytes]) -> Iterator[fs.Wri
 
 
 def replacing(path: str, permanent: bool = False) -> fs.WriteHeader:
-    return fs.WriteHeader(path=path, write_mode=fs.WRITE_MODE_REPLACE, replaced_to_trash=not permanent)
+    return fs.WriteHeader(path=path, permanent=permanent)
 
 
 class Request(library.Request):
@@ -68,11 +67,10 @@ class Request(library.Request):
         files.MakeDirectory(fs.MakeDirectoryRequest(path=path))
 
     def remove(self, path: str, permanent: bool = False) -> None:
-        kind = fs.REMOVE_KIND_ANY
-        files.Remove(fs.RemoveRequest(path=path, kind=kind, prefers_trash=not permanent, with_versions=permanent))
+        files.Remove(fs.RemoveRequest(path=path, kind=fs.REMOVE_KIND_ANY, permanent=permanent))
 
     def rename(self, path: str, to: str, permanent: bool = False) -> None:
-        files.Rename(fs.RenameRequest(**{"from": path}, to=to, replaced_to_trash=not permanent))
+        files.Rename(fs.RenameRequest(**{"from": path}, to=to, permanent=permanent))
 
     def write(self, path: str, text: str, if_unchanged: bool = False, permanent: bool = False) -> None:
         header = replacing(path, permanent)

@@ -9,7 +9,7 @@ import random
 import sys
 
 from blocktree import Profile
-from blocktree.v1.filesystem_pb2 import WRITE_MODE_REPLACE, ReadRequest, WriteHeader, WriteRequest
+from blocktree.v1.filesystem_pb2 import ReadRequest, WriteHeader, WriteRequest
 from blocktree.v1.filesystem_pb2_grpc import FilesystemServiceStub
 
 profile, path, size = Profile(sys.argv[1]), sys.argv[2], int(sys.argv[3]) << 20
@@ -18,7 +18,7 @@ data = random.randbytes(size)
 
 
 def content():
-    yield WriteRequest(header=WriteHeader(path=path, write_mode=WRITE_MODE_REPLACE))
+    yield WriteRequest(header=WriteHeader(path=path))
     for start in range(0, size, 1 << 17):
         yield WriteRequest(data=data[start : start + (1 << 17)])
     yield WriteRequest(total_byte_count=size)

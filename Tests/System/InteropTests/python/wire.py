@@ -28,7 +28,7 @@ def still_serves(scene):
         path = f"/proof-{secrets.token_hex(8)}"
         owner.write(path, data)
         same(owner.read(path), data)
-        owner.files.Remove(fs.RemoveRequest(path=path), timeout=TIMEOUT)
+        owner.files.Remove(fs.RemoveRequest(path=path, permanent=True), timeout=TIMEOUT)
 
 
 def wire_check(function):
@@ -463,7 +463,7 @@ def settle(scene, owner, folder, connections):
         time.sleep(0.01)
     for number in range(10):
         owner.write(f"{folder}/settle-{number}", b"x" * 5000)
-        owner.files.Remove(fs.RemoveRequest(path=f"{folder}/settle-{number}"), timeout=TIMEOUT)
+        owner.files.Remove(fs.RemoveRequest(path=f"{folder}/settle-{number}", permanent=True), timeout=TIMEOUT)
 
 
 @wire_check
@@ -581,17 +581,18 @@ def writes_that_break_off(scene):
     with Caller(scene.owner) as owner:
         folder = scene.folder(owner, "broken")
         before = scene.connections()
-        for mode in [fs.WRITE_MODE_CREATE, fs.WRITE_MODE_REPLACE]:
+        # With data in its first message, only the broken ending keeps a write from being stored.
+        for mode, data in [(fs.WRITE_MODE_CREATE, None), (fs.WRITE_MODE_REPLACE, None), (fs.WRITE_MODE_REPLACE, b"y")]:
             for name, end in endings.items():
                 if mode == fs.WRITE_MODE_REPLACE:
-                    owner.write(f"{folder}/{name}", b"as it was")
-                header = fs.WriteRequest(header=fs.WriteHeader(path=f"{folder}/{name}", write_mode=mode))
+                    owner.write(f"{folder}/{name}", b"as it was", mode=mode)
+                header = fs.WriteRequest(header=fs.WriteHeader(path=f"{folder}/{name}", write_mode=mode), data=data)
                 with http2.Connection(scene.owner) as connection:
                     connection.send(
                         http2.call(1, FILES + "Write"),
                         http2.frame(http2.DATA, 0, 1, http2.message(header.SerializeToString())),
                         # More than the node holds in memory.
-                        *[http2.frame(http2.DATA, 0, 1, whole) for _ in range(20)],
+                        *[http2.frame(http2.DATA, 0, 1, whole) for _ in range(0 if data else 20)],
                     )
                     connection.round_trip()
                     end(connection)

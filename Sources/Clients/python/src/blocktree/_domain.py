@@ -254,15 +254,12 @@ class Domain:
 
         With `permanent`, deletes it at once, together with its versions.
         """
-        request = fs.RemoveRequest(
-            path=os.fsdecode(path), kind=fs.REMOVE_KIND_ANY, prefers_trash=not permanent, with_versions=permanent
-        )
-        self._files.Remove(request)
+        self._files.Remove(fs.RemoveRequest(path=os.fsdecode(path), kind=fs.REMOVE_KIND_ANY, permanent=permanent))
 
     def rename(self, source: Path, target: Path, *, replace: bool = True, permanent: bool = False) -> fs.FileInfo:
         """Renames a file or directory. Replaces an existing file or empty directory; `permanent` is as in `write`."""
         names: Any = {"from": os.fsdecode(source), "to": os.fsdecode(target)}  # "from" is a keyword in Python.
-        request = fs.RenameRequest(no_replace=not replace, replaced_to_trash=replace and not permanent, **names)
+        request = fs.RenameRequest(no_replace=not replace, permanent=permanent, **names)
         return self._files.Rename(request).info
 
     def lock(self, path: Path, shared: bool = False, timeout: float | None = None) -> Lock:

@@ -62,7 +62,6 @@ def append(
 def append_step(
     router: Router, timeout: float, path: str, data: bytes, mode: int | None, cancellation: Cancellation | None
 ) -> fs.FileInfo:
-    # Write accepts no operation id for an append by path, but a session does.
     def send(connection: Connection, path: str, operation: OperationId | None, left: float) -> fs.FileInfo:
         header = fs.WriteHeader(path=path, write_mode=fs.WRITE_MODE_APPEND, exact_mode=mode, operation=operation)
         step = fs.FilesystemOperation(id=1, write=fs.WriteRequest(header=header, data=data))

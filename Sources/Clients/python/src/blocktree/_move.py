@@ -57,7 +57,7 @@ class Move:
                 self._copy(source, target)
         for path in self._merged:
             kind: fs.RemoveKind = fs.REMOVE_KIND_DIRECTORY
-            self._files.Remove(fs.RemoveRequest(path=path, kind=kind, prefers_trash=not self._permanent))
+            self._files.Remove(fs.RemoveRequest(path=path, kind=kind, permanent=self._permanent))
 
     def _renames(self, pair: Pair) -> Iterator[Pair]:
         """The pair itself, or the pairs of its entries if they join an existing directory."""

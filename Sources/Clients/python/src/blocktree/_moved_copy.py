@@ -102,8 +102,10 @@ class MovedCopy:
         # Modes have no effect in a share, so a file that leaves one stays private.
         if not self._leaves_shares(original):
             request.mode, request.owner, request.group = original.mode, original.owner, original.group
-            request.set_access = not self._is_in_share
-            request.access.extend(original.access)
+            # In a share, the original's ACL would let users read the copy who are not members.
+            if not self._is_in_share:
+                request.set_access = True
+                request.access.extend(original.access)
         try:
             self._files.SetAttributes(request)
         except PermissionError:
@@ -128,7 +130,7 @@ class MovedCopy:
         for entry, info in reversed(self._originals):
             self._require_same_access(entry, info, "repeat that change for the copy")
             request: fs.RemoveRequest = fs.RemoveRequest(
-                path=entry.path, kind=fs.REMOVE_KIND_DIRECTORY, prefers_trash=not permanent, with_versions=permanent
+                path=entry.path, kind=fs.REMOVE_KIND_DIRECTORY, permanent=permanent
             )
             if not entry.is_directory:
                 request.kind = fs.REMOVE_KIND_UNCHANGED

@@ -45,7 +45,7 @@ def write_header(
 ) -> fs.WriteHeader:
     """The header for the options of `Domain.write`."""
     how = fs.WRITE_MODE_CREATE if create else fs.WRITE_MODE_REPLACE
-    header = fs.WriteHeader(write_mode=how, exact_mode=mode, replaced_to_trash=not (permanent or create))
+    header = fs.WriteHeader(write_mode=how, exact_mode=mode, permanent=permanent)
     if if_unchanged is not None:
         header.write_mode = fs.WRITE_MODE_REPLACE_UNCHANGED
         if isinstance(if_unchanged, str):

@@ -234,8 +234,7 @@ class BlocktreeFileSystem(AbstractFileSystem):
             self.domain.make_directory(self._path(path), parents=True)
 
     def rmdir(self, path: str) -> None:
-        request = fs.RemoveRequest(path=self._path(path), kind=fs.REMOVE_KIND_DIRECTORY)
-        request.prefers_trash = not self._permanent
+        request = fs.RemoveRequest(path=self._path(path), kind=fs.REMOVE_KIND_DIRECTORY, permanent=self._permanent)
         self.domain.stub(FilesystemServiceStub).Remove(request)
 
     def rm_file(self, path: str) -> None:

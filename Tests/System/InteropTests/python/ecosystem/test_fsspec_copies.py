@@ -11,7 +11,7 @@ from blocktree._copied_access import copy_mode, require_no_more_members
 from blocktree._errors import make_error
 from blocktree._moved_copy import MovedCopy
 from blocktree.v1 import filesystem_pb2 as fs
-from blocktree.v1.types_pb2 import FILE_TYPE_DIRECTORY, Share
+from blocktree.v1.types_pb2 import FILE_TYPE_DIRECTORY, AccessEntry, Share
 from fsspec import AbstractFileSystem
 
 
@@ -69,6 +69,18 @@ def test_a_move_undoes_no_change_of_permissions() -> None:
     for step in (copy.store, lambda: copy.remove_originals(permanent=False)):
         with pytest.raises(blocktree.Error, match="permissions changed"):
             step()
+
+
+@pytest.mark.parametrize("is_in_share", [False, True])
+def test_a_moved_copy_gets_the_acl_only_outside_shares(is_in_share: bool) -> None:
+    domain: mock.Mock = mock.Mock()
+    domain.stub.return_value.ReadExtendedAttributes.return_value.attributes = []
+    access: list[AccessEntry] = [AccessEntry(path="/bob", permission=4)]
+    infos = {"/pay": fs.FileInfo(access=access), "/site": fs.FileInfo(share_permission=7 if is_in_share else None)}
+    domain.stat.side_effect = lambda path, **_: infos[path]
+    MovedCopy(domain, [mock.Mock(path="/pay", is_link=False, is_directory=True)], "/site").store()
+    (request,) = domain.stub.return_value.SetAttributes.call_args.args
+    assert (request.set_access, list(request.access)) == ((False, []) if is_in_share else (True, access))
 
 
 def test_a_move_continues_after_a_handover():
