@@ -7,7 +7,6 @@ import (
 	"io"
 
 	"example.org/blocktree/blocktreev1"
-	"google.golang.org/grpc/codes"
 )
 
 // stepByteCountMax is how much a process appends in one atomic step.
@@ -35,32 +34,20 @@ func (c *Client) Append(ctx context.Context, path string, data []byte) error {
 func appendStep(ctx context.Context, a *attempt, data []byte) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := blocktreev1.NewFilesystemServiceClient(a.ClientConn).Session(ctx)
+	stream, err := blocktreev1.NewFilesystemServiceClient(a.ClientConn).Write(ctx)
 	if err != nil {
 		return err
 	}
-	header := &blocktreev1.WriteHeader{Path: a.path, WriteMode: blocktreev1.WriteMode_WRITE_MODE_APPEND, Operation: a.id}
-	write := &blocktreev1.FilesystemOperation_Write{Write: &blocktreev1.WriteRequest{Header: header, Data: data}}
-	err = stream.Send(&blocktreev1.FilesystemServiceSessionRequest{
-		Operations: []*blocktreev1.FilesystemOperation{{Id: 1, Operation: write}},
-	})
+	header := &blocktreev1.WriteHeader{
+		Path: a.path, WriteMode: blocktreev1.WriteMode_WRITE_MODE_APPEND, Operation: a.id, IsFirstAttempt: a.isFirst,
+	}
+	// The total also completes a write without data.
+	total := uint64(len(data))
+	err = stream.Send(&blocktreev1.WriteRequest{Header: header, Data: data, TotalByteCount: &total})
 	if err != nil && err != io.EOF {
 		return err
 	}
 	a.isSent = true
-	answer, err := stream.Recv()
-	switch {
-	case err == io.EOF:
-		return &Error{Code: codes.Unavailable, Message: "the node stopped before it answered"}
-	case err != nil:
-		return err
-	case len(answer.Results) != 1:
-		return malformed("results")
-	}
-	if failure := answer.Results[0].GetFailure(); failure != nil {
-		return &Error{
-			Code: codes.Code(failure.Code), Reason: failure.Reason, Message: failure.Message, Metadata: failure.Metadata,
-		}
-	}
-	return nil
+	_, err = stream.CloseAndRecv()
+	return err
 }

@@ -73,6 +73,8 @@ type attempt struct {
 	// The path to ask for: symbolic links may have led elsewhere.
 	path string
 	id   *blocktreev1.OperationId
+	// Whether no earlier attempt can have been performed.
+	isFirst bool
 	// To be set when the process may have received the whole request.
 	isSent bool
 	// To be set when the error is not the process's, and ends the operation.
@@ -384,7 +386,7 @@ func (s *search) attempt(ctx context.Context, process *process) (*attempt, error
 			return answer.GetSession(), err
 		})
 	}
-	attempt.id = s.id
+	attempt.id, attempt.isFirst = s.id, !s.isUncertain
 	return attempt, err
 }
 

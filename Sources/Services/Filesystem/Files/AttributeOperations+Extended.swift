@@ -33,12 +33,6 @@ extension AttributeOperations {
           path, for: request.caller, follow: follow, rotating: .ofDirectoriesAndFile)
       else { return nil }
       try self.core.requirePermission(.write, of: known.record, at: place, for: request.caller)
-      // A site must be able to change attributes while its parent cannot be reached.
-      if inode.type == .file,
-        let info = try? await RepeatedOperation(request, in: self.core).answer(elsewhereThanAt: place)
-      {
-        return info
-      }
       if try await self.handles.hardLinks.rotateCompromisedKeys(of: known.record.links.part) { return nil }
       return try await self.attemptExtendedAttributeChange(change, of: name, in: known.record, inode, request)?
         .seen(by: request.caller, place.access)

@@ -25,12 +25,6 @@ package struct AttributeOperations: Sendable {
         let (place, inode, known, _) = try await self.core.attemptFileLookup(path, for: request.caller, follow: follow)
       else { return nil }
       try self.core.requirePermission([], of: known.record, at: place, for: request.caller)
-      // A site must be able to change attributes while its parent cannot be reached.
-      if inode.type == .file,
-        let info = try? await RepeatedOperation(request, in: self.core).answer(elsewhereThanAt: place)
-      {
-        return info
-      }
       let mayWrite = self.core.permits(.write, of: known.record, at: place, for: request.caller)
       let protection: KeptProtection = KeptProtection(ledger: self.trashLedger)
       if let rule = change.trash, inode.type == .directory,

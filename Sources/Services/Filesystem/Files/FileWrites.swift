@@ -55,7 +55,8 @@ package struct FileWrites: Sendable {
           path, for: request.caller, follow: true, rotating: .ofDirectoriesAndFile)
       else { return nil }
       try self.core.requirePermission(.write, of: known.record, at: place, for: request.caller)
-      if let info = try await RepeatedOperation(request, in: self.core).answer(elsewhereThanAt: place) { return info }
+      let repeated: RepeatedOperation = RepeatedOperation(request, in: self.core)
+      if let info = try await repeated.answer(elsewhereThanAt: place) { return info }
       guard state.type != .directory else { throw .isDirectory }
       guard state.type == .file else { throw .notRegularFile(known.record) }
       guard file == nil || file == state.fileID else {
@@ -68,10 +69,15 @@ package struct FileWrites: Sendable {
         return info.seen(by: request.caller, place.access)
       }
       let emptying: Emptying? = change.keepsContent(request) ? try await Emptying(at: place, self.trash, request) : nil
-      return try await self.changeContent(state, change, emptying, place.access, request) {
+      let outcome: Outcome = try await self.changeContent(state, change, emptying, place.access, request) {
         record throws(FilesystemError) in
         try self.core.requirePermission(.write, of: record, at: place, for: request.caller)
-      }.info?.seen(by: request.caller, place.access)
+      }
+      guard let info = outcome.info else { return nil }
+      if !place.otherGenerations.isEmpty {
+        await repeated.copyResult(about: info.fileID, from: state.fileID.generation)
+      }
+      return info.seen(by: request.caller, place.access)
     }
   }
 

@@ -10,8 +10,9 @@ extension FilesystemServiceHandler {
   func append(
     _ data: ArraySlice<UInt8>, to path: FileReference, mode: Mode, unix: UnixAttributes?, _ request: OperationContext
   ) async throws(FilesystemError) -> FileInfo {
+    var request: OperationContext = request
     // Other callers may create and remove the file meanwhile.
-    try await Retry.whileNil { () throws(FilesystemError) -> FileInfo? in
+    return try await Retry.whileNil { () throws(FilesystemError) -> FileInfo? in
       do throws(FilesystemError) { return try await self.parts.writes.write(data, to: path, at: nil, request) } catch {
         guard case .notFound = error else { throw error }
       }
@@ -19,6 +20,8 @@ extension FilesystemServiceHandler {
         return try await self.createFileForAppend(path, with: data, mode: mode, unix: unix, request)
       } catch {
         guard case .alreadyExists = error else { throw error }
+        // A later attempt of this operation may have overtaken this one, and created the file.
+        request.isFirstAttempt = false
         return nil
       }
     }
@@ -28,15 +31,19 @@ extension FilesystemServiceHandler {
     _ path: FileReference, with data: ArraySlice<UInt8>, mode: Mode, unix: UnixAttributes?, _ request: OperationContext
   ) async throws(FilesystemError) -> FileInfo {
     var upload = try await self.parts.uploads.beginUpload(path, mode: mode, unix: unix, mustBeNew: true, request)
-    // In a site's top directory, an earlier attempt may have written to a file of the site that is gone now.
-    if upload.fileID.generation != upload.parent.fileID.generation,
+    let repeated: RepeatedOperation = RepeatedOperation(request, at: path, in: self.filesystem)
+    let isInTopDirectory: Bool = upload.fileID.generation != upload.parent.fileID.generation
+    // An earlier attempt may have written to a file of the site that is gone now.
+    if isInTopDirectory, request.mayBeApplied,
       let file = try await self.filesystem.results.find(request.identifiedOperation, in: upload.fileID.generation)
     {
-      return try await RepeatedOperation(request, at: path, in: self.filesystem).describe(file)
+      return try await repeated.describe(file)
     }
     do throws(FilesystemError) {
       try await upload.append(Array(data))
-      return try await upload.finish(modified: nil)
+      let info: FileInfo = try await upload.finish(modified: nil)
+      if isInTopDirectory { await repeated.copyResult(about: info.fileID, from: upload.parent.fileID.generation) }
+      return info
     } catch {
       await upload.abandon()
       throw error

@@ -140,7 +140,7 @@ extension FilesystemServiceHandler {
     if let file = try Self.openFileAddress(request.openFile, insteadOf: request.path) {
       return try await self.openFiles.truncate(file, to: request.size, asked)
     }
-    asked.droppable = droppable
+    (asked.droppable, asked.isFirstAttempt) = (droppable, request.isFirstAttempt)
     return try await self.applyOnce(asked, at: FileReference(request)) { asked, path async throws(FilesystemError) in
       try await self.parts.writes.truncate(path, to: request.size, asked)
     }

@@ -1,11 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import BlocktreeSchema
+import Foundation
 import Inodes
 import Sectors
+import SwiftProtobuf
 import TestClusters
 import TestDomains
 import Testing
+import Transport
 import Trust
 
 @testable import Filesystem
@@ -16,48 +19,83 @@ struct TopDirectoryRetryTests {
     "write { header { path: '/site/\(name)' write_mode: WRITE_MODE_APPEND ID } data: 'a' }"
   }
 
+  private static func changes(of name: String) -> [String] {
+    [
+      Self.append(name), "truncate { path: '/site/\(name)' size: 2 ID }",
+      "write { header { path: '/site/\(name)' write_mode: WRITE_MODE_AT_OFFSET offset: 1 ID } data: 'a' }",
+    ]
+  }
+
+  private static func first(_ request: String) -> String {
+    request.replacingOccurrences(of: " ID ", with: " is_first_attempt: true ID ")
+  }
+
   /// Runs `body` with a sender for the service of `/site`. The file `/site/old` is older than the site.
-  private func with(_ services: [Service], _ body: (RequestSender) async throws -> Void) async throws {
+  private func with(_ services: [Service], _ body: (RequestSender, DelegatedSite) async throws -> Void) async throws {
     try await DelegatedSite.with(services: services, before: { _ = try await $0.put("/site/old", [1]) }) { site in
       let filesystem = services.contains(.filesystem) ? site.siteFilesystem : site.rootFilesystem
       let session = try await filesystem.openSession(owner: path("/owner"))
-      let sender = RequestSender(process: .init(filesystem), session: session)
+      let sender = RequestSender(process: .init(filesystem), session: session, abandonment: CallAbandonment())
       var failure: (any Error)?
-      do { try await body(sender) } catch { failure = error }
+      do { try await body(sender, site) } catch { failure = error }
       await sender.process.end()
       if let failure { throw failure }
     }
   }
 
-  @Test(
-    "It does not change a file that has replaced an older one",
-    arguments: [
-      TopDirectoryRetryTests.append("old"), "truncate { path: '/site/old' ID }",
-      "write { header { path: '/site/old' write_mode: WRITE_MODE_AT_OFFSET ID } data: 'a' }",
-      "set_attributes { path: '/site/old' modified_ns: 1 ID }",
-    ])
-  func replaced(request: String) async throws {
-    try await self.with([.sector, .filesystem]) { sender in
-      try await sender.send(request)
-      let saved = try await sender.filesystem.put("/site/old", [2])
-      try await sender.send(request)
-      let info = try await sender.filesystem.stat(path("/site/old"), follow: false, for: InProcessDomain.owner)
-      #expect(info.modified == saved.modified)
+  @Test("It does not change a file that has replaced an older one", arguments: 0..<3, [false, true])
+  func replaced(change: Int, isOvertaken: Bool) async throws {
+    let request = Self.changes(of: "old")[change]
+    try await self.with([.sector, .filesystem]) { sender, _ in
+      try await sender.send(isOvertaken ? request : Self.first(request))
+      try await sender.filesystem.put("/site/old", [2])
+      try await sender.send(isOvertaken ? Self.first(request) : request)
       #expect(try await sender.filesystem.get("/site/old") == [2])
     }
   }
 
-  @Test("An append that has created its file is applied once")
-  func created() async throws {
-    try await self.with([.sector, .filesystem]) { sender in
-      for _ in 1...2 { try await sender.send(Self.append("new")) }
+  @Test("An append that has created its file is applied once", arguments: [false, true])
+  func created(isOvertaken: Bool) async throws {
+    let attempts = [Self.first(Self.append("new")), Self.append("new")]
+    try await self.with([.sector, .filesystem]) { sender, _ in
+      try await sender.send(attempts[isOvertaken ? 1 : 0])
+      try await sender.send(attempts[isOvertaken ? 0 : 1])
       #expect(try await sender.filesystem.get("/site/new") == [97])
+    }
+  }
+
+  @Test("A first attempt that the node runs again is applied once")
+  func runAgain() async throws {
+    let request = try Blocktree_V1_FilesystemOperation(
+      textFormatString: Self.first(Self.append("new")).replacingOccurrences(of: " ID ", with: " "))
+    try await self.with([.sector, .filesystem]) { sender, _ in
+      var write = request.write
+      write.header.operation = .with { ($0.session, $0.sequence) = (Data(sender.session), 1) }
+      let call = sender.droppable
+      for _ in 1...2 { _ = try await sender.handler.writeInOneMessage(write, sender.caller, call) }
+      #expect(try await sender.filesystem.get("/site/new") == [97])
+    }
+  }
+
+  @Test("Only a retry needs the parent cluster", arguments: 0..<3)
+  func outage(change: Int) async throws {
+    let request = Self.changes(of: "new")[change]
+    try await self.with([.sector, .filesystem]) { sender, site in
+      try await sender.filesystem.put("/site/new", [3])
+      #expect(try await sender.filesystem.get("/site/new") == [3])
+      site.rootGate.cutOff()
+      await #expect(throws: FilesystemError.self) { try await sender.send(request, id: 2) }
+      #expect(try await sender.filesystem.get("/site/new") == [3])
+      #expect(try await sender.send(Self.first(request)).size == 2)
+      try await sender.send("set_attributes { path: '/site/new' modified_ns: 1 ID }", id: 3)
+      site.rootGate.open()
+      #expect(try await sender.send(request).size == 2)
     }
   }
 
   @Test("At a storage-only site, an append is applied once after its file was removed or replaced")
   func storageOnly() async throws {
-    try await self.with([.sector]) { sender in
+    try await self.with([.sector]) { sender, _ in
       try await sender.filesystem.put("/site/new", [3])
       try await sender.send(Self.append("new"))
       try await sender.send("remove { path: '/site/new' kind: REMOVE_KIND_ANY }")

@@ -305,6 +305,7 @@ struct GatedVolume: Volume {
     return outcome
   }
   func result(of operation: OperationID, by principal: TreePath) async throws(SectorError) -> [UInt8]? {
+    try self.gate.reach()
     guard let owner = self.base.roles.sessionOwner(principal, actedForBy: self.caller) else { throw .permissionDenied }
     return try await self.base.result(of: operation, by: owner)
   }

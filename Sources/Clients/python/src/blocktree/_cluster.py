@@ -73,7 +73,7 @@ FIND = Method(
 class Patience:
     """The time limit for the attempts of a call. Time in which a transfer makes progress does not count."""
 
-    __slots__ = ("cancellation", "end", "has_progressed", "route_check", "timeout", "transfers_left")
+    __slots__ = ("cancellation", "end", "has_progressed", "may_be_done", "route_check", "timeout", "transfers_left")
 
     def __init__(self, timeout: float, is_transfer: bool = False, cancellation: Cancellation | None = None) -> None:
         #: Prevents further attempts.
@@ -84,6 +84,8 @@ class Patience:
         self.end = time.monotonic() + timeout
         #: Whether the running attempt has got further than all before it. The timeout then begins again.
         self.has_progressed: bool = False
+        #: Whether an attempt that is being retried may have been applied.
+        self.may_be_done: bool = False
         self.transfers_left = 10 if is_transfer else 0
 
     @property
@@ -284,7 +286,7 @@ class Cluster:
                         refusing.add(process.path)
                 is_removed = error.reason == "NOT_SERVING" and error.metadata.get("cause") == "REMOVED"
                 if not (was_not_sent(error) or error.reason in UNDONE or error._is_undone or is_removed):
-                    may_be_done = True
+                    may_be_done = patience.may_be_done = True
                     if not is_repeatable:
                         raise self._outcome(error, may_be_done)
             else:

@@ -13,8 +13,6 @@ import grpc
 from google.protobuf.message import DecodeError
 from google.rpc import error_details_pb2, status_pb2
 
-from .v1.sector_pb2 import Failure
-
 # After these errors, nothing was done, so every request can be retried.
 UNDONE = {
     "BUSY",
@@ -214,13 +212,6 @@ def from_call(error: grpc.RpcError) -> Error:
     # The reason that the service gives for its refusal, if any.
     message = info.metadata.get("refusal") or message
     return make_error(message, error.code(), info.reason, dict(info.metadata))
-
-
-def from_message(failure: Failure) -> Error:
-    """The error of an operation that was sent over a session stream."""
-    codes = {code.value[0]: code for code in grpc.StatusCode}
-    code = codes.get(failure.code, grpc.StatusCode.UNKNOWN)
-    return make_error(failure.message, code, failure.reason, dict(failure.metadata))
 
 
 def not_connected(cause: str = "timed out") -> Error:

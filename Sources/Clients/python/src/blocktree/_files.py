@@ -13,19 +13,14 @@ import grpc
 from ._cancellation import Cancellation
 from ._cluster import FILES, Patience
 from ._connection import Connection, Method
-from ._errors import Error, from_message, make_error
+from ._errors import Error, make_error
 from ._ranges import RangeSource
 from ._router import Router
 from ._source import Source, SourceReader
 from .v1 import filesystem_pb2 as fs
 from .v1.types_pb2 import OperationId
 
-SESSION = Method(
-    "stream_stream",
-    FILES + "Session",
-    fs.FilesystemServiceSessionRequest.SerializeToString,
-    fs.FilesystemServiceSessionResponse.FromString,
-)
+APPEND: Method = Method("stream_unary", FILES + "Write", fs.WriteRequest.SerializeToString, fs.WriteResponse.FromString)
 
 # Bytes in a message: this size gives the best throughput.
 PIECE = 128 << 10
@@ -64,15 +59,9 @@ def append_step(
 ) -> fs.FileInfo:
     def send(connection: Connection, path: str, operation: OperationId | None, left: float) -> fs.FileInfo:
         header = fs.WriteHeader(path=path, write_mode=fs.WRITE_MODE_APPEND, exact_mode=mode, operation=operation)
-        step = fs.FilesystemOperation(id=1, write=fs.WriteRequest(header=header, data=data))
-        request = fs.FilesystemServiceSessionRequest(operations=[step])
-        response = next(connection.call(SESSION)(iter([request]), timeout=left + len(data) / RATE_MIN), None)
-        if response is None:
-            raise make_error("the node ended before it answered", grpc.StatusCode.UNAVAILABLE, "SHUTTING_DOWN")
-        result = response.results[0]
-        if result.HasField("failure"):
-            raise from_message(result.failure)
-        return result.info
+        header.is_first_attempt = not patience.may_be_done
+        request: fs.WriteRequest = fs.WriteRequest(header=header, data=data, total_byte_count=len(data))
+        return connection.call(APPEND)(iter([request]), timeout=left + len(data) / RATE_MIN).info
 
     patience = Patience(timeout, is_transfer=len(data) > PIECE, cancellation=cancellation)
     return router.call(path, send, patience, changes=True)

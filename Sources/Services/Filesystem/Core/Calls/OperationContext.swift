@@ -47,6 +47,10 @@ package struct OperationContext: Sendable {
     self.operation = operation
   }
 
+  /// Whether the operation may have been applied already: by an earlier attempt of the client, or by this call, which
+  /// the node can run again.
+  var mayBeApplied: Bool { !self.isFirstAttempt || self.droppable?.hasProposed != false }
+
   /// The context of a request that names this file by the address of an opening.
   func about(_ file: FileID) -> OperationContext {
     var context = self

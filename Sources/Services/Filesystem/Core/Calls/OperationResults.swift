@@ -95,6 +95,18 @@ struct OperationResults: Sendable {
     }
   }
 
+  /// Stores a result in this process's own cluster, unless the operation has one there.
+  func store(_ operation: IdentifiedOperation, about file: FileID) async throws(FilesystemError) {
+    let digest: [UInt8] = try await RequestDigests(filesystem: self.filesystem).digest(of: operation, changing: [file])
+    let volume: any Volume = try await self.filesystem.volumes.volume(of: self.filesystem.sectors.generation)
+    var commit: Commit = Commit()
+    commit.operations = [.init(id: operation.id, result: Self.encode(file), requestDigest: digest)]
+    commit.isForOtherCallers = true
+    do throws(SectorError) { _ = try await volume.perform(commit, by: self.filesystem.identity) } catch {
+      throw FilesystemError(error, sectorSize: volume.sectorSize)
+    }
+  }
+
   /// Encodes the inode that an operation was about; empty for a removal.
   static func encode(_ file: FileID?) -> [UInt8] {
     guard let file else { return [] }

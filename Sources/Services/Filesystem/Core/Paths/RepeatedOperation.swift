@@ -85,18 +85,27 @@ struct RepeatedOperation: Sendable {
   /// The answer if the operation was applied in another cluster than that of the file at `place`; nil if not.
   ///
   /// Two clusters store the files of a site's top directory. An earlier attempt may have created the name, or changed a
-  /// file that has been replaced since. Everywhere else, this asks no cluster.
+  /// file that has been replaced since. A first attempt asks no cluster, so it works while the parent is unreachable.
   func answer(elsewhereThanAt place: ResolvedPath) async throws(FilesystemError) -> FileInfo? {
-    guard let directory = place.parentWithinHome, let present = place.found?.state else { return nil }
-    let serving: Generation? = directory.lastCachedVersion?.record.attributes.part.servedByGeneration
-    let candidates: [Generation?] = [directory.fileID.generation, serving]
-    for case let generation? in candidates {
-      if generation == present.fileID.generation || generation == self.core.sectors.generation { continue }
+    guard self.request.mayBeApplied, let present = place.found?.state else { return nil }
+    for generation in place.otherGenerations where generation != self.core.sectors.generation {
       if let file = try await self.core.results.find(self.request.identifiedOperation, in: generation) {
         return try await self.describe(file, visible: present).seen(by: self.request.caller, place.access)
       }
     }
     return nil
+  }
+
+  /// Copies the result of a retry from `generation` to this node's cluster. The first attempt may still arrive, and
+  /// looks only there.
+  func copyResult(about file: FileID, from generation: Generation) async {
+    guard !self.request.isFirstAttempt, generation != self.core.sectors.generation,
+      let operation = self.request.identifiedOperation
+    else { return }
+    // The change is made, so a failure must not be reported.
+    try? await WriteForwardingVolume.withLeaderForwarding { () async throws(FilesystemError) in
+      try await self.core.results.store(operation, about: file)
+    }
   }
 
   /// The answer if the operation was applied; nil if not. The request's path need not exist.
@@ -123,6 +132,17 @@ struct RepeatedOperation: Sendable {
   func answer(insteadOf refusal: FilesystemError) async throws(FilesystemError) -> FileInfo {
     guard refusal.dependsOnPath, let info = try await self.answer() else { throw refusal }
     return info
+  }
+}
+
+extension ResolvedPath {
+  /// The generations, besides that of the found file, that can store a file of this name. Only a site's top directory
+  /// has one.
+  var otherGenerations: [Generation] {
+    guard let directory = self.parentWithinHome, let present = self.found?.state else { return [] }
+    let serving: Generation? = directory.lastCachedVersion?.record.attributes.part.servedByGeneration
+    let candidates: [Generation?] = [directory.fileID.generation, serving]
+    return candidates.compactMap(\.self).filter { $0 != present.fileID.generation }
   }
 }
 
