@@ -4,11 +4,8 @@ private import BlocktreeClient
 private import Glibc
 private import Trees
 
-private import struct Synchronization.Atomic
-
-/// Asks the user at the terminal, one question at a time.
+/// Asks the user at the terminal.
 enum TerminalPrompt {
-  private static let isAsking: Atomic<Bool> = Atomic(false)
   private static let pollInterval: Duration = .milliseconds(50)
 
   /// False for pipes, cron jobs and background jobs, which a read would stop.
@@ -21,9 +18,7 @@ enum TerminalPrompt {
   }
 
   /// The answer in lower case, without spaces; nil at the end of the input.
-  static func ask(_ question: String) async throws -> String? {
-    while self.isAsking.exchange(true, ordering: .acquiring) { try await Task.sleep(for: self.pollInterval) }
-    defer { self.isAsking.store(false, ordering: .releasing) }
+  private static func ask(_ question: String) async throws -> String? {
     CommandOutput.flushQuietly()
     Terminal.writeError(Terminal.escaped(question) + " ")
     // Ctrl-C cancels the task, which would not end a blocking read.

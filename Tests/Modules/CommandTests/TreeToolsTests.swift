@@ -177,6 +177,8 @@ struct TreeToolsTests {
       ends 1 btrpc diff t /t; is 'extra: /t/hard'
       ends 0 btrpc diff --one-way t /t; test ! -s out
       touch t/new; ends 1 btrpc diff --one-way t /t; is 'missing: /t/new'
+      mkdir -p card/Docs; ends 1 btrpc diff --one-way card /t; grep 'no file was compared, because card has no' said
+      ends 1 btrpc diff -q card/Docs /t/empty; grep 'no file was compared' said
       """)
   }
 

@@ -25,64 +25,47 @@ struct CopySelectionTests {
     }
   }
 
-  @Test("--update names each newer file that it replaces, and --keep-newer leaves it")
-  func newerFiles() async throws {
+  @Test("An update names and keeps each newer file, which a plain copy replaces", arguments: ["update", "keep-newer"])
+  func newerFiles(option: String) async throws {
     try await self.succeed(
       """
       echo mine > out/t/sub/d; echo theirs | btrpc put - /t/a
-      btrpc get -r --keep-newer /t out 2> said
-      btrpc get --keep-newer /t/sub/d out/t/sub/d
+      btrpc get -r --\(option) /t out 2> said
+      btrpc get --\(option) /t/sub/d out/t/sub/d
       test "$(cat out/t/sub/d out/t/a | xargs)" = 'mine theirs'
       test "$(cut -d: -f2 said)" = ' out/t/sub/d'
-      btrpc get -r --update /t out 2> said
-      test "$(cut -d: -f2 said) $(cat out/t/sub/d)" = ' out/t/sub/d old'
+      btrpc get -r /t out; test "$(cat out/t/sub/d)" = old
 
       echo new > t/b
-      btrpc put -r --keep-newer t / 2> said
-      btrpc put --keep-newer t/a /t
+      btrpc put -r --\(option) t / 2> said
+      btrpc put --update --keep-newer t/a /t
       test "$(btrpc cat /t/a /t/b | xargs)" = 'theirs new'
       test "$(cut -d: -f2 said)" = ' /t/a'
-      btrpc put -r --update t / 2> said
-      test "$(cut -d: -f2 said) $(btrpc cat /t/a)" = ' /t/a old'
+      btrpc put -r t /; test "$(btrpc cat /t/a)" = old
       """)
   }
 
-  @Test("--keep-newer skips a file that is saved during the transfer, and succeeds")
+  @Test("--update skips a file that is saved during the transfer, and succeeds")
   func savedMeanwhile() async throws {
     // The command opens the pipe after its comparison.
     try await self.succeed(
       """
       mkfifo pipe
-      btrpc put --keep-newer pipe /t/a 2> said & copy=$!
+      btrpc put --update pipe /t/a 2> said & copy=$!
       exec 3> pipe; echo theirs | btrpc put - /t/a; echo mine >&3; exec 3>&-
       wait $copy; grep '/t/a: skipped, because this file has changed' said
       test "$(btrpc cat /t/a)" = theirs
       """)
   }
 
-  @Test("--keep-newer replaces nothing in a directory that it cannot list")
+  @Test("--update replaces nothing in a directory that it cannot list")
   func unknownTimes() async throws {
     try await self.succeed(
       """
       btrpc user add /bob --create-profile bob
       btrpc mkdir -m 0777 /drop; echo newer | btrpc --profile bob put - /drop/a; btrpc chmod 0733 /drop
-      fails_with 'cannot find out' btrpc --profile bob put -r --keep-newer t/. /drop
+      fails_with 'cannot find out' btrpc --profile bob put -r --update t/. /drop
       test "$(btrpc cat /drop/a)" = newer
-      """)
-  }
-
-  @Test("at a terminal, --update asks about each newer file", .needs("script"))
-  func questions() async throws {
-    try await self.succeed(
-      """
-      answer() {
-        for name in a b c; do echo mine > out/t/$name; done
-        printf "$1" | script -qec 'btrpc get -r --update /t out' /dev/null > said
-        cat out/t/{a,b,c} | sort | xargs
-      }
-      test "$(answer 'y\\n\\nn\\n')" = 'mine mine old'
-      test "$(answer 'none\\n')" = 'mine mine mine'
-      test "$(answer 'n\\nall\\n')" = 'mine old old'
       """)
   }
 

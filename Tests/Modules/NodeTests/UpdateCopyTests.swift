@@ -41,7 +41,7 @@ struct UpdateCopyTests {
 
       try await bash.succeed(
         Self.functions + """
-          echo 4 > t/a/b/g; touch -d 2001-01-01 t/a/b/g t/a; chmod 600 t/large; ln t/twin t/third
+          echo 4 > t/a/b/g; touch -d 2001-01-01 t/a; chmod 600 t/large; ln t/twin t/third
           ln -s a/b link; touch -h -r t/link link; mv -T link t/link
           test "$(copied put -r t /)" = "/t/a/b/g /t/link /t/third"
           test "$(copied get -r /t out)" = "/t/a/b/g /t/link /t/third"; same

@@ -52,7 +52,7 @@ struct DistantCopyTests {
     let domain = ""
 
     func perform(_ request: FileRequest) async throws -> FileResponse {
-      throw BlocktreeError(code: self.code, message: "")
+      throw BlocktreeError(code: self.code, reason: self.code == .notFound ? .notFound : nil, message: "")
     }
   }
 

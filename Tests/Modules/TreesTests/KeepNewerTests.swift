@@ -9,7 +9,7 @@ import Testing
 
 @testable import Trees
 
-@Suite("Edits at the destination during a copy with --keep-newer", .timeLimit(.minutes(10)))
+@Suite("Edits at the destination during a copy with --update", .timeLimit(.minutes(10)))
 struct KeepNewerTests {
   private static let edit = Array("edit".utf8)
 
@@ -27,7 +27,7 @@ struct KeepNewerTests {
   }
 
   /// Calls `body` with the local directory `t`, which has each kind of file.
-  private func withTree(_ body: (Client, String) async throws -> Void) async throws {
+  private func withTree(date: String = "2020-01-01", _ body: (Client, String) async throws -> Void) async throws {
     try await EmbeddedCluster.with { cluster in
       let scratch = try Scratch()
       defer { withExtendedLifetime(scratch) {} }
@@ -36,7 +36,7 @@ struct KeepNewerTests {
         umask 022; mkdir t; cd t
         for name in small new locked hard1; do echo source > $name; done
         head -c 3000000 /dev/urandom > large; truncate -s 5M sparse; chmod 444 locked
-        ln hard1 hard2; ln hard1 hard3; ln -s small link; touch -h -d 2020-01-01 *
+        ln hard1 hard2; ln hard1 hard3; ln -s small link; touch -h -d \(date) *
         """)
       try await cluster.withClient { try await body($0, scratch.path + "/t") }
     }
@@ -44,31 +44,31 @@ struct KeepNewerTests {
 
   @Test("put replaces only the files that it has compared", arguments: [false, true])
   func upload(isEdited: Bool) async throws {
-    try await self.withTree { client, tree in
+    try await self.withTree(date: "tomorrow") { client, tree in
       let names = try LocalFile.list(tree)
-      var pairs: [UploadCopy.Pair] = []
+      let pairs = names.map {
+        UploadCopy.Pair(local: "\(tree)/\($0)", remote: RemotePath(text: "/\($0)"), isDestinationExplicit: false)
+      }
       for name in names {
-        var pair = UploadCopy.Pair(
-          local: "\(tree)/\(name)", remote: RemotePath(text: "/\(name)"), isDestinationExplicit: false)
         if name == "small", !isEdited {
-          pair.present = PresentFile(try await client.makeSymbolicLink("/small", to: "missing"), target: "missing")
+          _ = try await client.makeSymbolicLink("/small", to: "missing")
         } else if name != "new" {
-          pair.present = PresentFile(try await client.write([1], to: "/\(name)", mode: 0o644), target: nil)
+          try await client.write([1], to: "/\(name)", mode: 0o644)
         }
-        pairs.append(pair)
       }
       let edited = isEdited ? names.filter { $0 != "hard1" && $0 != "hard3" } : []
-      for name in edited {
-        // An append keeps the file's id, and a replacement does not.
-        try await client.write(Self.edit, to: "/\(name)", name == "small" ? .append : .replace)
-      }
-      // The pairs have the result of the comparison already.
       var selection = CopySelection()
-      selection.keepsNewer = true
+      selection.isUpdate = true
       let messages = Messages()
-      let copy = UploadCopy(
+      var copy = UploadCopy(
         client: client, results: messages.makeResults(), progress: ProgressLine("", total: nil, isQuiet: true),
         isRecursive: true, keepsAttributes: true, selection: selection)
+      copy.afterComparing = {
+        for name in edited {
+          // An append keeps the file's id, and a replacement does not.
+          try await client.write(Self.edit, to: "/\(name)", name == "small" ? .append : .replace)
+        }
+      }
       try await copy.run(pairs)
 
       #expect(messages.skippedNames == edited)
@@ -126,7 +126,7 @@ struct KeepNewerTests {
     try await self.withTree { client, tree in
       func get(_ remote: String, to local: String, editing names: [String]) async throws {
         var selection = CopySelection()
-        (selection.skipsUnchanged, selection.keepsNewer) = (true, true)
+        selection.isUpdate = true
         let messages = Messages()
         try await DownloadCopy(
           source: EditingSource(client, editing: names.map { "\(tree)/\($0)" }), results: messages.makeResults(),

@@ -31,7 +31,7 @@ package struct DownloadCopy: Sendable {
     (self.source, self.results, self.progress, self.isRecursive) = (source, results, progress, isRecursive)
     (self.followsNamedLinks, self.keepsAttributes) = (followsNamedLinks, keepsAttributes)
     (self.replacesFiles, self.selection) = (replacesFiles, selection)
-    self.unchanged = selection.skipsUnchanged ? UnchangedLocalFiles(written: self.written) : nil
+    self.unchanged = selection.isUpdate ? UnchangedLocalFiles(written: self.written) : nil
   }
 
   /// A file or symbolic link.
@@ -253,7 +253,7 @@ package struct DownloadCopy: Sendable {
 
   /// Examines the destinations together, because each switch to a thread that may block is slow.
   private func describeDestinations(_ items: [Item]) async throws -> [Item] {
-    guard self.selection.skipsUnchanged else { return items }
+    guard self.selection.isUpdate else { return items }
     return try await LocalFile.onThread {
       items.map { item in
         var described: Item = item
@@ -265,7 +265,7 @@ package struct DownloadCopy: Sendable {
   }
 
   /// Whether the user's options leave an item in the copy.
-  private func isSelected(_ item: Item, _ info: FileInfo) async throws -> Bool {
+  private func isSelected(_ item: Item, _ info: FileInfo) throws -> Bool {
     let isDirectory: Bool = info.type == .directory
     if item.isContents, !isDirectory { throw CommandFailure("\(item.remote): this is not a directory") }
     if !item.isContents, self.isExcluded(item.remote, depth: item.depth, isDirectory: isDirectory) {
@@ -275,7 +275,7 @@ package struct DownloadCopy: Sendable {
     if !isDirectory { self.selection.exclusions.noteIncludedFile() }
     let present: LocalFile.Description? = item.compared?.description
     let replaces: Bool = !isDirectory && [.file, .symbolicLink].contains(present?.kind)
-    let isPermitted: Bool = try await self.selection.permitsCopy(
+    let isPermitted: Bool = self.selection.permitsCopy(
       modified: info.modified, to: item.local, over: replaces ? present?.modified : nil, self.results)
     if !isPermitted { self.recordSkipped(info) }
     return isPermitted
@@ -331,10 +331,10 @@ package struct DownloadCopy: Sendable {
     _ group: inout CopyJobs<File>.Group
   ) async throws {
     let (remote, local) = (item.remote, item.local)
-    guard try await self.isSelected(item, info) else { return }
+    guard try self.isSelected(item, info) else { return }
     if !self.replacesFiles, info.type != .directory { try await Self.requireNoFile(at: item) }
     var arrival = LocalWriteOptions(isNamed: item.isNamed, keepsAttributes: self.keepsAttributes, written: self.written)
-    if self.selection.keepsNewer { arrival.compared = item.compared }
+    if self.selection.isUpdate { arrival.compared = item.compared }
     let file: File = File(remote: remote, local: local, info: info, arrival: arrival)
     switch info.type {
     case .directory:

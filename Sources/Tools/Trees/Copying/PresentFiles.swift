@@ -5,13 +5,12 @@ package import BlocktreeClient
 /// Finds the files that are already at the destination of an upload, with one listing for each directory.
 ///
 /// The local tree tells which directories come next, so they are listed together, however deep they are. A file that
-/// cannot be described is left out, unless all are required. Errors such as a timeout fail the file's directory.
+/// cannot be described fails its directory, because it may be newer. So do errors such as a timeout.
 package struct PresentFiles: Sendable {
   private typealias Directory = (local: String, remote: RemotePath, depth: Int)
 
   private let operations: any FileOperations
   private let outages: OutageWatch
-  private let requiresAll: Bool
   private let exclusions: Exclusions
   /// The directories to list; the last one comes next.
   private var pending: [Directory] = []
@@ -19,16 +18,15 @@ package struct PresentFiles: Sendable {
   private var linkTargets: [RemotePath: Result<String?, any Error>] = [:]
 
   package init(
-    _ operations: any FileOperations, outages: OutageWatch = OutageWatch(), requiresAll: Bool = false,
-    exclusions: Exclusions = Exclusions()
+    _ operations: any FileOperations, outages: OutageWatch = OutageWatch(), exclusions: Exclusions = Exclusions()
   ) {
-    (self.operations, self.outages, self.requiresAll, self.exclusions) = (operations, outages, requiresAll, exclusions)
+    (self.operations, self.outages, self.exclusions) = (operations, outages, exclusions)
   }
 
   /// Describes a single file.
   func file(at path: RemotePath, followsLink: Bool) async throws -> PresentFile? {
     let info: FileInfo? = try await self.read(path) { try await $0.stat($1, followsLink: followsLink) }
-    if self.requiresAll, info?.isStale == true { throw Self.unknownTime(path) }
+    if info?.isStale == true { throw Self.unknownTime(path) }
     return PresentFile(info, target: info?.type == .symbolicLink ? try await self.target(of: path) : nil)
   }
 
@@ -56,30 +54,27 @@ package struct PresentFiles: Sendable {
       for entry in page.entries {
         let path: RemotePath = remote.appending(entry.name)
         files[path] = PresentFile(entry.info, target: try self.linkTargets.removeValue(forKey: path)?.get())
-        if self.requiresAll, files[path] == nil, entry.type != .directory { throw Self.unknownTime(remote) }
+        if files[path] == nil, entry.type != .directory { throw Self.unknownTime(remote) }
       }
       guard let cursor = page.nextCursor else { break }
       next = try await self.read(remote) { try await $0.listPage($1, from: cursor, includesInfo: true) }
       if let next { await self.readLinks(in: [remote: next]) }
     }
-    if self.requiresAll, next?.isStale == true { throw Self.unknownTime(remote) }
+    if next?.isStale == true { throw Self.unknownTime(remote) }
     return files
   }
 
   private static func unknownTime(_ path: RemotePath) -> CommandFailure {
-    CommandFailure(about: path, "nothing was copied here, because --keep-newer cannot find out which files are newer")
+    CommandFailure(about: path, "nothing was copied here, because --update cannot find out which files are newer")
   }
 
-  /// Nil after an error that concerns only this file.
+  /// Nil if the file does not exist.
   private func read<Value>(_ path: RemotePath, _ body: (any FileOperations, String) async throws -> Value) async throws
     -> Value?
   {
     do { return try await body(self.operations, path.text) } catch let error as BlocktreeError {
       if [.notFound, .notDirectory].contains(error.reason) { return nil }
-      if error.affectsOneFile {
-        if self.requiresAll { throw Self.unknownTime(path) }
-        return nil
-      }
+      if error.affectsOneFile { throw Self.unknownTime(path) }
       self.outages.notice(error)
       throw PathFailure(path: path.text, error: error)
     }

@@ -20,6 +20,8 @@ package struct UploadCopy: Sendable {
   package var isSameFile: @Sendable (LocalFile.Identity, FileID) -> Bool = { _, _ in false }
   /// The permissions that the copies of regular files may get.
   package var modeMask: FileMode = 0o7777
+  /// Runs after the named files were compared with their destinations, so that a test can change those.
+  var afterComparing: @Sendable () async throws -> Void = {}
   private let copiedNames = CopiedNames()
   private let retries: SpaceRetries
   private var linkTargets: UploadedLinkTargets
@@ -129,7 +131,7 @@ package struct UploadCopy: Sendable {
     }
     // The node itself refuses a single file that cannot fit.
     guard sources.count > 1 || sources.first?.source.entries != nil else { return }
-    try await quotas.requireSpace(for: sources, conflicts: self.selection.skipsUnchanged ? .replaceOrSkip : .replace)
+    try await quotas.requireSpace(for: sources, conflicts: self.selection.isUpdate ? .replaceOrSkip : .replace)
   }
 
   /// Copies the local path of each pair to its path in the domain.
@@ -141,9 +143,7 @@ package struct UploadCopy: Sendable {
 
   private func copy(_ pairs: [Pair]) async throws {
     var deferredSteps = DeferredSteps(
-      presentFiles: PresentFiles(
-        self.client, outages: self.results.outages, requiresAll: self.selection.keepsNewer,
-        exclusions: self.selection.exclusions))
+      presentFiles: PresentFiles(self.client, outages: self.results.outages, exclusions: self.selection.exclusions))
     if self.selection.isDryRun {
       for page in pairs.pages {
         for item in try await self.scan.describeTops(page, &deferredSteps.presentFiles) {
@@ -159,6 +159,7 @@ package struct UploadCopy: Sendable {
       }
       for page in pairs.pages {
         var items: [Item] = try await self.scan.describeTops(page, &deferredSteps.presentFiles)
+        try await self.afterComparing()
         deferredSteps.markSplitLinks(in: &items)
         for item in items {
           try await self.copyTree(item, isTop: true, &deferredSteps, &jobs, &group)
@@ -311,7 +312,7 @@ package struct UploadCopy: Sendable {
     var isOpen: Bool = !(item.isPresentDirectory && item.hasPresentMode)
     defer { if isOpen { deferredSteps.openedDirectories.insert(item.remote) } }
     var present: [RemotePath: PresentFile] = [:]
-    if self.selection.skipsUnchanged, !isNew {
+    if self.selection.isUpdate, !isNew {
       present = try await deferredSteps.presentFiles.files(in: item.remote, local: item.local, depth: item.pair.depth)
     }
     for names in try await LocalFile.onThread({ try LocalFile.list(self.scan.refresh(item).local) }).pages {
@@ -499,7 +500,7 @@ package struct UploadCopy: Sendable {
 
   /// Nil if the copy may replace any file.
   private func condition(for item: Item) -> CopyCondition? {
-    self.selection.keepsNewer ? CopyCondition(compared: item.present) : nil
+    self.selection.isUpdate ? CopyCondition(compared: item.present) : nil
   }
 
   private func skips(_ item: Item, after error: any Error) -> Bool {

@@ -27,7 +27,7 @@ struct UploadScan: Sendable {
       return false
     }
     self.noteIncluded(items.filter { LocalPath.name(of: $0.local) != nil })
-    guard self.selection.skipsUnchanged else { return items }
+    guard self.selection.isUpdate else { return items }
     let lookup: PresentFiles = presentFiles
     async let found: [Result<Pair, any Error>] = items.concurrentResults { item in
       var pair: Pair = item.pair
@@ -40,7 +40,7 @@ struct UploadScan: Sendable {
     for case .failure(let error) in await found { try self.results.reportError(error) }
     let tops: [Item] = try await self.describe(found.compactMap { try? $0.get() })
     if tops.count == 1, pairs.count == 1 { await self.warnOfNesting(tops[0]) }
-    return try await self.permitted(among: tops)
+    return await self.permitted(among: tops)
   }
 
   private func warnOfNesting(_ top: Item) async {
@@ -79,7 +79,7 @@ struct UploadScan: Sendable {
       return false
     }
     self.noteIncluded(items)
-    return try await self.permitted(among: items)
+    return await self.permitted(among: items)
   }
 
   private func noteIncluded(_ items: [Item]) {
@@ -92,13 +92,13 @@ struct UploadScan: Sendable {
   }
 
   /// Leaves out the items whose destination is newer, and must stay.
-  private func permitted(among items: [Item]) async throws -> [Item] {
-    guard self.selection.skipsUnchanged else { return items }
+  private func permitted(among items: [Item]) async -> [Item] {
+    guard self.selection.isUpdate else { return items }
     var permitted: [Item] = []
     for item in items {
       let replaces: Bool =
         [.file, .symbolicLink].contains(item.description.kind) && [.file, .symbolicLink].contains(item.present?.type)
-      if try await self.selection.permitsCopy(
+      if self.selection.permitsCopy(
         modified: item.description.modified, to: item.remote.text, over: replaces ? item.present?.modified : nil,
         self.results)
       {

@@ -12,7 +12,6 @@ package final class ProgressLine: CopyProgress, WorkProgress {
     var status: TransferStatus
     var lastDrawn: ContinuousClock.Instant
     var isVisible = false
-    var isSuspended: Bool = false
   }
 
   private let isEnabled: Bool
@@ -109,22 +108,12 @@ package final class ProgressLine: CopyProgress, WorkProgress {
   private func update(_ change: (inout TransferStatus) -> Void) {
     let line = self.state.withLock { state -> String? in
       change(&state.status)
-      guard self.drawsLine, !state.isSuspended, state.lastDrawn.duration(to: .now) >= Self.redrawInterval else {
-        return nil
-      }
+      guard self.drawsLine, state.lastDrawn.duration(to: .now) >= Self.redrawInterval else { return nil }
       state.lastDrawn = .now
       state.isVisible = true
       return state.status.line(label: state.label, elapsed: state.start.duration(to: .now), width: Terminal.width)
     }
     if let line { Terminal.writeError("\r\u{1b}[K\(line)") }
-  }
-
-  /// Runs `body` without the progress line, which would overwrite a question.
-  package func whileHidden<Result>(_ body: () async throws -> Result) async rethrows -> Result {
-    self.state.withLock { $0.isSuspended = true }
-    defer { self.state.withLock { $0.isSuspended = false } }
-    self.finish()
-    return try await body()
   }
 
   /// Removes the progress line.

@@ -20,8 +20,8 @@ struct Diff: ClientCommand {
       domain, extra there, or different. For a missing or extra directory, it names only the directory.
 
       The exit status is 0 only if everything was compared, nothing differs, and no local file has changed meanwhile. \
-      Entries that --exclude leaves out change the status only if no file remains. Unlike in copies, a wildcard never \
-      matches the name of <local> itself.
+      The command also fails if it has compared no file, as when <local> is the mount point of an unplugged disk, or \
+      --exclude leaves out everything. Unlike in copies, a wildcard never matches the name of <local> itself.
 
       DETAILS:
       Only names, types, contents and the targets of symbolic links count. Modes, times, owners and hard links do not. \
@@ -93,9 +93,13 @@ struct Diff: ClientCommand {
     }
     if excluded.count > 0 {
       CommandOutput.printNote("--exclude has left out \(Self.text(excluded.count, "entry", "entries")) in all")
-      if comparison.equalCount == 0, count == 0, !ContinueOnError.hasFailedPath.isSet {
-        throw CommandFailure("no file was compared, because --exclude has left out everything; check the patterns")
-      }
+    }
+    if comparison.equalCount == 0, count == 0, !ContinueOnError.hasFailedPath.isSet {
+      let reason: String =
+        excluded.count > 0
+        ? "--exclude has left out everything; check the patterns"
+        : "\(local) has no files; check the path, and that its disk is mounted"
+      throw CommandFailure("no file was compared, because \(reason)")
     }
     if let (count, first) = comparison.linksOutOfTree {
       let links: String = Self.text(count, "symbolic link leads", "symbolic links lead")

@@ -11,8 +11,7 @@ struct Get: ClientCommand {
     commandName: "get",
     abstract: "Copy files from the domain to this machine.",
     usage: """
-      btrpc get [-r] [-p] [-q] [--update | --keep-newer] [--exclude <pattern>] [--dry-run] [--sealed]
-                <path> ... [<local>]
+      btrpc get [-r] [-p] [-q] [--update] [--exclude <pattern>] [--dry-run] [--sealed] <path> ... [<local>]
       """,
     discussion: """
       EXAMPLES:
@@ -24,10 +23,10 @@ struct Get: ClientCommand {
       complete, so Ctrl-C leaves no partial file. After an outage, the transfer continues where it stopped.
 
       -r copies directories, with permissions, modification times, hard links and symbolic links. At a terminal, it \
-      shows the progress and a summary. To copy only new and changed files, add --update or --keep-newer. Write the \
+      shows the progress and a summary. To copy only new and changed files, add --update. Write the \
       source as DIR/. to copy a directory's contents instead of the directory:
 
-        btrpc get -r --keep-newer /home/ann/photos/. photos
+        btrpc get -r --update /home/ann/photos/. photos
 
       DETAILS:
       'btrpc help put' describes --update and outages, which work the same way in both directions. Times are compared \
@@ -107,7 +106,7 @@ struct Get: ClientCommand {
       return try await withErrorPath(source.text) { try await client.stat(source.text).type == .directory }
     }
     let results = CopyResults(note: CommandOutput.printNote, failed: FailureOutput.print)
-    if self.recursive, self.selecting.skipsUnchanged, pairs.count == 1, pairs[0].local != destination {
+    if self.recursive, self.selecting.update, pairs.count == 1, pairs[0].local != destination {
       await Self.warnOfNesting(pairs[0], in: destination, client)
     }
     try await Interruption.removingIncompleteFiles {
@@ -143,11 +142,11 @@ struct Get: ClientCommand {
     let total = isOneFile && !isQuiet && Terminal.isErrorTerminal ? try await Self.size(of: sources[0], client) : nil
     let progress = ProgressLine(sources.count == 1 ? sources[0].name ?? "/" : "get", total: total, isQuiet: isQuiet)
     defer { progress.finish() }
-    let selection: CopySelection = try self.selecting.selection(self.options, progress, from: sources)
+    let selection: CopySelection = try self.selecting.selection(from: sources)
     var copy = DownloadCopy(
       source: client, results: results, progress: progress, isRecursive: self.recursive,
       followsNamedLinks: !self.recursive,
-      keepsAttributes: self.preserve || self.recursive || self.selecting.skipsUnchanged, selection: selection)
+      keepsAttributes: self.preserve || self.recursive || self.selecting.update, selection: selection)
     if self.recursive { copy.isSameFile = MountedDevices(of: client.domain).isSameFile }
     if isOneFile, self.selecting.givenOption == nil, sources[0].directoryOfContents == nil {
       return try await copy.run(file: pairs[0].remote, to: pairs[0].local)
@@ -156,7 +155,7 @@ struct Get: ClientCommand {
       try await copy.run(pairs)
       return ExcludeOption.warn(afterCopyWith: selection.exclusions)
     }
-    try await progress.copyingTree(maySkipFiles: selection.skipsUnchanged) {
+    try await progress.copyingTree(maySkipFiles: selection.isUpdate) {
       try await CopyTotal.ofRemoteTrees(sources, exclusions: selection.exclusions, keepsHardLinks: true, client)
     } copy: {
       try await copy.run(pairs)
@@ -182,13 +181,13 @@ struct Get: ClientCommand {
     defer { progress.finish() }
     let written: OverwriteProtectedFiles = OverwriteProtectedFiles()
     let unchanged: UnchangedLocalFiles = UnchangedLocalFiles(written: written)
-    let selection: CopySelection = try self.selecting.selection(self.options, progress)
+    let selection: CopySelection = try self.selecting.selection()
     for (remote, local) in pairs {
-      var arrival = LocalWriteOptions(keepsAttributes: self.preserve || selection.skipsUnchanged, written: written)
+      var arrival = LocalWriteOptions(keepsAttributes: self.preserve || selection.isUpdate, written: written)
       do {
         if selection.exclusions.contains(remote.pathInDomain, depth: 0, isDirectory: false) { continue }
         selection.exclusions.noteIncludedFile()
-        if selection.skipsUnchanged {
+        if selection.isUpdate {
           let signed: FileInfo = try await withErrorPath(remote.text) { try await client.openSealed(remote.text).info }
           let (isUnchanged, compared): (Bool, ComparedLocalFile) = try await LocalFile.onThread {
             (
@@ -199,9 +198,9 @@ struct Get: ClientCommand {
             )
           }
           let present: LocalFile.Description? = compared.description
-          if selection.keepsNewer { arrival.compared = compared }
+          arrival.compared = compared
           guard !isUnchanged,
-            try await selection.permitsCopy(
+            selection.permitsCopy(
               modified: signed.modified, to: local, over: present?.kind == .file ? present?.modified : nil, results)
           else { continue }
         }

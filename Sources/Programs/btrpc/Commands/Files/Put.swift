@@ -10,7 +10,7 @@ struct Put: ClientCommand {
   static let configuration = CommandConfiguration(
     commandName: "put",
     abstract: "Copy files from this machine into the domain.",
-    usage: "btrpc put [-r] [-p] [-q] [--update | --keep-newer] [--exclude <pattern>] [--dry-run] <local> ... <path>",
+    usage: "btrpc put [-r] [-p] [-q] [--update] [--exclude <pattern>] [--dry-run] <local> ... <path>",
     discussion: """
       EXAMPLES:
         btrpc put report.pdf /home/ann
@@ -26,9 +26,9 @@ struct Put: ClientCommand {
 
       If the destination exists, the directory is copied into it. Otherwise, the copy gets the destination's name. \
       Write the source as DIR/. to copy the directory's contents in both cases. To copy only new and changed files, \
-      add --update or --keep-newer:
+      add --update:
 
-        btrpc put -r --keep-newer --exclude .cache photos/. /home/ann/photos
+        btrpc put -r --update --exclude .cache photos/. /home/ann/photos
 
       DETAILS:
       Without -r or -p, a file gets the current time, and only the nine permission bits of its mode. A replaced file \
@@ -42,12 +42,12 @@ struct Put: ClientCommand {
       symbolic links and your own read-only files. Sockets, pipes and devices count as failures. A file never replaces \
       a directory, or the reverse. If two files would get the same name, the second is not copied.
 
-      At a terminal, --update asks before it replaces a newer file, unless you use --json. The progress line has no \
-      remaining time with --update, because any further file may be skipped. --json lists only the copied files.
+      --update never replaces a newer file, and names each one that it skips. To send older files, omit it. It also \
+      skips a file that changes at the destination during the copy, and copies nothing into a directory that you may \
+      not list. The progress line then has no remaining time. --json lists only the copied files.
 
-      --update compares symbolic links by target and time. It replaces files that you may not list, because it cannot \
-      compare them. If only the mode differs, it sets the mode, or copies the file again if it has hard links. It also \
-      adds and separates hard links to match the source.
+      --update compares symbolic links by target and time. If only the mode differs, it sets the mode, or copies the \
+      file again if it has hard links. It also adds and separates hard links to match the source.
 
       A resumed transfer repeats at most about 24 MiB. When it reads a pipe, btrpc keeps that much in memory. Only the \
       running command can resume: Ctrl-C frees the uploaded chunks, and a new command starts the file again.
@@ -123,10 +123,10 @@ struct Put: ClientCommand {
       let intoDirectory = try await self.isDirectory(destination, sources, client)
       let progress = try await self.progress(sources)
       defer { progress.finish() }
-      let selection: CopySelection = try self.selecting.selection(self.options, progress)
+      let selection: CopySelection = try self.selecting.selection()
       var copy = UploadCopy(
         client: client, results: results, progress: progress, isRecursive: self.recursive,
-        keepsAttributes: self.preserve || self.recursive || self.selecting.skipsUnchanged,
+        keepsAttributes: self.preserve || self.recursive || self.selecting.update,
         selection: selection)
       copy.modeMask = self.mode?.applied(to: 0o7777, isDirectory: false) ?? 0o7777
       if self.recursive {
@@ -142,7 +142,7 @@ struct Put: ClientCommand {
       let copiesTree: Bool = self.recursive && !selection.isDryRun
       if let quotas = await quotas { try await copy.requireSpace(for: pairs, in: quotas) }
       if copiesTree {
-        try await progress.copyingTree(maySkipFiles: selection.skipsUnchanged) { [isMounted = copy.isMounted] in
+        try await progress.copyingTree(maySkipFiles: selection.isUpdate) { [isMounted = copy.isMounted] in
           try await CopyTotal.ofLocalTrees(sources, exclusions: selection.exclusions, isMounted: isMounted)
         } copy: {
           try await copy.run(pairs)
@@ -177,7 +177,7 @@ struct Put: ClientCommand {
 
   /// Opens the session for the first write, while the destination is examined. An update may need none.
   private func prepareWrite(of source: String, to destination: RemotePath, _ client: Client) async {
-    guard !self.selecting.skipsUnchanged, !self.selecting.dryRun,
+    guard !self.selecting.update, !self.selecting.dryRun,
       let file = try? await LocalFile.onThread({ try LocalFile.describe(source, followsLink: true) })
     else { return }
     let isStreamed: Bool = file.kind == .file && file.size > CopyLimits.smallFileByteCountMax
