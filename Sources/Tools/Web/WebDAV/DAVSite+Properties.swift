@@ -87,7 +87,6 @@ extension DAVSite {
       case .withheld: return Self.responseElement(forClosed: entry, in: self.shown(directory))
       case .known, .damaged, .unavailable: info = try await self.client.stat(path)
       }
-      if entry.type == .symbolicLink, info.type == .directory, !self.listsLinksToFolders { return "" }
       let place: WebPath = directory.appending(entry.name, meansDirectory: info.type == .directory)
       return try await self.responseElement(place, info, propertyRequest)
     } catch let error as BlocktreeError {

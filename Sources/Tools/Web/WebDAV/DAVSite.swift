@@ -13,7 +13,6 @@ struct DAVSite: Sendable {
   var requestedPath: WebPath = .root
   /// Gets the names on each page of a listing, before the client does.
   var noteListedNames: (@Sendable ([String]) -> Void)?
-  var listsLinksToFolders: Bool = true
   var removesOnlyEmptyFolders: Bool = false
   var client: Client { self.site.client }
 

@@ -5,7 +5,7 @@ internal import HTTPTypes
 internal import HummingbirdCore
 private import Support
 
-/// Applies ``UnconfirmedUploads``, ``RcloneAnnouncements``, ``RcloneRuns`` and ``RcloneSpellings`` to requests.
+/// Applies ``UnconfirmedUploads``, ``RcloneAnnouncements`` and ``RcloneSpellings`` to requests.
 final class RcloneGuard: Sendable {
   /// Has nil for a free name.
   private typealias Lookup = Result<FileInfo?, any Error>
@@ -16,7 +16,6 @@ final class RcloneGuard: Sendable {
 
   private let uploads: Mutex<UnconfirmedUploads> = Mutex(UnconfirmedUploads(startedAt: .now))
   private let announcements: Mutex<RcloneAnnouncements> = Mutex(RcloneAnnouncements())
-  private let runs: Mutex<RcloneRuns> = Mutex(RcloneRuns())
   private let spellings: Mutex<RcloneSpellings> = Mutex(RcloneSpellings())
   /// When folders were listed as empty. Only that listing tells the DELETE of `rmdir` from the DELETE of `purge`.
   private let emptyFolders: Mutex<ApproximateLRUCache<[String], ContinuousClock.Instant>> = Mutex(
@@ -24,27 +23,18 @@ final class RcloneGuard: Sendable {
 
   static func applies(to request: RequestHead) -> Bool {
     request.headers["user-agent"]?.hasPrefix(KnownNames.rcloneUserAgent) == true
-      || request.headers[RcloneRuns.header] != nil
   }
 
   func answer(_ request: RequestHead, on path: WebPath, _ dav: DAVSite) async -> RequestHeadResult {
-    let runStart: Timestamp? = request.headers[RcloneRuns.header].map { name in
-      self.runs.withLock { $0.start(of: name, now: .now) }
-    }
     switch request.method {
-    case "PUT": return await self.put(request, on: path, runStart: runStart, dav)
-    case "DELETE": return await self.remove(request, on: path, runStart: runStart, dav)
+    case "PUT": return await self.put(request, on: path, dav)
+    case "DELETE": return await self.remove(request, on: path, dav)
     case "PROPFIND": return await self.list(request, on: path, dav)
     case "MKCOL": return await self.makeFolder(request, on: path, dav)
     case "GET": self.uploads.withLock { $0.noteDownload(of: path) }
     case "COPY", "MOVE":
       guard let text = request.headers["destination"], let target = dav.destination(text, request) else { break }
       self.announcements.withLock { $0.noteArrival(at: target) }
-      guard runStart != nil else { break }
-      // Two runs can choose the same free name for a conflicting version.
-      var exclusive: RequestHead = request
-      exclusive.headers["overwrite"] = "F"
-      return await dav.answer(exclusive, on: path)
     default: break
     }
     return await dav.answer(request, on: path)
@@ -63,9 +53,7 @@ final class RcloneGuard: Sendable {
     }
   }
 
-  private func remove(_ request: RequestHead, on path: WebPath, runStart: Timestamp?, _ dav: DAVSite) async
-    -> RequestHeadResult
-  {
+  private func remove(_ request: RequestHead, on path: WebPath, _ dav: DAVSite) async -> RequestHeadResult {
     if self.uploads.withLock({ $0.takeCleanup(of: path, now: .now) })
       || self.announcements.withLock({ $0.takeCleanup(of: path, now: .now) })
     {
@@ -79,16 +67,7 @@ final class RcloneGuard: Sendable {
     self.forgetEmptyFolder(path)
     let wasEmpty: Bool = listed.map { ContinuousClock.now - $0 < Self.emptyFolderLifetime } ?? false
     var dav: DAVSite = dav
-    // A run removes only folders that it has found empty.
-    dav.removesOnlyEmptyFolders = path.meansDirectory && (runStart != nil || wasEmpty)
-    var request: RequestHead = request
-    if let runStart, !path.meansDirectory {
-      let file: Lookup = await Self.file(at: path, dav.site)
-      if let refusal = Self.refusal(toChange: file, inRunFrom: runStart) { return .response(refusal) }
-      if case .success(let info?) = file {
-        request.headers["if-match"] = request.headers["if-match"] ?? info.entityTag
-      }
-    }
+    dav.removesOnlyEmptyFolders = path.meansDirectory && wasEmpty
     return await dav.answer(request, on: path)
   }
 
@@ -106,13 +85,8 @@ final class RcloneGuard: Sendable {
 
   private func list(_ request: RequestHead, on path: WebPath, _ dav: DAVSite) async -> RequestHeadResult {
     var lister: DAVSite = dav
-    // A run would copy the link as a folder, and the removal of that copy would empty the target.
-    lister.listsLinksToFolders = request.headers[RcloneRuns.header] == nil
-    if let run = request.headers[RcloneRuns.header], !self.runs.withLock({ $0.hasListed(path, in: run) }) {
-      lister.noteListedNames = { names in self.runs.withLock { $0.add(names, of: path, in: run) } }
-    }
     self.forgetEmptyFolder(path)
-    if request.headers[RcloneRuns.header] == nil, path.meansDirectory, request.headers["depth"] == "1" {
+    if path.meansDirectory, request.headers["depth"] == "1" {
       self.emptyFolders.withLock { $0.insert(ContinuousClock.now, for: path.names, byteCount: 1) }
       lister.noteListedNames = { names in if !names.isEmpty { self.forgetEmptyFolder(path) } }
     }
@@ -136,17 +110,9 @@ final class RcloneGuard: Sendable {
     return EntityTag(tag)?.namesContent(of: info) != true
   }
 
-  private func put(_ request: RequestHead, on path: WebPath, runStart: Timestamp?, _ dav: DAVSite) async
-    -> RequestHeadResult
-  {
+  private func put(_ request: RequestHead, on path: WebPath, _ dav: DAVSite) async -> RequestHeadResult {
     self.announcements.withLock { $0.noteArrival(at: path) }
     let file: Lookup = await Self.file(at: path, dav.site)
-    if let runStart,
-      let refusal = Self.refusal(toChange: file, inRunFrom: runStart) ?? self.refusal(ifMissed: file, at: path, request)
-    {
-      self.uploads.withLock { $0.noteRefusal(of: path, now: .now) }
-      return .response(refusal)
-    }
     var present: UnconfirmedUploads.Version?
     if case .success(let info) = file { present = info.map { .tagged($0.entityTag) } ?? .absent }
     let begun: ContinuousClock.Instant = .now
@@ -173,23 +139,6 @@ final class RcloneGuard: Sendable {
     switch await dav.answer(request, on: path) {
     case .response(let response): return .response(finish(response))
     case .body(let read): return .body { finish(await read($0)) }
-    }
-  }
-
-  private func refusal(ifMissed file: Lookup, at path: WebPath, _ request: RequestHead) -> Response? {
-    guard case .success(.some) = file, let run = request.headers[RcloneRuns.header],
-      self.runs.withLock({ $0.hasMissed(path, in: run) })
-    else { return nil }
-    return .plain(.preconditionFailed, "Another file has this name. If the next run fails, too, rename yours.")
-  }
-
-  private static func refusal(toChange file: Lookup, inRunFrom start: Timestamp) -> Response? {
-    switch file {
-    case .success(let info?) where info.changed > start:
-      .plain(.preconditionFailed, "The file has changed since this run began. The next run keeps that change.")
-    case .failure(let error) where LookupFailure(error) == .unknown:
-      .plain(HTTPResponse.Status(error), "The file could not be checked for changes.")
-    case .success, .failure: nil
     }
   }
 

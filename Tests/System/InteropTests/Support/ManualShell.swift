@@ -53,7 +53,7 @@ struct ManualShell {
     for (link, place) in links {
       try files.createSymbolicLink(atPath: "\(folder)/\(link)", withDestinationPath: place.path(percentEncoded: false))
     }
-    let tools = ["grpcurl", "rclone"].map { Installed.path(".build/conda/\($0)/bin") }.joined(separator: ":")
+    let tools = Installed.path(".build/conda/grpcurl/bin")
     self.bash = try Program(
       "bash", ["-c", "cd '\(folder)'\n\(Self.loop)"],
       environment: [

@@ -245,21 +245,6 @@ SEQUENCES = {
         PUT a 412 | {rclone} | body ann
         GET a 200 | has longer$
     """,
-    "rclone-names-its-run": """
-        bob PUT a 201 | body one
-        bob PUT b 201 | body one
-        $ ln -s b {dir}/link
-        PROPFIND /dav{dir}/ 207 | {rclone} | X-Sync-Run: 1 | Depth: 1
-        bob PUT a 204 | X-OC-Mtime: 1546344000 | body bob
-        PROPFIND /dav{dir}/ 207 | {rclone} | X-Sync-Run: 1 | Depth: 1
-        DELETE a 412 | {rclone} | X-Sync-Run: 1
-        PUT a 412 | {rclone} | X-Sync-Run: 1 | body ann
-        DELETE a 409 | {rclone} | X-Sync-Run: 1
-        DELETE link 204 | {rclone} | X-Sync-Run: 1
-        PUT b 204 | {rclone} | X-Sync-Run: 1 | body ann
-        GET a 200 | has bob$
-        DELETE a 204 | {rclone} | X-Sync-Run: 2
-    """,
     "unshared-rclone-conflicts": """
         PUT a.tar.gz 201 | body one
         $ chmod 600 {dir}/a.tar.gz
@@ -272,48 +257,21 @@ SEQUENCES = {
         bob GET a.conflict2.tar.gz 403
         PUT .conflict1 201
     """,
-    "rclone-runs-share-a-conflict": """
-        PUT a 201 | body one
-        PROPFIND /dav{dir}/ 207 | {rclone} | X-Sync-Run: 3 | Depth: 1
-        bob MOVE a 201 | to a.conflict1
-        bob PUT a 201 | body bob
-        MOVE a 412 | {rclone} | X-Sync-Run: 3 | to a.conflict1
-        MOVE a 201 | {rclone} | X-Sync-Run: 3 | to a.conflict2
-    """,
     "rclone-removes-an-empty-folder": """
         MKCOL a 201
         $ ln -s missing {dir}/a/link
-        PROPFIND a/ 207 | {rclone} | X-Sync-Run: 4 | Depth: 1
+        PROPFIND a/ 207 | {rclone} | Depth: 1
         bob PUT a/b 201 | body bob
-        DELETE a/ 412 | {rclone} | X-Sync-Run: 4
+        DELETE a/ 412 | {rclone}
         bob DELETE a/b 204
-        DELETE a/ 204 | {rclone} | X-Sync-Run: 4
+        PROPFIND a/ 207 | {rclone} | Depth: 1
+        DELETE a/ 204 | {rclone}
         MKCOL c 201
         PROPFIND c/ 207 | {rclone} | Depth: 1
         bob PUT c/b 201 | body bob
         DELETE c/ 412 | {rclone}
         PROPFIND c/ 207 | {rclone} | Depth: 1
         DELETE c/ 204 | {rclone}
-    """,
-    "rclone-misses-a-rename": """
-        bob PUT a 201 | body bob
-        bob MKCOL c 201
-        bob PUT c/e 201 | body bob
-        PROPFIND /dav{dir}/ 207 | {rclone} | X-Sync-Run: 5 | Depth: 1
-        bob MOVE a 201 | to b
-        bob MOVE c 201 | to d
-        PROPFIND /dav{dir}/ 207 | {rclone} | X-Sync-Run: 5 | Depth: 1
-        PUT b 412 | {rclone} | X-Sync-Run: 5 | body ann
-        PUT d/e 412 | {rclone} | X-Sync-Run: 5 | body ann
-        PUT d/f 201 | {rclone} | X-Sync-Run: 5 | body ann
-        PROPFIND /dav{dir}/ 207 | {rclone} | X-Sync-Run: 6 | Depth: 1
-        PUT b 204 | {rclone} | X-Sync-Run: 6 | body ann
-    """,
-    "rclone-skips-links-to-folders": """
-        MKCOL a 201
-        $ ln -s a {dir}/alias
-        PROPFIND /dav{dir}/ 207 | {rclone} | Depth: 1 | has /alias/
-        PROPFIND /dav{dir}/ 207 | {rclone} | X-Sync-Run: 7 | Depth: 1 | has /a/ | has (?s)^(?!.*/alias)
     """,
     "rclone-meets-a-quota": """
         MKCOL a 201
