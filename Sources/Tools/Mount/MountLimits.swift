@@ -13,6 +13,11 @@ package enum MountLimits {
   package static let initialReadAheadByteCount = 256 << 10
   /// The number of full transfers to read ahead of a program: the least for a near process or a slow link.
   static let readAheadTransferCounts: ClosedRange<Int> = 4...16
+  /// How often the end of a file is read for one request, while appends keep overtaking the read.
+  static let pageReadCountMax: Int = 64
+  /// A notification checks this often whether a short read has settled, and this many times.
+  static let shortReadCheckInterval: Duration = .milliseconds(5)
+  static let shortReadCheckCountMax: Int = 200
   /// Maximum time for which written bytes are buffered.
   package static let writeBufferingTime = Duration.seconds(1)
   /// How long after a failed write a retry may leave no gap. Programs flush their buffers as they exit, and resume at

@@ -156,31 +156,52 @@ extension MountedTree {
       return state.files.requiredNotifications(of: node, in: info, hasPages: state.nodes.hasPages(of: node))
     }
     if notifications.isEmpty { return }
+    await self.waitForShortReads(of: node)
     if notifications.contains(.contents) { await self.dropKernelPages(of: node) }
-    // A program on this machine may have truncated the file since.
-    let size = self.state.withLock { $0.files.latestInfo(node)?.size } ?? info.size
-    if notifications.contains(.size), size > 0 { await self.notifyKernel(.size(node, size)) }
+    if notifications.contains(.size) { await self.sendSize(info.size, of: node) }
     self.state.withLock { $0.files.recordNotification(info, of: node) }
   }
 
   /// Returns when the kernel has dropped its cached contents of a file.
   func dropKernelPages(of node: FUSENode) async {
-    let drop = self.state.withLock { $0.nodes.recordDroppedPages(node) }
-    await self.notifyKernel(.contents(node, offset: 0, byteCount: 0))
-    self.state.withLock { $0.nodes.recordCompletedDrop(drop, of: node) }
+    for _ in 0..<ShortReadGuard.dropCountMax {
+      await self.waitForShortReads(of: node)
+      let drop: UInt64 = self.state.withLock { (state: inout State) -> UInt64 in
+        state.nodes[kernelSizeOf: node].shortReads.recordNotification()
+        return state.nodes.recordDroppedPages(node)
+      }
+      await self.notifyKernel(.contents(node, offset: 0, byteCount: 0))
+      self.state.withLock { $0.nodes.recordCompletedDrop(drop, of: node) }
+      // A short read that has begun meanwhile leaves a padded page, which a larger size would expose.
+      if !self.isSettlingShortRead(of: node) { return }
+    }
+  }
+
+  /// Tells the kernel that an open file has at least this size, or less if it was truncated since. Returns that size.
+  ///
+  /// It never sends a later, larger size: the kernel may have a padded page of a version in between.
+  @discardableResult
+  private func sendSize(_ wanted: UInt64, of node: FUSENode) async -> UInt64 {
+    let size: UInt64 = self.state.withLock { (state: inout State) -> UInt64 in
+      let size: UInt64 = min(wanted, state.files.latestInfo(node)?.size ?? wanted)
+      if size > 0 { state.nodes[kernelSizeOf: node].shortReads.recordNotification(size: size) }
+      return size
+    }
+    if size > 0 { await self.notifyKernel(.size(node, size)) }
+    return size
   }
 
   /// Tells the kernel the size of an open file if it may have a smaller one; see ``KernelFileSize``.
   func notifyKernelOfGrowth(of node: FUSENode) async {
     let (info, known) = self.state.withLock { ($0.files.latestInfo(node), $0.nodes[kernelSizeOf: node]) }
     guard let info, info.size > known.minimum else { return }
+    await self.waitForShortReads(of: node)
     // Programs would read the zeros after the former end in its page.
     if self.state.withLock({ $0.nodes.mayHavePages(of: node, otherThan: VersionStamp(info)) }) {
       await self.dropKernelPages(of: node)
     }
     // A program on this machine may truncate the file during each notification.
-    guard let size = self.state.withLock({ $0.files.latestInfo(node)?.size }), size > 0 else { return }
-    await self.notifyKernel(.size(node, size))
+    let size: UInt64 = await self.sendSize(info.size, of: node)
     self.state.withLock { state in
       if state.files.latestInfo(node)?.size == size { state.nodes[kernelSizeOf: node].recordGrowth(to: size) }
     }

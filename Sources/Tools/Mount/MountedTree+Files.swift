@@ -262,6 +262,10 @@ extension MountedTree {
     } told: { info, range in
       self.state.withLock { state in
         state.nodes[kernelSizeOf: node].recordRead(ofSize: info.size)
+        // A notification of the previous size would expose the zeros after the new end.
+        if info.version > 0, info.size < state.files.latestInfo(node)?.size ?? 0 {
+          state.files.recordInfo(info, of: node)
+        }
         // The kernel caches a memory-mapped file even if other reads bypass its cache.
         state.nodes.recordCachedContents(isDirect ? nil : VersionStamp(info), range, of: node)
         state.nodes.recordCachedEnd(upTo: range.upperBound, isEnd: !isDirect && range.upperBound >= info.size, of: node)

@@ -321,8 +321,10 @@ package final class MountedTree<Tree: DomainTree>: FUSEFilesystem {
       let reply = try await self.open(node, flags: flags, by: thread)
       if clearsSetID { try await self.clearSetID(ofOpened: node) }
       return reply
-    case .read(let handle, let offset, let byteCount, _):
-      return .bytes(try await self.read(try self.opening(handle), at: offset, count: byteCount))
+    case .read(let handle, let offset, let byteCount, _, let fillsCache):
+      let opening: Opening = try self.opening(handle)
+      if fillsCache { return .bytes(try await self.readPages(opening, at: offset, count: byteCount)) }
+      return .bytes(try await self.read(opening, at: offset, count: byteCount))
     case .write(let write): return try await self.write(write)
     case .flush(let handle, let owner): return try await self.flush(node, handle, owner)
     case .release(let handle, _, let flock): return self.release(node, handle, flock)

@@ -99,7 +99,10 @@ struct Sample: CustomTestStringConvertible {
       Sample(
         14, [UInt32(0o1001), UInt32(1)], .open(flags: 0o1001, clearsSetID: true),
         .opened(isDirectory: false, flags: 0o1001)),
-      Sample(15, place, .read(Self.handle, offset: 3, byteCount: 4096, flags: 2), .bytes(max: 4096)),
+      Sample(15, place, .read(Self.handle, offset: 3, byteCount: 4096, flags: 2, fillsCache: true), .bytes(max: 4096)),
+      Sample(
+        15, [UInt64(9), UInt64(3), UInt32(4096), UInt32(2), Self.u64, UInt32(2), Self.u32],
+        .read(Self.handle, offset: 3, byteCount: 4096, flags: 2), .bytes(max: 4096)),
       Sample(
         16, [UInt64(9), UInt64(3), UInt32(2), UInt32(5), Self.u64, UInt32(1), Self.u32, [7, 8] as [UInt8]],
         .write(

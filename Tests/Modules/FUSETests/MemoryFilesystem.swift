@@ -197,7 +197,7 @@ struct MemoryFiles {
       self.completedOpenCount += 1
       return .opened(self.open(node, flags))
     case .opendir(let flags): return .opened(self.open(node, flags))
-    case .read(_, let offset, let byteCount, _):
+    case .read(_, let offset, let byteCount, _, _):
       return .bytes(Array(file.bytes.dropFirst(Int(offset)).prefix(byteCount)))
     case .write: break
     case .release(_, _, let owner):

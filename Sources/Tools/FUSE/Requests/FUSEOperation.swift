@@ -58,8 +58,9 @@ package enum FUSEOperation: Hashable, Sendable {
   /// Opens a file. If the flags contain O_TRUNC, also truncates it, and clears its set-id bits if `clearsSetID`.
   /// → ``FUSEReply/opened(_:)``
   case open(flags: Int32, clearsSetID: Bool)
-  /// Reads bytes; fewer than requested at the end of the file. → ``FUSEReply/bytes(_:)``
-  case read(FUSEHandle, offset: UInt64, byteCount: Int, flags: Int32)
+  /// Reads bytes; fewer than requested at the end of the file. With `fillsCache`, the request is for whole pages
+  /// of the kernel's cache, and the kernel pads a short answer with zeros. → ``FUSEReply/bytes(_:)``
+  case read(FUSEHandle, offset: UInt64, byteCount: Int, flags: Int32, fillsCache: Bool = false)
   /// → ``FUSEReply/written(_:)``
   case write(FUSEWrite)
   /// One descriptor of the file was closed; others may still be open. `close(2)` returns the error. The owner's POSIX

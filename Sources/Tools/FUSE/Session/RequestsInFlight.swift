@@ -167,7 +167,7 @@ extension FUSEOperation {
   /// Size of the operation's data, without the fixed overhead of a request.
   fileprivate var dataByteCount: Int {
     switch self {
-    case .read(_, _, let byteCount, _): byteCount
+    case .read(_, _, let byteCount, _, _): byteCount
     case .write(let write): write.bytes.count
     case .readdir(_, _, let form): form.byteCountMax
     default: 0

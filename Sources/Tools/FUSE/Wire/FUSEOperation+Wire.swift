@@ -33,9 +33,13 @@ extension FUSEOperation {
       return (.open(flags: flags, clearsSetID: try reader.flag(1 << 0)), .opened(isDirectory: false, flags: flags))
     case 15:  // fuse_read_in
       let (handle, offset, byteCount) = try reader.handleAndRange()
-      try reader.skip(12)
+      // Only reads that bypass the cache have FUSE_READ_LOCKOWNER.
+      let isDirect: Bool = try reader.flag(1 << 1)
+      try reader.skip(8)
       let flags: Int32 = try reader.number()
-      return (.read(handle, offset: offset, byteCount: byteCount, flags: flags), .bytes(max: byteCount))
+      return (
+        .read(handle, offset: offset, byteCount: byteCount, flags: flags, fillsCache: !isDirect), .bytes(max: byteCount)
+      )
     case 16:
       let write = try FUSEWrite(&reader)
       return (.write(write), .written(max: write.bytes.count))

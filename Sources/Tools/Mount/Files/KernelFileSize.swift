@@ -9,10 +9,17 @@ struct KernelFileSize: Sendable {
   private(set) var minimum: UInt64
   /// The kernel has at most this size, unless it has ignored the last answer.
   private(set) var expected: UInt64
+  var shortReads: ShortReadGuard
 
-  init(_ size: UInt64) { (self.minimum, self.expected) = (size, size) }
+  init(_ size: UInt64) {
+    (self.minimum, self.expected) = (size, size)
+    self.shortReads = ShortReadGuard(kernelSize: size)
+  }
 
-  mutating func recordAnswer(_ size: UInt64) { (self.minimum, self.expected) = (min(self.minimum, size), size) }
+  mutating func recordAnswer(_ size: UInt64) {
+    (self.minimum, self.expected) = (min(self.minimum, size), size)
+    self.shortReads.recordAnswer(size: size)
+  }
 
   /// Notes a read from a version of this size. The kernel may shorten the file if the read ends early.
   mutating func recordRead(ofSize size: UInt64) { self.minimum = min(self.minimum, size) }
@@ -20,5 +27,6 @@ struct KernelFileSize: Sendable {
   /// Notes a write or a notification, which the kernel never ignores.
   mutating func recordGrowth(to size: UInt64) {
     (self.minimum, self.expected) = (max(self.minimum, size), max(self.expected, size))
+    self.shortReads.recordGrowth(to: size)
   }
 }
