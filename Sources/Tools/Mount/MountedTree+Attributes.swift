@@ -166,7 +166,7 @@ extension MountedTree {
   func dropKernelPages(of node: FUSENode) async {
     for _ in 0..<ShortReadGuard.dropCountMax {
       await self.waitForShortReads(of: node)
-      let drop: UInt64 = self.state.withLock { (state: inout State) -> UInt64 in
+      let drop: UInt64 = self.state.withLock { state -> UInt64 in
         state.nodes[kernelSizeOf: node].shortReads.recordNotification()
         return state.nodes.recordDroppedPages(node)
       }
@@ -182,7 +182,7 @@ extension MountedTree {
   /// It never sends a later, larger size: the kernel may have a padded page of a version in between.
   @discardableResult
   private func sendSize(_ wanted: UInt64, of node: FUSENode) async -> UInt64 {
-    let size: UInt64 = self.state.withLock { (state: inout State) -> UInt64 in
+    let size: UInt64 = self.state.withLock { state -> UInt64 in
       let size: UInt64 = min(wanted, state.files.latestInfo(node)?.size ?? wanted)
       if size > 0 { state.nodes[kernelSizeOf: node].shortReads.recordNotification(size: size) }
       return size

@@ -11,7 +11,8 @@ extension MountedTree {
   /// ``ShortReadGuard``.
   func readPages(_ opening: Opening, at offset: UInt64, count: Int) async throws -> [UInt8] {
     let node: FUSENode = opening.file.node
-    let lastPage: UInt64 = offset &+ UInt64(max(count - sysconf(Int32(_SC_PAGESIZE)), 0))
+    let pageSize: Int = sysconf(Int32(_SC_PAGESIZE))
+    let lastPage: UInt64? = count > pageSize ? offset &+ UInt64(count - pageSize) : nil
     let period: UInt32 = self.state.withLock { $0.nodes[kernelSizeOf: node].shortReads.period }
     var end: UInt64 = offset
     for _ in 0..<MountLimits.pageReadCountMax {
@@ -21,7 +22,7 @@ extension MountedTree {
       if bytes.count >= count { return bytes }
       let reached: UInt64 = offset &+ UInt64(bytes.count)
       let now: ContinuousClock.Instant = .now
-      let step: PageReadStep = self.state.withLock { (state: inout State) -> PageReadStep in
+      let step: PageReadStep = self.state.withLock { state -> PageReadStep in
         if state.nodes[kernelSizeOf: node].shortReads.admitAnswer(
           endingAt: reached, lastPage: lastPage, period: period, at: now)
         {
@@ -41,7 +42,7 @@ extension MountedTree {
   }
 
   private func settle(beforeRefusingReadOf node: FUSENode, endingAt end: UInt64) async throws {
-    self.state.withLock { (state: inout State) -> Void in
+    self.state.withLock { state in
       // The kernel lacks pages that the reader has counted as delivered.
       state.nodes.recordCachedContents(nil, of: node)
       state.nodes[kernelSizeOf: node].shortReads.prepareRefusal(at: .now)

@@ -70,7 +70,7 @@ struct ShortReadTests {
       reads.recordRefusal(endingAt: 40, at: now)
       let period = reads.period
       news(&reads)
-      return reads.admitAnswer(endingAt: 40, lastPage: 0, period: period, at: now)
+      return reads.admitAnswer(endingAt: 40, lastPage: nil, period: period, at: now)
     }
     let results = [
       admitsRetry { $0.recordAnswer(size: 40) },

@@ -54,10 +54,12 @@ struct ShortReadGuard: Sendable {
   ///
   /// - Parameters:
   ///   - end: the offset after the answer's last byte.
-  ///   - lastPage: the offset of the last requested page. The kernel requests no page beyond its size.
+  ///   - lastPage: the offset of the last requested page, because read-ahead stops at the kernel's size. Nil for a
+  ///     single page, which the kernel also requests if a local program has just truncated the file.
   ///   - period: ``period`` when the request arrived.
-  mutating func admitAnswer(endingAt end: UInt64, lastPage: UInt64, period: UInt32, at now: Instant) -> Bool {
-    if end >= self.sizeMax, end > lastPage {
+  mutating func admitAnswer(endingAt end: UInt64, lastPage: UInt64?, period: UInt32, at now: Instant) -> Bool {
+    let hasPageAfterEnd: Bool = lastPage.map { $0 >= end } ?? false
+    if end >= self.sizeMax, !hasPageAfterEnd {
       // The kernel knows this end, so no retry is outstanding.
       self.settlingEnd = self.settlingEnd.map { min($0, now + Self.settlingTime) }
       return true
