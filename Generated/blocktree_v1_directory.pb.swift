@@ -150,6 +150,10 @@ public nonisolated struct Blocktree_V1_StoredEntry: Sendable {
   /// The inode's next key, 32 bytes, while an inode of another generation is getting a new key. Otherwise empty.
   public var nextKey: Data = Data()
 
+  /// For an item in the trash: the end of its original name, if ".trash-TIME-SECONDS-NUMBER-NAME" would exceed 255
+  /// bytes. `name` then has as many whole characters as fit. At most 64 bytes.
+  public var nameEnd: Data = Data()
+
   /// Never set, and ignored. An entry always has a complete name. While a name in a delegated directory is being added,
   /// the links part of its inode has a mark; see PendingMark.
   public var unconfirmed: Bool = false
@@ -285,7 +289,7 @@ nonisolated extension Blocktree_V1_DirectoryTreeHeader: SwiftProtobuf.Message, S
 
 nonisolated extension Blocktree_V1_StoredEntry: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".StoredEntry"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{3}file_id\0\u{1}type\0\u{1}key\0\u{3}key_epoch\0\u{1}unconfirmed\0\u{3}drawn_in_epoch\0\u{3}is_exposed\0\u{3}next_key\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{3}file_id\0\u{1}type\0\u{1}key\0\u{3}key_epoch\0\u{1}unconfirmed\0\u{3}drawn_in_epoch\0\u{3}is_exposed\0\u{3}next_key\0\u{3}name_end\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -302,6 +306,7 @@ nonisolated extension Blocktree_V1_StoredEntry: SwiftProtobuf.Message, SwiftProt
       case 7: try { try decoder.decodeSingularUInt32Field(value: &self.drawnInEpoch) }()
       case 8: try { try decoder.decodeSingularBoolField(value: &self.isExposed) }()
       case 9: try { try decoder.decodeSingularBytesField(value: &self.nextKey) }()
+      case 10: try { try decoder.decodeSingularBytesField(value: &self.nameEnd) }()
       default: break
       }
     }
@@ -339,6 +344,9 @@ nonisolated extension Blocktree_V1_StoredEntry: SwiftProtobuf.Message, SwiftProt
     if !self.nextKey.isEmpty {
       try visitor.visitSingularBytesField(value: self.nextKey, fieldNumber: 9)
     }
+    if !self.nameEnd.isEmpty {
+      try visitor.visitSingularBytesField(value: self.nameEnd, fieldNumber: 10)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -351,6 +359,7 @@ nonisolated extension Blocktree_V1_StoredEntry: SwiftProtobuf.Message, SwiftProt
     if lhs.drawnInEpoch != rhs.drawnInEpoch {return false}
     if lhs.isExposed != rhs.isExposed {return false}
     if lhs.nextKey != rhs.nextKey {return false}
+    if lhs.nameEnd != rhs.nameEnd {return false}
     if lhs.unconfirmed != rhs.unconfirmed {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true

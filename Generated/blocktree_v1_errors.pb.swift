@@ -30,7 +30,8 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
   /// Not set.
   case unspecified // = 0
 
-  /// INVALID_ARGUMENT: a field of the request is malformed. Metadata: "field".
+  /// INVALID_ARGUMENT: a field of the request is missing or malformed, or is unknown in a call for applications that
+  /// changes state. Metadata: "field"; for an unknown field, its message and number, such as "WriteHeader.99".
   case invalidRequest // = 1
 
   /// INVALID_ARGUMENT: a path breaks the rules for paths. Metadata: "rule".
@@ -292,7 +293,7 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
   /// FAILED_PRECONDITION: another request was applied with this operation id. This one was not applied. See OperationId.
   case operationReused // = 70
 
-  /// INVALID_ARGUMENT: a write ended without `total_byte_count`, or had another size. See `WriteHeader.ends_explicitly`.
+  /// INVALID_ARGUMENT: a write ended without `total_byte_count`, or had another size. See WriteRequest.
   case uploadIncomplete // = 71
 
   /// UNAVAILABLE: no running server is exposed under this name at the answering node, or the scope has no nodes. Also if

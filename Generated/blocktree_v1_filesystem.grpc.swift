@@ -48,6 +48,32 @@ public enum Blocktree_V1_FilesystemService: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "Read" metadata.
+        public enum Read: Sendable {
+            /// Request type for "Read".
+            public typealias Input = Blocktree_V1_ReadRequest
+            /// Response type for "Read".
+            public typealias Output = Blocktree_V1_ReadResponse
+            /// Descriptor for "Read".
+            public static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.FilesystemService"),
+                method: "Read",
+                type: .serverStreaming
+            )
+        }
+        /// Namespace for "Write" metadata.
+        public enum Write: Sendable {
+            /// Request type for "Write".
+            public typealias Input = Blocktree_V1_WriteRequest
+            /// Response type for "Write".
+            public typealias Output = Blocktree_V1_WriteResponse
+            /// Descriptor for "Write".
+            public static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.FilesystemService"),
+                method: "Write",
+                type: .clientStreaming
+            )
+        }
         /// Namespace for "MakeDirectory" metadata.
         public enum MakeDirectory: Sendable {
             /// Request type for "MakeDirectory".
@@ -59,6 +85,45 @@ public enum Blocktree_V1_FilesystemService: Sendable {
                 service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.FilesystemService"),
                 method: "MakeDirectory",
                 type: .unary
+            )
+        }
+        /// Namespace for "Rename" metadata.
+        public enum Rename: Sendable {
+            /// Request type for "Rename".
+            public typealias Input = Blocktree_V1_RenameRequest
+            /// Response type for "Rename".
+            public typealias Output = Blocktree_V1_RenameResponse
+            /// Descriptor for "Rename".
+            public static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.FilesystemService"),
+                method: "Rename",
+                type: .unary
+            )
+        }
+        /// Namespace for "Remove" metadata.
+        public enum Remove: Sendable {
+            /// Request type for "Remove".
+            public typealias Input = Blocktree_V1_RemoveRequest
+            /// Response type for "Remove".
+            public typealias Output = Blocktree_V1_RemoveResponse
+            /// Descriptor for "Remove".
+            public static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.FilesystemService"),
+                method: "Remove",
+                type: .unary
+            )
+        }
+        /// Namespace for "Watch" metadata.
+        public enum Watch: Sendable {
+            /// Request type for "Watch".
+            public typealias Input = Blocktree_V1_WatchRequest
+            /// Response type for "Watch".
+            public typealias Output = Blocktree_V1_WatchResponse
+            /// Descriptor for "Watch".
+            public static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.FilesystemService"),
+                method: "Watch",
+                type: .serverStreaming
             )
         }
         /// Namespace for "MakeSymbolicLink" metadata.
@@ -98,32 +163,6 @@ public enum Blocktree_V1_FilesystemService: Sendable {
                 service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.FilesystemService"),
                 method: "MakeLink",
                 type: .unary
-            )
-        }
-        /// Namespace for "Read" metadata.
-        public enum Read: Sendable {
-            /// Request type for "Read".
-            public typealias Input = Blocktree_V1_ReadRequest
-            /// Response type for "Read".
-            public typealias Output = Blocktree_V1_ReadResponse
-            /// Descriptor for "Read".
-            public static let descriptor = GRPCCore.MethodDescriptor(
-                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.FilesystemService"),
-                method: "Read",
-                type: .serverStreaming
-            )
-        }
-        /// Namespace for "Write" metadata.
-        public enum Write: Sendable {
-            /// Request type for "Write".
-            public typealias Input = Blocktree_V1_WriteRequest
-            /// Response type for "Write".
-            public typealias Output = Blocktree_V1_WriteResponse
-            /// Descriptor for "Write".
-            public static let descriptor = GRPCCore.MethodDescriptor(
-                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.FilesystemService"),
-                method: "Write",
-                type: .clientStreaming
             )
         }
         /// Namespace for "Upload" metadata.
@@ -175,32 +214,6 @@ public enum Blocktree_V1_FilesystemService: Sendable {
             public static let descriptor = GRPCCore.MethodDescriptor(
                 service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.FilesystemService"),
                 method: "Truncate",
-                type: .unary
-            )
-        }
-        /// Namespace for "Rename" metadata.
-        public enum Rename: Sendable {
-            /// Request type for "Rename".
-            public typealias Input = Blocktree_V1_RenameRequest
-            /// Response type for "Rename".
-            public typealias Output = Blocktree_V1_RenameResponse
-            /// Descriptor for "Rename".
-            public static let descriptor = GRPCCore.MethodDescriptor(
-                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.FilesystemService"),
-                method: "Rename",
-                type: .unary
-            )
-        }
-        /// Namespace for "Remove" metadata.
-        public enum Remove: Sendable {
-            /// Request type for "Remove".
-            public typealias Input = Blocktree_V1_RemoveRequest
-            /// Response type for "Remove".
-            public typealias Output = Blocktree_V1_RemoveResponse
-            /// Descriptor for "Remove".
-            public static let descriptor = GRPCCore.MethodDescriptor(
-                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.FilesystemService"),
-                method: "Remove",
                 type: .unary
             )
         }
@@ -319,19 +332,6 @@ public enum Blocktree_V1_FilesystemService: Sendable {
                 service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.FilesystemService"),
                 method: "StatFilesystem",
                 type: .unary
-            )
-        }
-        /// Namespace for "Watch" metadata.
-        public enum Watch: Sendable {
-            /// Request type for "Watch".
-            public typealias Input = Blocktree_V1_WatchRequest
-            /// Response type for "Watch".
-            public typealias Output = Blocktree_V1_WatchResponse
-            /// Descriptor for "Watch".
-            public static let descriptor = GRPCCore.MethodDescriptor(
-                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.FilesystemService"),
-                method: "Watch",
-                type: .serverStreaming
             )
         }
         /// Namespace for "HoldLeases" metadata.
@@ -520,18 +520,19 @@ public enum Blocktree_V1_FilesystemService: Sendable {
         public static let descriptors: [GRPCCore.MethodDescriptor] = [
             Stat.descriptor,
             List.descriptor,
+            Read.descriptor,
+            Write.descriptor,
             MakeDirectory.descriptor,
+            Rename.descriptor,
+            Remove.descriptor,
+            Watch.descriptor,
             MakeSymbolicLink.descriptor,
             ReadSymbolicLink.descriptor,
             MakeLink.descriptor,
-            Read.descriptor,
-            Write.descriptor,
             Upload.descriptor,
             CancelUpload.descriptor,
             Copy.descriptor,
             Truncate.descriptor,
-            Rename.descriptor,
-            Remove.descriptor,
             OpenFile.descriptor,
             KeepFiles.descriptor,
             LockFile.descriptor,
@@ -541,7 +542,6 @@ public enum Blocktree_V1_FilesystemService: Sendable {
             ReadExtendedAttributes.descriptor,
             ChangeExtendedAttribute.descriptor,
             StatFilesystem.descriptor,
-            Watch.descriptor,
             HoldLeases.descriptor,
             OpenSession.descriptor,
             CancelOperation.descriptor,
@@ -584,20 +584,22 @@ extension Blocktree_V1_FilesystemService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Files and directories by path.
+    /// > Files and directories by path. Most programs need only the first eight calls, and in each message only the fields
+    /// > above the line "Advanced".
     /// > 
     /// > A path is "/a/b", from the root directory of the domain. Symbolic links on the way are followed; a link at the end is
     /// > followed only if the request says so. A change is durable when it is answered. Times are nanoseconds since 1970 UTC.
+    /// > Removed and replaced content goes to the trash, where a trash rule applies, unless the request is `permanent`.
     /// > 
-    /// > Callers are principals of the domain, with the permissions of the directories and files. Anonymous callers can only
-    /// > read, and only where every directory on the way lets everyone read.
+    /// > Callers are principals of the domain, with the permissions that docs/access-reference.md describes. Anonymous callers
+    /// > can only read, and only where every directory on the way lets everyone read.
     /// > 
-    /// > A domain is private unless others may read and enter "/". There, the mode bits for others and for the group "/" only
-    /// > let a caller pass directories, down to the first one that names the caller: as its owner, in its share or access
-    /// > list, with a key, or by another group. An access entry for the group "/" names every user.
+    /// > Every node of a cluster accepts these calls. Sources/Clients/README.md has the exceptions, and says how a client
+    /// > library saves a round trip by calling the leader.
     /// > 
     /// > Every call can fail with these errors, beside those that it lists:
-    /// > - INVALID_REQUEST, INVALID_PATH, TOO_LARGE: the request is malformed.
+    /// > - INVALID_REQUEST, INVALID_PATH, TOO_LARGE: the request is malformed. A call that changes state also refuses fields
+    /// >   that the node does not know.
     /// > - NOT_FOUND, NOT_DIRECTORY, LOOP: the path leads nowhere.
     /// > - PERMISSION_DENIED: the caller may not do this, or may not know whether the file exists.
     /// > - REDIRECTED: another cluster serves the path. Send the request to the nodes that the error names.
@@ -605,20 +607,6 @@ extension Blocktree_V1_FilesystemService {
     /// > - DATA_LOSS, NO_KEY: the node cannot read the file.
     /// > - For changes, also NO_SPACE and GENERATION_FROZEN; and with an operation id SESSION_UNKNOWN, OPERATION_TOO_OLD and
     /// >   OPERATION_REUSED.
-    /// > 
-    /// > Every node of a cluster accepts these calls. A node that is not the leader sends the commit to the leader, which
-    /// > takes one more round trip. A client that can call the leader itself saves that: it sends the metadata
-    /// > `blocktree-leader: only` with its calls. Other nodes then refuse changes with NOT_LEADER and the leader's addresses.
-    /// > 
-    /// > Without this metadata, only these calls get NOT_LEADER:
-    /// > - Session, Drain and ListTasks at a node that is not the leader;
-    /// > - every call after three seconds without a leader;
-    /// > - calls about keys, credentials or the trash, if the node is a gateway; and calls about credentials in a key-isolated
-    /// >   site (a directory with its own cluster).
-    /// > 
-    /// > NOT_LEADER never names a storage-only node. While such a node leads, the other nodes ignore `blocktree-leader`, and
-    /// > accept changes in a Session. A call that needs the leader itself waits about two seconds for it to hand over, and
-    /// > then fails with LEADER_WITHOUT_KEYS.
     public protocol StreamingServiceProtocol: GRPCCore.RegistrableRPCService {
         /// Handle the "Stat" method.
         ///
@@ -647,11 +635,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Lists a directory, one page at a time. Needs permission to read the directory. Entries that exist the whole time
         /// > are listed exactly once, even if others are added or removed meanwhile.
         /// > 
-        /// > In a private domain, a user only passes the directories above the first one that she owns, or that names her by a
-        /// > share, a grant, a key, or a group other than `/`. If the mode lets her read such a directory, she gets a filtered
-        /// > listing: credentials, sites, entries that name her, and directories that lead to a credential, a site or one of her
-        /// > shares. A directory that is closed to her is listed only if it leads to one of her shares. A
-        /// > filtered listing has no lease.
+        /// > In a private domain, the directories above a user's own folders show her only some entries; see
+        /// > `ListResponse.is_filtered`.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -666,6 +651,55 @@ extension Blocktree_V1_FilesystemService {
             request: GRPCCore.StreamingServerRequest<Blocktree_V1_ListRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_ListResponse>
+
+        /// Handle the "Read" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
+        /// > version, even if the file changes meanwhile.
+        /// > 
+        /// > Errors: IS_DIRECTORY; WRONG_TYPE; VERSION_GONE if the node does not store the file, and the file changes during a
+        /// > read of more than 1 MiB. Read it again then.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Blocktree_V1_ReadRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Blocktree_V1_ReadResponse` messages.
+        func read(
+            request: GRPCCore.StreamingServerRequest<Blocktree_V1_ReadRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_ReadResponse>
+
+        /// Handle the "Write" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Writes a file. Needs permission to write the file, or to write the directory if the file is new.
+        /// > 
+        /// > For up to 1 MiB, send one message with the header and the data. For more, send the header alone, then the data, and
+        /// > `total_byte_count` in the last message. If a stream ends without it, the old file stays.
+        /// > 
+        /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Blocktree_V1_WriteRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Blocktree_V1_WriteResponse` messages.
+        func write(
+            request: GRPCCore.StreamingServerRequest<Blocktree_V1_WriteRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_WriteResponse>
 
         /// Handle the "MakeDirectory" method.
         ///
@@ -689,10 +723,90 @@ extension Blocktree_V1_FilesystemService {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_MakeDirectoryResponse>
 
+        /// Handle the "Rename" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Renames or moves a file or directory atomically, and replaces an existing file or empty directory of the new name.
+        /// > Needs permission to write both parent directories. In a directory with the sticky bit, the caller must own the file
+        /// > or the directory.
+        /// > 
+        /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; NOT_EMPTY; CROSS_GENERATION; MORE_READERS; LOOP for a directory that would be
+        /// > moved into itself; WRONG_TYPE for credential files and directories that contain one.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Blocktree_V1_RenameRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Blocktree_V1_RenameResponse` messages.
+        func rename(
+            request: GRPCCore.StreamingServerRequest<Blocktree_V1_RenameRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_RenameResponse>
+
+        /// Handle the "Remove" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Removes a file, symbolic link or empty directory. It goes to the trash, unless the request is `permanent`, no trash
+        /// > rule applies, or the trash has no space for it. Needs permission to write the parent directory; if that has the
+        /// > sticky bit, the caller must own the file or the directory.
+        /// > 
+        /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; WRONG_TYPE for a user or node, whose removal needs
+        /// > REMOVE_KIND_CREDENTIAL.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Blocktree_V1_RemoveRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Blocktree_V1_RemoveResponse` messages.
+        func remove(
+            request: GRPCCore.StreamingServerRequest<Blocktree_V1_RemoveRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_RemoveResponse>
+
+        /// Handle the "Watch" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The first message
+        /// > arrives when the watch has begun: all later changes are reported. After a lost connection, send the last `position`
+        /// > to continue, at any node that serves the path.
+        /// > 
+        /// > The caller must be permitted to list the directory, or to call Stat for the file. If a watched directory is removed
+        /// > or renamed, the call ends without an error. A watch of a file continues, and reports when a file gets this path
+        /// > again. docs/services-reference.md#the-watch-call has the rules for rare cases.
+        /// > 
+        /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the node already watches too many for
+        /// > other calls. PERMISSION_DENIED for anonymous callers.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Blocktree_V1_WatchRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Blocktree_V1_WatchResponse` messages.
+        func watch(
+            request: GRPCCore.StreamingServerRequest<Blocktree_V1_WatchRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_WatchResponse>
+
         /// Handle the "MakeSymbolicLink" method.
         ///
         /// > Source IDL Documentation:
         /// >
+        /// > --- Advanced ---
         /// > Creates a symbolic link. Needs permission to write the parent directory.
         /// > 
         /// > Errors: ALREADY_EXISTS.
@@ -756,54 +870,6 @@ extension Blocktree_V1_FilesystemService {
             request: GRPCCore.StreamingServerRequest<Blocktree_V1_MakeLinkRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_MakeLinkResponse>
-
-        /// Handle the "Read" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
-        /// > version, even if the file changes meanwhile.
-        /// > 
-        /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the node does not
-        /// > store the file, and the file changes during a read of more than 1 MiB. Read it again then.
-        /// > 
-        /// > For applications; only reads. Local endpoint: routed.
-        ///
-        /// - Parameters:
-        ///   - request: A streaming request of `Blocktree_V1_ReadRequest` messages.
-        ///   - context: Context providing information about the RPC.
-        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
-        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
-        ///     to an internal error.
-        /// - Returns: A streaming response of `Blocktree_V1_ReadResponse` messages.
-        func read(
-            request: GRPCCore.StreamingServerRequest<Blocktree_V1_ReadRequest>,
-            context: GRPCCore.ServerContext
-        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_ReadResponse>
-
-        /// Handle the "Write" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Writes a file. The first message has the header, and can have data; the other messages have no header. Needs
-        /// > permission to write the file, or to write the directory if the file is new.
-        /// > 
-        /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE; for an open file
-        /// > NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
-        /// > 
-        /// > For applications; changes state. Local endpoint: routed.
-        ///
-        /// - Parameters:
-        ///   - request: A streaming request of `Blocktree_V1_WriteRequest` messages.
-        ///   - context: Context providing information about the RPC.
-        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
-        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
-        ///     to an internal error.
-        /// - Returns: A streaming response of `Blocktree_V1_WriteResponse` messages.
-        func write(
-            request: GRPCCore.StreamingServerRequest<Blocktree_V1_WriteRequest>,
-            context: GRPCCore.ServerContext
-        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_WriteResponse>
 
         /// Handle the "Upload" method.
         ///
@@ -893,6 +959,10 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Sets the size of a file, in one atomic step. Added bytes read as zeros. Needs permission to write the file.
         /// > 
+        /// > Emptying a file keeps its content as a version. Above 16 MiB, that works only by path, for a file with one name
+        /// > that is neither open nor locked; the name then belongs to a new file, as after Write. A request whose `known` has
+        /// > the file's own id never gets a new file.
+        /// > 
         /// > Errors: IS_DIRECTORY; WRONG_TYPE; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR and FENCED.
         /// > 
         /// > For applications; changes state. Local endpoint: routed.
@@ -908,60 +978,6 @@ extension Blocktree_V1_FilesystemService {
             request: GRPCCore.StreamingServerRequest<Blocktree_V1_TruncateRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_TruncateResponse>
-
-        /// Handle the "Rename" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Renames or moves a file or directory atomically, and replaces an existing file or empty directory of the new name.
-        /// > Needs permission to write both parent directories. In a directory with the sticky bit, the caller must own the file
-        /// > or the directory.
-        /// > 
-        /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; NOT_EMPTY; CROSS_GENERATION; MORE_READERS; LOOP for a directory that would be
-        /// > moved into itself; WRONG_TYPE for credential files and directories that contain one.
-        /// > 
-        /// > For applications; changes state. Local endpoint: routed.
-        ///
-        /// - Parameters:
-        ///   - request: A streaming request of `Blocktree_V1_RenameRequest` messages.
-        ///   - context: Context providing information about the RPC.
-        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
-        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
-        ///     to an internal error.
-        /// - Returns: A streaming response of `Blocktree_V1_RenameResponse` messages.
-        func rename(
-            request: GRPCCore.StreamingServerRequest<Blocktree_V1_RenameRequest>,
-            context: GRPCCore.ServerContext
-        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_RenameResponse>
-
-        /// Handle the "Remove" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Removes the name of a file, symbolic link or empty directory. A file is deleted with its last name. Needs
-        /// > permission to write the parent directory; if that has the sticky bit, the caller must own the file or the
-        /// > directory.
-        /// > 
-        /// > Only the kind CREDENTIAL removes a user, device, login or node. Users can always remove their own devices. A node
-        /// > that stores a site's data first leaves the site's cluster, unless `force` is set.
-        /// > 
-        /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; WRONG_TYPE for a credential file with another kind,
-        /// > and for another file with the kind CREDENTIAL. For credential files also LAST_OWNER, LAST_PROCESS, PROCESS_NEEDED,
-        /// > DELEGATED and SITE_UNCONFIRMED.
-        /// > 
-        /// > For applications; changes state. Local endpoint: routed.
-        ///
-        /// - Parameters:
-        ///   - request: A streaming request of `Blocktree_V1_RemoveRequest` messages.
-        ///   - context: Context providing information about the RPC.
-        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
-        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
-        ///     to an internal error.
-        /// - Returns: A streaming response of `Blocktree_V1_RemoveResponse` messages.
-        func remove(
-            request: GRPCCore.StreamingServerRequest<Blocktree_V1_RemoveRequest>,
-            context: GRPCCore.ServerContext
-        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_RemoveResponse>
 
         /// Handle the "OpenFile" method.
         ///
@@ -1173,47 +1189,6 @@ extension Blocktree_V1_FilesystemService {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_StatFilesystemResponse>
 
-        /// Handle the "Watch" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The node sends
-        /// > the first message when the watch has begun: all later changes are reported. Each message has a position. After a
-        /// > lost connection, the caller can continue at any node that serves the path: it sends the last position that it got.
-        /// > 
-        /// > The caller must be permitted to list the directory, or to call Stat for the file. The node checks this again for
-        /// > each change. It does not report changes in subdirectories that the caller may not list. If the caller loses the
-        /// > permission for the path itself, the call ends with PERMISSION_DENIED. If a watched directory is removed or renamed,
-        /// > the call ends without an error. A watch of a file continues, and reports when a file gets this path again.
-        /// > 
-        /// > Where List is filtered, a watch reports only the names that List shows. A name that becomes visible or hidden is
-        /// > CREATED or REMOVED, some seconds later. If the visible names there differ when the caller continues, the watch
-        /// > reports CHANGES_LOST.
-        /// > 
-        /// > A position also records what the path led to. If it leads elsewhere when the caller continues, the watch of a file
-        /// > reports CHANGED, REMOVED or CREATED. If the path led or leads to a directory, the watch reports CHANGES_LOST. A
-        /// > missing directory is NOT_FOUND, and so is a missing file without a position.
-        /// > 
-        /// > Every member of a cluster accepts this call. The leader reports changes some milliseconds earlier than the others.
-        /// > A gateway answers NOT_LEADER, and names a member to call instead.
-        /// > 
-        /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the node already watches too many for
-        /// > other calls. PERMISSION_DENIED for anonymous callers.
-        /// > 
-        /// > For applications; only reads. Local endpoint: routed.
-        ///
-        /// - Parameters:
-        ///   - request: A streaming request of `Blocktree_V1_WatchRequest` messages.
-        ///   - context: Context providing information about the RPC.
-        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
-        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
-        ///     to an internal error.
-        /// - Returns: A streaming response of `Blocktree_V1_WatchResponse` messages.
-        func watch(
-            request: GRPCCore.StreamingServerRequest<Blocktree_V1_WatchRequest>,
-            context: GRPCCore.ServerContext
-        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_WatchResponse>
-
         /// Handle the "HoldLeases" method.
         ///
         /// > Source IDL Documentation:
@@ -1306,7 +1281,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
         /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the node reads further ones when
         /// > earlier ones are answered. Only the leader of the cluster performs changes here: other nodes answer them with
-        /// > NOT_LEADER.
+        /// > NOT_LEADER. An unknown field fails only its operation, and is ignored in operations that only read.
         /// > 
         /// > For applications; changes state. Local endpoint: one node.
         ///
@@ -1568,20 +1543,22 @@ extension Blocktree_V1_FilesystemService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Files and directories by path.
+    /// > Files and directories by path. Most programs need only the first eight calls, and in each message only the fields
+    /// > above the line "Advanced".
     /// > 
     /// > A path is "/a/b", from the root directory of the domain. Symbolic links on the way are followed; a link at the end is
     /// > followed only if the request says so. A change is durable when it is answered. Times are nanoseconds since 1970 UTC.
+    /// > Removed and replaced content goes to the trash, where a trash rule applies, unless the request is `permanent`.
     /// > 
-    /// > Callers are principals of the domain, with the permissions of the directories and files. Anonymous callers can only
-    /// > read, and only where every directory on the way lets everyone read.
+    /// > Callers are principals of the domain, with the permissions that docs/access-reference.md describes. Anonymous callers
+    /// > can only read, and only where every directory on the way lets everyone read.
     /// > 
-    /// > A domain is private unless others may read and enter "/". There, the mode bits for others and for the group "/" only
-    /// > let a caller pass directories, down to the first one that names the caller: as its owner, in its share or access
-    /// > list, with a key, or by another group. An access entry for the group "/" names every user.
+    /// > Every node of a cluster accepts these calls. Sources/Clients/README.md has the exceptions, and says how a client
+    /// > library saves a round trip by calling the leader.
     /// > 
     /// > Every call can fail with these errors, beside those that it lists:
-    /// > - INVALID_REQUEST, INVALID_PATH, TOO_LARGE: the request is malformed.
+    /// > - INVALID_REQUEST, INVALID_PATH, TOO_LARGE: the request is malformed. A call that changes state also refuses fields
+    /// >   that the node does not know.
     /// > - NOT_FOUND, NOT_DIRECTORY, LOOP: the path leads nowhere.
     /// > - PERMISSION_DENIED: the caller may not do this, or may not know whether the file exists.
     /// > - REDIRECTED: another cluster serves the path. Send the request to the nodes that the error names.
@@ -1589,20 +1566,6 @@ extension Blocktree_V1_FilesystemService {
     /// > - DATA_LOSS, NO_KEY: the node cannot read the file.
     /// > - For changes, also NO_SPACE and GENERATION_FROZEN; and with an operation id SESSION_UNKNOWN, OPERATION_TOO_OLD and
     /// >   OPERATION_REUSED.
-    /// > 
-    /// > Every node of a cluster accepts these calls. A node that is not the leader sends the commit to the leader, which
-    /// > takes one more round trip. A client that can call the leader itself saves that: it sends the metadata
-    /// > `blocktree-leader: only` with its calls. Other nodes then refuse changes with NOT_LEADER and the leader's addresses.
-    /// > 
-    /// > Without this metadata, only these calls get NOT_LEADER:
-    /// > - Session, Drain and ListTasks at a node that is not the leader;
-    /// > - every call after three seconds without a leader;
-    /// > - calls about keys, credentials or the trash, if the node is a gateway; and calls about credentials in a key-isolated
-    /// >   site (a directory with its own cluster).
-    /// > 
-    /// > NOT_LEADER never names a storage-only node. While such a node leads, the other nodes ignore `blocktree-leader`, and
-    /// > accept changes in a Session. A call that needs the leader itself waits about two seconds for it to hand over, and
-    /// > then fails with LEADER_WITHOUT_KEYS.
     public protocol ServiceProtocol: Blocktree_V1_FilesystemService.StreamingServiceProtocol {
         /// Handle the "Stat" method.
         ///
@@ -1631,11 +1594,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Lists a directory, one page at a time. Needs permission to read the directory. Entries that exist the whole time
         /// > are listed exactly once, even if others are added or removed meanwhile.
         /// > 
-        /// > In a private domain, a user only passes the directories above the first one that she owns, or that names her by a
-        /// > share, a grant, a key, or a group other than `/`. If the mode lets her read such a directory, she gets a filtered
-        /// > listing: credentials, sites, entries that name her, and directories that lead to a credential, a site or one of her
-        /// > shares. A directory that is closed to her is listed only if it leads to one of her shares. A
-        /// > filtered listing has no lease.
+        /// > In a private domain, the directories above a user's own folders show her only some entries; see
+        /// > `ListResponse.is_filtered`.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -1650,6 +1610,55 @@ extension Blocktree_V1_FilesystemService {
             request: GRPCCore.ServerRequest<Blocktree_V1_ListRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_ListResponse>
+
+        /// Handle the "Read" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
+        /// > version, even if the file changes meanwhile.
+        /// > 
+        /// > Errors: IS_DIRECTORY; WRONG_TYPE; VERSION_GONE if the node does not store the file, and the file changes during a
+        /// > read of more than 1 MiB. Read it again then.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_ReadRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Blocktree_V1_ReadResponse` messages.
+        func read(
+            request: GRPCCore.ServerRequest<Blocktree_V1_ReadRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_ReadResponse>
+
+        /// Handle the "Write" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Writes a file. Needs permission to write the file, or to write the directory if the file is new.
+        /// > 
+        /// > For up to 1 MiB, send one message with the header and the data. For more, send the header alone, then the data, and
+        /// > `total_byte_count` in the last message. If a stream ends without it, the old file stays.
+        /// > 
+        /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Blocktree_V1_WriteRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Blocktree_V1_WriteResponse` message.
+        func write(
+            request: GRPCCore.StreamingServerRequest<Blocktree_V1_WriteRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_WriteResponse>
 
         /// Handle the "MakeDirectory" method.
         ///
@@ -1673,10 +1682,90 @@ extension Blocktree_V1_FilesystemService {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_MakeDirectoryResponse>
 
+        /// Handle the "Rename" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Renames or moves a file or directory atomically, and replaces an existing file or empty directory of the new name.
+        /// > Needs permission to write both parent directories. In a directory with the sticky bit, the caller must own the file
+        /// > or the directory.
+        /// > 
+        /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; NOT_EMPTY; CROSS_GENERATION; MORE_READERS; LOOP for a directory that would be
+        /// > moved into itself; WRONG_TYPE for credential files and directories that contain one.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_RenameRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Blocktree_V1_RenameResponse` message.
+        func rename(
+            request: GRPCCore.ServerRequest<Blocktree_V1_RenameRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_RenameResponse>
+
+        /// Handle the "Remove" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Removes a file, symbolic link or empty directory. It goes to the trash, unless the request is `permanent`, no trash
+        /// > rule applies, or the trash has no space for it. Needs permission to write the parent directory; if that has the
+        /// > sticky bit, the caller must own the file or the directory.
+        /// > 
+        /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; WRONG_TYPE for a user or node, whose removal needs
+        /// > REMOVE_KIND_CREDENTIAL.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_RemoveRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Blocktree_V1_RemoveResponse` message.
+        func remove(
+            request: GRPCCore.ServerRequest<Blocktree_V1_RemoveRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_RemoveResponse>
+
+        /// Handle the "Watch" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The first message
+        /// > arrives when the watch has begun: all later changes are reported. After a lost connection, send the last `position`
+        /// > to continue, at any node that serves the path.
+        /// > 
+        /// > The caller must be permitted to list the directory, or to call Stat for the file. If a watched directory is removed
+        /// > or renamed, the call ends without an error. A watch of a file continues, and reports when a file gets this path
+        /// > again. docs/services-reference.md#the-watch-call has the rules for rare cases.
+        /// > 
+        /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the node already watches too many for
+        /// > other calls. PERMISSION_DENIED for anonymous callers.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_WatchRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Blocktree_V1_WatchResponse` messages.
+        func watch(
+            request: GRPCCore.ServerRequest<Blocktree_V1_WatchRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_WatchResponse>
+
         /// Handle the "MakeSymbolicLink" method.
         ///
         /// > Source IDL Documentation:
         /// >
+        /// > --- Advanced ---
         /// > Creates a symbolic link. Needs permission to write the parent directory.
         /// > 
         /// > Errors: ALREADY_EXISTS.
@@ -1740,54 +1829,6 @@ extension Blocktree_V1_FilesystemService {
             request: GRPCCore.ServerRequest<Blocktree_V1_MakeLinkRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_MakeLinkResponse>
-
-        /// Handle the "Read" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
-        /// > version, even if the file changes meanwhile.
-        /// > 
-        /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the node does not
-        /// > store the file, and the file changes during a read of more than 1 MiB. Read it again then.
-        /// > 
-        /// > For applications; only reads. Local endpoint: routed.
-        ///
-        /// - Parameters:
-        ///   - request: A request containing a single `Blocktree_V1_ReadRequest` message.
-        ///   - context: Context providing information about the RPC.
-        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
-        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
-        ///     to an internal error.
-        /// - Returns: A streaming response of `Blocktree_V1_ReadResponse` messages.
-        func read(
-            request: GRPCCore.ServerRequest<Blocktree_V1_ReadRequest>,
-            context: GRPCCore.ServerContext
-        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_ReadResponse>
-
-        /// Handle the "Write" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Writes a file. The first message has the header, and can have data; the other messages have no header. Needs
-        /// > permission to write the file, or to write the directory if the file is new.
-        /// > 
-        /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE; for an open file
-        /// > NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
-        /// > 
-        /// > For applications; changes state. Local endpoint: routed.
-        ///
-        /// - Parameters:
-        ///   - request: A streaming request of `Blocktree_V1_WriteRequest` messages.
-        ///   - context: Context providing information about the RPC.
-        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
-        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
-        ///     to an internal error.
-        /// - Returns: A response containing a single `Blocktree_V1_WriteResponse` message.
-        func write(
-            request: GRPCCore.StreamingServerRequest<Blocktree_V1_WriteRequest>,
-            context: GRPCCore.ServerContext
-        ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_WriteResponse>
 
         /// Handle the "Upload" method.
         ///
@@ -1877,6 +1918,10 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Sets the size of a file, in one atomic step. Added bytes read as zeros. Needs permission to write the file.
         /// > 
+        /// > Emptying a file keeps its content as a version. Above 16 MiB, that works only by path, for a file with one name
+        /// > that is neither open nor locked; the name then belongs to a new file, as after Write. A request whose `known` has
+        /// > the file's own id never gets a new file.
+        /// > 
         /// > Errors: IS_DIRECTORY; WRONG_TYPE; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR and FENCED.
         /// > 
         /// > For applications; changes state. Local endpoint: routed.
@@ -1892,60 +1937,6 @@ extension Blocktree_V1_FilesystemService {
             request: GRPCCore.ServerRequest<Blocktree_V1_TruncateRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_TruncateResponse>
-
-        /// Handle the "Rename" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Renames or moves a file or directory atomically, and replaces an existing file or empty directory of the new name.
-        /// > Needs permission to write both parent directories. In a directory with the sticky bit, the caller must own the file
-        /// > or the directory.
-        /// > 
-        /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; NOT_EMPTY; CROSS_GENERATION; MORE_READERS; LOOP for a directory that would be
-        /// > moved into itself; WRONG_TYPE for credential files and directories that contain one.
-        /// > 
-        /// > For applications; changes state. Local endpoint: routed.
-        ///
-        /// - Parameters:
-        ///   - request: A request containing a single `Blocktree_V1_RenameRequest` message.
-        ///   - context: Context providing information about the RPC.
-        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
-        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
-        ///     to an internal error.
-        /// - Returns: A response containing a single `Blocktree_V1_RenameResponse` message.
-        func rename(
-            request: GRPCCore.ServerRequest<Blocktree_V1_RenameRequest>,
-            context: GRPCCore.ServerContext
-        ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_RenameResponse>
-
-        /// Handle the "Remove" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Removes the name of a file, symbolic link or empty directory. A file is deleted with its last name. Needs
-        /// > permission to write the parent directory; if that has the sticky bit, the caller must own the file or the
-        /// > directory.
-        /// > 
-        /// > Only the kind CREDENTIAL removes a user, device, login or node. Users can always remove their own devices. A node
-        /// > that stores a site's data first leaves the site's cluster, unless `force` is set.
-        /// > 
-        /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; WRONG_TYPE for a credential file with another kind,
-        /// > and for another file with the kind CREDENTIAL. For credential files also LAST_OWNER, LAST_PROCESS, PROCESS_NEEDED,
-        /// > DELEGATED and SITE_UNCONFIRMED.
-        /// > 
-        /// > For applications; changes state. Local endpoint: routed.
-        ///
-        /// - Parameters:
-        ///   - request: A request containing a single `Blocktree_V1_RemoveRequest` message.
-        ///   - context: Context providing information about the RPC.
-        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
-        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
-        ///     to an internal error.
-        /// - Returns: A response containing a single `Blocktree_V1_RemoveResponse` message.
-        func remove(
-            request: GRPCCore.ServerRequest<Blocktree_V1_RemoveRequest>,
-            context: GRPCCore.ServerContext
-        ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_RemoveResponse>
 
         /// Handle the "OpenFile" method.
         ///
@@ -2157,47 +2148,6 @@ extension Blocktree_V1_FilesystemService {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_StatFilesystemResponse>
 
-        /// Handle the "Watch" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The node sends
-        /// > the first message when the watch has begun: all later changes are reported. Each message has a position. After a
-        /// > lost connection, the caller can continue at any node that serves the path: it sends the last position that it got.
-        /// > 
-        /// > The caller must be permitted to list the directory, or to call Stat for the file. The node checks this again for
-        /// > each change. It does not report changes in subdirectories that the caller may not list. If the caller loses the
-        /// > permission for the path itself, the call ends with PERMISSION_DENIED. If a watched directory is removed or renamed,
-        /// > the call ends without an error. A watch of a file continues, and reports when a file gets this path again.
-        /// > 
-        /// > Where List is filtered, a watch reports only the names that List shows. A name that becomes visible or hidden is
-        /// > CREATED or REMOVED, some seconds later. If the visible names there differ when the caller continues, the watch
-        /// > reports CHANGES_LOST.
-        /// > 
-        /// > A position also records what the path led to. If it leads elsewhere when the caller continues, the watch of a file
-        /// > reports CHANGED, REMOVED or CREATED. If the path led or leads to a directory, the watch reports CHANGES_LOST. A
-        /// > missing directory is NOT_FOUND, and so is a missing file without a position.
-        /// > 
-        /// > Every member of a cluster accepts this call. The leader reports changes some milliseconds earlier than the others.
-        /// > A gateway answers NOT_LEADER, and names a member to call instead.
-        /// > 
-        /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the node already watches too many for
-        /// > other calls. PERMISSION_DENIED for anonymous callers.
-        /// > 
-        /// > For applications; only reads. Local endpoint: routed.
-        ///
-        /// - Parameters:
-        ///   - request: A request containing a single `Blocktree_V1_WatchRequest` message.
-        ///   - context: Context providing information about the RPC.
-        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
-        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
-        ///     to an internal error.
-        /// - Returns: A streaming response of `Blocktree_V1_WatchResponse` messages.
-        func watch(
-            request: GRPCCore.ServerRequest<Blocktree_V1_WatchRequest>,
-            context: GRPCCore.ServerContext
-        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_WatchResponse>
-
         /// Handle the "HoldLeases" method.
         ///
         /// > Source IDL Documentation:
@@ -2290,7 +2240,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
         /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the node reads further ones when
         /// > earlier ones are answered. Only the leader of the cluster performs changes here: other nodes answer them with
-        /// > NOT_LEADER.
+        /// > NOT_LEADER. An unknown field fails only its operation, and is ignored in operations that only read.
         /// > 
         /// > For applications; changes state. Local endpoint: one node.
         ///
@@ -2550,20 +2500,22 @@ extension Blocktree_V1_FilesystemService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Files and directories by path.
+    /// > Files and directories by path. Most programs need only the first eight calls, and in each message only the fields
+    /// > above the line "Advanced".
     /// > 
     /// > A path is "/a/b", from the root directory of the domain. Symbolic links on the way are followed; a link at the end is
     /// > followed only if the request says so. A change is durable when it is answered. Times are nanoseconds since 1970 UTC.
+    /// > Removed and replaced content goes to the trash, where a trash rule applies, unless the request is `permanent`.
     /// > 
-    /// > Callers are principals of the domain, with the permissions of the directories and files. Anonymous callers can only
-    /// > read, and only where every directory on the way lets everyone read.
+    /// > Callers are principals of the domain, with the permissions that docs/access-reference.md describes. Anonymous callers
+    /// > can only read, and only where every directory on the way lets everyone read.
     /// > 
-    /// > A domain is private unless others may read and enter "/". There, the mode bits for others and for the group "/" only
-    /// > let a caller pass directories, down to the first one that names the caller: as its owner, in its share or access
-    /// > list, with a key, or by another group. An access entry for the group "/" names every user.
+    /// > Every node of a cluster accepts these calls. Sources/Clients/README.md has the exceptions, and says how a client
+    /// > library saves a round trip by calling the leader.
     /// > 
     /// > Every call can fail with these errors, beside those that it lists:
-    /// > - INVALID_REQUEST, INVALID_PATH, TOO_LARGE: the request is malformed.
+    /// > - INVALID_REQUEST, INVALID_PATH, TOO_LARGE: the request is malformed. A call that changes state also refuses fields
+    /// >   that the node does not know.
     /// > - NOT_FOUND, NOT_DIRECTORY, LOOP: the path leads nowhere.
     /// > - PERMISSION_DENIED: the caller may not do this, or may not know whether the file exists.
     /// > - REDIRECTED: another cluster serves the path. Send the request to the nodes that the error names.
@@ -2571,20 +2523,6 @@ extension Blocktree_V1_FilesystemService {
     /// > - DATA_LOSS, NO_KEY: the node cannot read the file.
     /// > - For changes, also NO_SPACE and GENERATION_FROZEN; and with an operation id SESSION_UNKNOWN, OPERATION_TOO_OLD and
     /// >   OPERATION_REUSED.
-    /// > 
-    /// > Every node of a cluster accepts these calls. A node that is not the leader sends the commit to the leader, which
-    /// > takes one more round trip. A client that can call the leader itself saves that: it sends the metadata
-    /// > `blocktree-leader: only` with its calls. Other nodes then refuse changes with NOT_LEADER and the leader's addresses.
-    /// > 
-    /// > Without this metadata, only these calls get NOT_LEADER:
-    /// > - Session, Drain and ListTasks at a node that is not the leader;
-    /// > - every call after three seconds without a leader;
-    /// > - calls about keys, credentials or the trash, if the node is a gateway; and calls about credentials in a key-isolated
-    /// >   site (a directory with its own cluster).
-    /// > 
-    /// > NOT_LEADER never names a storage-only node. While such a node leads, the other nodes ignore `blocktree-leader`, and
-    /// > accept changes in a Session. A call that needs the leader itself waits about two seconds for it to hand over, and
-    /// > then fails with LEADER_WITHOUT_KEYS.
     public protocol SimpleServiceProtocol: Blocktree_V1_FilesystemService.ServiceProtocol {
         /// Handle the "Stat" method.
         ///
@@ -2613,11 +2551,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Lists a directory, one page at a time. Needs permission to read the directory. Entries that exist the whole time
         /// > are listed exactly once, even if others are added or removed meanwhile.
         /// > 
-        /// > In a private domain, a user only passes the directories above the first one that she owns, or that names her by a
-        /// > share, a grant, a key, or a group other than `/`. If the mode lets her read such a directory, she gets a filtered
-        /// > listing: credentials, sites, entries that name her, and directories that lead to a credential, a site or one of her
-        /// > shares. A directory that is closed to her is listed only if it leads to one of her shares. A
-        /// > filtered listing has no lease.
+        /// > In a private domain, the directories above a user's own folders show her only some entries; see
+        /// > `ListResponse.is_filtered`.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -2632,6 +2567,56 @@ extension Blocktree_V1_FilesystemService {
             request: Blocktree_V1_ListRequest,
             context: GRPCCore.ServerContext
         ) async throws -> Blocktree_V1_ListResponse
+
+        /// Handle the "Read" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
+        /// > version, even if the file changes meanwhile.
+        /// > 
+        /// > Errors: IS_DIRECTORY; WRONG_TYPE; VERSION_GONE if the node does not store the file, and the file changes during a
+        /// > read of more than 1 MiB. Read it again then.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A `Blocktree_V1_ReadRequest` message.
+        ///   - response: A response stream of `Blocktree_V1_ReadResponse` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        func read(
+            request: Blocktree_V1_ReadRequest,
+            response: GRPCCore.RPCWriter<Blocktree_V1_ReadResponse>,
+            context: GRPCCore.ServerContext
+        ) async throws
+
+        /// Handle the "Write" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Writes a file. Needs permission to write the file, or to write the directory if the file is new.
+        /// > 
+        /// > For up to 1 MiB, send one message with the header and the data. For more, send the header alone, then the data, and
+        /// > `total_byte_count` in the last message. If a stream ends without it, the old file stays.
+        /// > 
+        /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A stream of `Blocktree_V1_WriteRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Blocktree_V1_WriteResponse` to respond with.
+        func write(
+            request: GRPCCore.RPCAsyncSequence<Blocktree_V1_WriteRequest, any Swift.Error>,
+            context: GRPCCore.ServerContext
+        ) async throws -> Blocktree_V1_WriteResponse
 
         /// Handle the "MakeDirectory" method.
         ///
@@ -2655,10 +2640,91 @@ extension Blocktree_V1_FilesystemService {
             context: GRPCCore.ServerContext
         ) async throws -> Blocktree_V1_MakeDirectoryResponse
 
+        /// Handle the "Rename" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Renames or moves a file or directory atomically, and replaces an existing file or empty directory of the new name.
+        /// > Needs permission to write both parent directories. In a directory with the sticky bit, the caller must own the file
+        /// > or the directory.
+        /// > 
+        /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; NOT_EMPTY; CROSS_GENERATION; MORE_READERS; LOOP for a directory that would be
+        /// > moved into itself; WRONG_TYPE for credential files and directories that contain one.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A `Blocktree_V1_RenameRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Blocktree_V1_RenameResponse` to respond with.
+        func rename(
+            request: Blocktree_V1_RenameRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Blocktree_V1_RenameResponse
+
+        /// Handle the "Remove" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Removes a file, symbolic link or empty directory. It goes to the trash, unless the request is `permanent`, no trash
+        /// > rule applies, or the trash has no space for it. Needs permission to write the parent directory; if that has the
+        /// > sticky bit, the caller must own the file or the directory.
+        /// > 
+        /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; WRONG_TYPE for a user or node, whose removal needs
+        /// > REMOVE_KIND_CREDENTIAL.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A `Blocktree_V1_RemoveRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Blocktree_V1_RemoveResponse` to respond with.
+        func remove(
+            request: Blocktree_V1_RemoveRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Blocktree_V1_RemoveResponse
+
+        /// Handle the "Watch" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The first message
+        /// > arrives when the watch has begun: all later changes are reported. After a lost connection, send the last `position`
+        /// > to continue, at any node that serves the path.
+        /// > 
+        /// > The caller must be permitted to list the directory, or to call Stat for the file. If a watched directory is removed
+        /// > or renamed, the call ends without an error. A watch of a file continues, and reports when a file gets this path
+        /// > again. docs/services-reference.md#the-watch-call has the rules for rare cases.
+        /// > 
+        /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the node already watches too many for
+        /// > other calls. PERMISSION_DENIED for anonymous callers.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A `Blocktree_V1_WatchRequest` message.
+        ///   - response: A response stream of `Blocktree_V1_WatchResponse` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        func watch(
+            request: Blocktree_V1_WatchRequest,
+            response: GRPCCore.RPCWriter<Blocktree_V1_WatchResponse>,
+            context: GRPCCore.ServerContext
+        ) async throws
+
         /// Handle the "MakeSymbolicLink" method.
         ///
         /// > Source IDL Documentation:
         /// >
+        /// > --- Advanced ---
         /// > Creates a symbolic link. Needs permission to write the parent directory.
         /// > 
         /// > Errors: ALREADY_EXISTS.
@@ -2722,55 +2788,6 @@ extension Blocktree_V1_FilesystemService {
             request: Blocktree_V1_MakeLinkRequest,
             context: GRPCCore.ServerContext
         ) async throws -> Blocktree_V1_MakeLinkResponse
-
-        /// Handle the "Read" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
-        /// > version, even if the file changes meanwhile.
-        /// > 
-        /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the node does not
-        /// > store the file, and the file changes during a read of more than 1 MiB. Read it again then.
-        /// > 
-        /// > For applications; only reads. Local endpoint: routed.
-        ///
-        /// - Parameters:
-        ///   - request: A `Blocktree_V1_ReadRequest` message.
-        ///   - response: A response stream of `Blocktree_V1_ReadResponse` messages.
-        ///   - context: Context providing information about the RPC.
-        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
-        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
-        ///     to an internal error.
-        func read(
-            request: Blocktree_V1_ReadRequest,
-            response: GRPCCore.RPCWriter<Blocktree_V1_ReadResponse>,
-            context: GRPCCore.ServerContext
-        ) async throws
-
-        /// Handle the "Write" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Writes a file. The first message has the header, and can have data; the other messages have no header. Needs
-        /// > permission to write the file, or to write the directory if the file is new.
-        /// > 
-        /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE; for an open file
-        /// > NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
-        /// > 
-        /// > For applications; changes state. Local endpoint: routed.
-        ///
-        /// - Parameters:
-        ///   - request: A stream of `Blocktree_V1_WriteRequest` messages.
-        ///   - context: Context providing information about the RPC.
-        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
-        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
-        ///     to an internal error.
-        /// - Returns: A `Blocktree_V1_WriteResponse` to respond with.
-        func write(
-            request: GRPCCore.RPCAsyncSequence<Blocktree_V1_WriteRequest, any Swift.Error>,
-            context: GRPCCore.ServerContext
-        ) async throws -> Blocktree_V1_WriteResponse
 
         /// Handle the "Upload" method.
         ///
@@ -2862,6 +2879,10 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Sets the size of a file, in one atomic step. Added bytes read as zeros. Needs permission to write the file.
         /// > 
+        /// > Emptying a file keeps its content as a version. Above 16 MiB, that works only by path, for a file with one name
+        /// > that is neither open nor locked; the name then belongs to a new file, as after Write. A request whose `known` has
+        /// > the file's own id never gets a new file.
+        /// > 
         /// > Errors: IS_DIRECTORY; WRONG_TYPE; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR and FENCED.
         /// > 
         /// > For applications; changes state. Local endpoint: routed.
@@ -2877,60 +2898,6 @@ extension Blocktree_V1_FilesystemService {
             request: Blocktree_V1_TruncateRequest,
             context: GRPCCore.ServerContext
         ) async throws -> Blocktree_V1_TruncateResponse
-
-        /// Handle the "Rename" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Renames or moves a file or directory atomically, and replaces an existing file or empty directory of the new name.
-        /// > Needs permission to write both parent directories. In a directory with the sticky bit, the caller must own the file
-        /// > or the directory.
-        /// > 
-        /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; NOT_EMPTY; CROSS_GENERATION; MORE_READERS; LOOP for a directory that would be
-        /// > moved into itself; WRONG_TYPE for credential files and directories that contain one.
-        /// > 
-        /// > For applications; changes state. Local endpoint: routed.
-        ///
-        /// - Parameters:
-        ///   - request: A `Blocktree_V1_RenameRequest` message.
-        ///   - context: Context providing information about the RPC.
-        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
-        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
-        ///     to an internal error.
-        /// - Returns: A `Blocktree_V1_RenameResponse` to respond with.
-        func rename(
-            request: Blocktree_V1_RenameRequest,
-            context: GRPCCore.ServerContext
-        ) async throws -> Blocktree_V1_RenameResponse
-
-        /// Handle the "Remove" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Removes the name of a file, symbolic link or empty directory. A file is deleted with its last name. Needs
-        /// > permission to write the parent directory; if that has the sticky bit, the caller must own the file or the
-        /// > directory.
-        /// > 
-        /// > Only the kind CREDENTIAL removes a user, device, login or node. Users can always remove their own devices. A node
-        /// > that stores a site's data first leaves the site's cluster, unless `force` is set.
-        /// > 
-        /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; WRONG_TYPE for a credential file with another kind,
-        /// > and for another file with the kind CREDENTIAL. For credential files also LAST_OWNER, LAST_PROCESS, PROCESS_NEEDED,
-        /// > DELEGATED and SITE_UNCONFIRMED.
-        /// > 
-        /// > For applications; changes state. Local endpoint: routed.
-        ///
-        /// - Parameters:
-        ///   - request: A `Blocktree_V1_RemoveRequest` message.
-        ///   - context: Context providing information about the RPC.
-        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
-        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
-        ///     to an internal error.
-        /// - Returns: A `Blocktree_V1_RemoveResponse` to respond with.
-        func remove(
-            request: Blocktree_V1_RemoveRequest,
-            context: GRPCCore.ServerContext
-        ) async throws -> Blocktree_V1_RemoveResponse
 
         /// Handle the "OpenFile" method.
         ///
@@ -3142,48 +3109,6 @@ extension Blocktree_V1_FilesystemService {
             context: GRPCCore.ServerContext
         ) async throws -> Blocktree_V1_StatFilesystemResponse
 
-        /// Handle the "Watch" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The node sends
-        /// > the first message when the watch has begun: all later changes are reported. Each message has a position. After a
-        /// > lost connection, the caller can continue at any node that serves the path: it sends the last position that it got.
-        /// > 
-        /// > The caller must be permitted to list the directory, or to call Stat for the file. The node checks this again for
-        /// > each change. It does not report changes in subdirectories that the caller may not list. If the caller loses the
-        /// > permission for the path itself, the call ends with PERMISSION_DENIED. If a watched directory is removed or renamed,
-        /// > the call ends without an error. A watch of a file continues, and reports when a file gets this path again.
-        /// > 
-        /// > Where List is filtered, a watch reports only the names that List shows. A name that becomes visible or hidden is
-        /// > CREATED or REMOVED, some seconds later. If the visible names there differ when the caller continues, the watch
-        /// > reports CHANGES_LOST.
-        /// > 
-        /// > A position also records what the path led to. If it leads elsewhere when the caller continues, the watch of a file
-        /// > reports CHANGED, REMOVED or CREATED. If the path led or leads to a directory, the watch reports CHANGES_LOST. A
-        /// > missing directory is NOT_FOUND, and so is a missing file without a position.
-        /// > 
-        /// > Every member of a cluster accepts this call. The leader reports changes some milliseconds earlier than the others.
-        /// > A gateway answers NOT_LEADER, and names a member to call instead.
-        /// > 
-        /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the node already watches too many for
-        /// > other calls. PERMISSION_DENIED for anonymous callers.
-        /// > 
-        /// > For applications; only reads. Local endpoint: routed.
-        ///
-        /// - Parameters:
-        ///   - request: A `Blocktree_V1_WatchRequest` message.
-        ///   - response: A response stream of `Blocktree_V1_WatchResponse` messages.
-        ///   - context: Context providing information about the RPC.
-        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
-        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
-        ///     to an internal error.
-        func watch(
-            request: Blocktree_V1_WatchRequest,
-            response: GRPCCore.RPCWriter<Blocktree_V1_WatchResponse>,
-            context: GRPCCore.ServerContext
-        ) async throws
-
         /// Handle the "HoldLeases" method.
         ///
         /// > Source IDL Documentation:
@@ -3277,7 +3202,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
         /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the node reads further ones when
         /// > earlier ones are answered. Only the leader of the cluster performs changes here: other nodes answer them with
-        /// > NOT_LEADER.
+        /// > NOT_LEADER. An unknown field fails only its operation, and is ignored in operations that only read.
         /// > 
         /// > For applications; changes state. Local endpoint: one node.
         ///
@@ -3558,11 +3483,66 @@ extension Blocktree_V1_FilesystemService.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
+            forMethod: Blocktree_V1_FilesystemService.Method.Read.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_ReadRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_ReadResponse>(),
+            handler: { request, context in
+                try await self.read(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
+            forMethod: Blocktree_V1_FilesystemService.Method.Write.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_WriteRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_WriteResponse>(),
+            handler: { request, context in
+                try await self.write(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
             forMethod: Blocktree_V1_FilesystemService.Method.MakeDirectory.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_MakeDirectoryRequest>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_MakeDirectoryResponse>(),
             handler: { request, context in
                 try await self.makeDirectory(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
+            forMethod: Blocktree_V1_FilesystemService.Method.Rename.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_RenameRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_RenameResponse>(),
+            handler: { request, context in
+                try await self.rename(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
+            forMethod: Blocktree_V1_FilesystemService.Method.Remove.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_RemoveRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_RemoveResponse>(),
+            handler: { request, context in
+                try await self.remove(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
+            forMethod: Blocktree_V1_FilesystemService.Method.Watch.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_WatchRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_WatchResponse>(),
+            handler: { request, context in
+                try await self.watch(
                     request: request,
                     context: context
                 )
@@ -3596,28 +3576,6 @@ extension Blocktree_V1_FilesystemService.StreamingServiceProtocol {
             serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_MakeLinkResponse>(),
             handler: { request, context in
                 try await self.makeLink(
-                    request: request,
-                    context: context
-                )
-            }
-        )
-        router.registerHandler(
-            forMethod: Blocktree_V1_FilesystemService.Method.Read.descriptor,
-            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_ReadRequest>(),
-            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_ReadResponse>(),
-            handler: { request, context in
-                try await self.read(
-                    request: request,
-                    context: context
-                )
-            }
-        )
-        router.registerHandler(
-            forMethod: Blocktree_V1_FilesystemService.Method.Write.descriptor,
-            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_WriteRequest>(),
-            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_WriteResponse>(),
-            handler: { request, context in
-                try await self.write(
                     request: request,
                     context: context
                 )
@@ -3662,28 +3620,6 @@ extension Blocktree_V1_FilesystemService.StreamingServiceProtocol {
             serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_TruncateResponse>(),
             handler: { request, context in
                 try await self.truncate(
-                    request: request,
-                    context: context
-                )
-            }
-        )
-        router.registerHandler(
-            forMethod: Blocktree_V1_FilesystemService.Method.Rename.descriptor,
-            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_RenameRequest>(),
-            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_RenameResponse>(),
-            handler: { request, context in
-                try await self.rename(
-                    request: request,
-                    context: context
-                )
-            }
-        )
-        router.registerHandler(
-            forMethod: Blocktree_V1_FilesystemService.Method.Remove.descriptor,
-            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_RemoveRequest>(),
-            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_RemoveResponse>(),
-            handler: { request, context in
-                try await self.remove(
                     request: request,
                     context: context
                 )
@@ -3783,17 +3719,6 @@ extension Blocktree_V1_FilesystemService.StreamingServiceProtocol {
             serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_StatFilesystemResponse>(),
             handler: { request, context in
                 try await self.statFilesystem(
-                    request: request,
-                    context: context
-                )
-            }
-        )
-        router.registerHandler(
-            forMethod: Blocktree_V1_FilesystemService.Method.Watch.descriptor,
-            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_WatchRequest>(),
-            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_WatchResponse>(),
-            handler: { request, context in
-                try await self.watch(
                     request: request,
                     context: context
                 )
@@ -3981,6 +3906,28 @@ extension Blocktree_V1_FilesystemService.ServiceProtocol {
         return GRPCCore.StreamingServerResponse(single: response)
     }
 
+    public func read(
+        request: GRPCCore.StreamingServerRequest<Blocktree_V1_ReadRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_ReadResponse> {
+        let response = try await self.read(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return response
+    }
+
+    public func write(
+        request: GRPCCore.StreamingServerRequest<Blocktree_V1_WriteRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_WriteResponse> {
+        let response = try await self.write(
+            request: request,
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
     public func makeDirectory(
         request: GRPCCore.StreamingServerRequest<Blocktree_V1_MakeDirectoryRequest>,
         context: GRPCCore.ServerContext
@@ -3990,6 +3937,39 @@ extension Blocktree_V1_FilesystemService.ServiceProtocol {
             context: context
         )
         return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    public func rename(
+        request: GRPCCore.StreamingServerRequest<Blocktree_V1_RenameRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_RenameResponse> {
+        let response = try await self.rename(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    public func remove(
+        request: GRPCCore.StreamingServerRequest<Blocktree_V1_RemoveRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_RemoveResponse> {
+        let response = try await self.remove(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    public func watch(
+        request: GRPCCore.StreamingServerRequest<Blocktree_V1_WatchRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_WatchResponse> {
+        let response = try await self.watch(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return response
     }
 
     public func makeSymbolicLink(
@@ -4025,28 +4005,6 @@ extension Blocktree_V1_FilesystemService.ServiceProtocol {
         return GRPCCore.StreamingServerResponse(single: response)
     }
 
-    public func read(
-        request: GRPCCore.StreamingServerRequest<Blocktree_V1_ReadRequest>,
-        context: GRPCCore.ServerContext
-    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_ReadResponse> {
-        let response = try await self.read(
-            request: GRPCCore.ServerRequest(stream: request),
-            context: context
-        )
-        return response
-    }
-
-    public func write(
-        request: GRPCCore.StreamingServerRequest<Blocktree_V1_WriteRequest>,
-        context: GRPCCore.ServerContext
-    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_WriteResponse> {
-        let response = try await self.write(
-            request: request,
-            context: context
-        )
-        return GRPCCore.StreamingServerResponse(single: response)
-    }
-
     public func cancelUpload(
         request: GRPCCore.StreamingServerRequest<Blocktree_V1_CancelUploadRequest>,
         context: GRPCCore.ServerContext
@@ -4074,28 +4032,6 @@ extension Blocktree_V1_FilesystemService.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_TruncateResponse> {
         let response = try await self.truncate(
-            request: GRPCCore.ServerRequest(stream: request),
-            context: context
-        )
-        return GRPCCore.StreamingServerResponse(single: response)
-    }
-
-    public func rename(
-        request: GRPCCore.StreamingServerRequest<Blocktree_V1_RenameRequest>,
-        context: GRPCCore.ServerContext
-    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_RenameResponse> {
-        let response = try await self.rename(
-            request: GRPCCore.ServerRequest(stream: request),
-            context: context
-        )
-        return GRPCCore.StreamingServerResponse(single: response)
-    }
-
-    public func remove(
-        request: GRPCCore.StreamingServerRequest<Blocktree_V1_RemoveRequest>,
-        context: GRPCCore.ServerContext
-    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_RemoveResponse> {
-        let response = try await self.remove(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -4199,17 +4135,6 @@ extension Blocktree_V1_FilesystemService.ServiceProtocol {
             context: context
         )
         return GRPCCore.StreamingServerResponse(single: response)
-    }
-
-    public func watch(
-        request: GRPCCore.StreamingServerRequest<Blocktree_V1_WatchRequest>,
-        context: GRPCCore.ServerContext
-    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_WatchResponse> {
-        let response = try await self.watch(
-            request: GRPCCore.ServerRequest(stream: request),
-            context: context
-        )
-        return response
     }
 
     public func openSession(
@@ -4374,6 +4299,36 @@ extension Blocktree_V1_FilesystemService.SimpleServiceProtocol {
         )
     }
 
+    public func read(
+        request: GRPCCore.ServerRequest<Blocktree_V1_ReadRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_ReadResponse> {
+        return GRPCCore.StreamingServerResponse<Blocktree_V1_ReadResponse>(
+            metadata: [:],
+            producer: { writer in
+                try await self.read(
+                    request: request.message,
+                    response: writer,
+                    context: context
+                )
+                return [:]
+            }
+        )
+    }
+
+    public func write(
+        request: GRPCCore.StreamingServerRequest<Blocktree_V1_WriteRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_WriteResponse> {
+        return GRPCCore.ServerResponse<Blocktree_V1_WriteResponse>(
+            message: try await self.write(
+                request: request.messages,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
     public func makeDirectory(
         request: GRPCCore.ServerRequest<Blocktree_V1_MakeDirectoryRequest>,
         context: GRPCCore.ServerContext
@@ -4384,6 +4339,49 @@ extension Blocktree_V1_FilesystemService.SimpleServiceProtocol {
                 context: context
             ),
             metadata: [:]
+        )
+    }
+
+    public func rename(
+        request: GRPCCore.ServerRequest<Blocktree_V1_RenameRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_RenameResponse> {
+        return GRPCCore.ServerResponse<Blocktree_V1_RenameResponse>(
+            message: try await self.rename(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    public func remove(
+        request: GRPCCore.ServerRequest<Blocktree_V1_RemoveRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_RemoveResponse> {
+        return GRPCCore.ServerResponse<Blocktree_V1_RemoveResponse>(
+            message: try await self.remove(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    public func watch(
+        request: GRPCCore.ServerRequest<Blocktree_V1_WatchRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_WatchResponse> {
+        return GRPCCore.StreamingServerResponse<Blocktree_V1_WatchResponse>(
+            metadata: [:],
+            producer: { writer in
+                try await self.watch(
+                    request: request.message,
+                    response: writer,
+                    context: context
+                )
+                return [:]
+            }
         )
     }
 
@@ -4420,36 +4418,6 @@ extension Blocktree_V1_FilesystemService.SimpleServiceProtocol {
         return GRPCCore.ServerResponse<Blocktree_V1_MakeLinkResponse>(
             message: try await self.makeLink(
                 request: request.message,
-                context: context
-            ),
-            metadata: [:]
-        )
-    }
-
-    public func read(
-        request: GRPCCore.ServerRequest<Blocktree_V1_ReadRequest>,
-        context: GRPCCore.ServerContext
-    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_ReadResponse> {
-        return GRPCCore.StreamingServerResponse<Blocktree_V1_ReadResponse>(
-            metadata: [:],
-            producer: { writer in
-                try await self.read(
-                    request: request.message,
-                    response: writer,
-                    context: context
-                )
-                return [:]
-            }
-        )
-    }
-
-    public func write(
-        request: GRPCCore.StreamingServerRequest<Blocktree_V1_WriteRequest>,
-        context: GRPCCore.ServerContext
-    ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_WriteResponse> {
-        return GRPCCore.ServerResponse<Blocktree_V1_WriteResponse>(
-            message: try await self.write(
-                request: request.messages,
                 context: context
             ),
             metadata: [:]
@@ -4509,32 +4477,6 @@ extension Blocktree_V1_FilesystemService.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_TruncateResponse> {
         return GRPCCore.ServerResponse<Blocktree_V1_TruncateResponse>(
             message: try await self.truncate(
-                request: request.message,
-                context: context
-            ),
-            metadata: [:]
-        )
-    }
-
-    public func rename(
-        request: GRPCCore.ServerRequest<Blocktree_V1_RenameRequest>,
-        context: GRPCCore.ServerContext
-    ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_RenameResponse> {
-        return GRPCCore.ServerResponse<Blocktree_V1_RenameResponse>(
-            message: try await self.rename(
-                request: request.message,
-                context: context
-            ),
-            metadata: [:]
-        )
-    }
-
-    public func remove(
-        request: GRPCCore.ServerRequest<Blocktree_V1_RemoveRequest>,
-        context: GRPCCore.ServerContext
-    ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_RemoveResponse> {
-        return GRPCCore.ServerResponse<Blocktree_V1_RemoveResponse>(
-            message: try await self.remove(
                 request: request.message,
                 context: context
             ),
@@ -4656,23 +4598,6 @@ extension Blocktree_V1_FilesystemService.SimpleServiceProtocol {
                 context: context
             ),
             metadata: [:]
-        )
-    }
-
-    public func watch(
-        request: GRPCCore.ServerRequest<Blocktree_V1_WatchRequest>,
-        context: GRPCCore.ServerContext
-    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_WatchResponse> {
-        return GRPCCore.StreamingServerResponse<Blocktree_V1_WatchResponse>(
-            metadata: [:],
-            producer: { writer in
-                try await self.watch(
-                    request: request.message,
-                    response: writer,
-                    context: context
-                )
-                return [:]
-            }
         )
     }
 
@@ -4878,20 +4803,22 @@ extension Blocktree_V1_FilesystemService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Files and directories by path.
+    /// > Files and directories by path. Most programs need only the first eight calls, and in each message only the fields
+    /// > above the line "Advanced".
     /// > 
     /// > A path is "/a/b", from the root directory of the domain. Symbolic links on the way are followed; a link at the end is
     /// > followed only if the request says so. A change is durable when it is answered. Times are nanoseconds since 1970 UTC.
+    /// > Removed and replaced content goes to the trash, where a trash rule applies, unless the request is `permanent`.
     /// > 
-    /// > Callers are principals of the domain, with the permissions of the directories and files. Anonymous callers can only
-    /// > read, and only where every directory on the way lets everyone read.
+    /// > Callers are principals of the domain, with the permissions that docs/access-reference.md describes. Anonymous callers
+    /// > can only read, and only where every directory on the way lets everyone read.
     /// > 
-    /// > A domain is private unless others may read and enter "/". There, the mode bits for others and for the group "/" only
-    /// > let a caller pass directories, down to the first one that names the caller: as its owner, in its share or access
-    /// > list, with a key, or by another group. An access entry for the group "/" names every user.
+    /// > Every node of a cluster accepts these calls. Sources/Clients/README.md has the exceptions, and says how a client
+    /// > library saves a round trip by calling the leader.
     /// > 
     /// > Every call can fail with these errors, beside those that it lists:
-    /// > - INVALID_REQUEST, INVALID_PATH, TOO_LARGE: the request is malformed.
+    /// > - INVALID_REQUEST, INVALID_PATH, TOO_LARGE: the request is malformed. A call that changes state also refuses fields
+    /// >   that the node does not know.
     /// > - NOT_FOUND, NOT_DIRECTORY, LOOP: the path leads nowhere.
     /// > - PERMISSION_DENIED: the caller may not do this, or may not know whether the file exists.
     /// > - REDIRECTED: another cluster serves the path. Send the request to the nodes that the error names.
@@ -4899,20 +4826,6 @@ extension Blocktree_V1_FilesystemService {
     /// > - DATA_LOSS, NO_KEY: the node cannot read the file.
     /// > - For changes, also NO_SPACE and GENERATION_FROZEN; and with an operation id SESSION_UNKNOWN, OPERATION_TOO_OLD and
     /// >   OPERATION_REUSED.
-    /// > 
-    /// > Every node of a cluster accepts these calls. A node that is not the leader sends the commit to the leader, which
-    /// > takes one more round trip. A client that can call the leader itself saves that: it sends the metadata
-    /// > `blocktree-leader: only` with its calls. Other nodes then refuse changes with NOT_LEADER and the leader's addresses.
-    /// > 
-    /// > Without this metadata, only these calls get NOT_LEADER:
-    /// > - Session, Drain and ListTasks at a node that is not the leader;
-    /// > - every call after three seconds without a leader;
-    /// > - calls about keys, credentials or the trash, if the node is a gateway; and calls about credentials in a key-isolated
-    /// >   site (a directory with its own cluster).
-    /// > 
-    /// > NOT_LEADER never names a storage-only node. While such a node leads, the other nodes ignore `blocktree-leader`, and
-    /// > accept changes in a Session. A call that needs the leader itself waits about two seconds for it to hand over, and
-    /// > then fails with LEADER_WITHOUT_KEYS.
     public protocol ClientProtocol: Sendable {
         /// Call the "Stat" method.
         ///
@@ -4946,11 +4859,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Lists a directory, one page at a time. Needs permission to read the directory. Entries that exist the whole time
         /// > are listed exactly once, even if others are added or removed meanwhile.
         /// > 
-        /// > In a private domain, a user only passes the directories above the first one that she owns, or that names her by a
-        /// > share, a grant, a key, or a group other than `/`. If the mode lets her read such a directory, she gets a filtered
-        /// > listing: credentials, sites, entries that name her, and directories that lead to a credential, a site or one of her
-        /// > shares. A directory that is closed to her is listed only if it leads to one of her shares. A
-        /// > filtered listing has no lease.
+        /// > In a private domain, the directories above a user's own folders show her only some entries; see
+        /// > `ListResponse.is_filtered`.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -4969,6 +4879,65 @@ extension Blocktree_V1_FilesystemService {
             deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_ListResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_ListResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Read" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
+        /// > version, even if the file changes meanwhile.
+        /// > 
+        /// > Errors: IS_DIRECTORY; WRONG_TYPE; VERSION_GONE if the node does not store the file, and the file changes during a
+        /// > read of more than 1 MiB. Read it again then.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_ReadRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_ReadRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_ReadResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func read<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_ReadRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_ReadRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_ReadResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_ReadResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Write" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Writes a file. Needs permission to write the file, or to write the directory if the file is new.
+        /// > 
+        /// > For up to 1 MiB, send one message with the header and the data. For more, send the header alone, then the data, and
+        /// > `total_byte_count` in the last message. If a stream ends without it, the old file stays.
+        /// > 
+        /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request producing `Blocktree_V1_WriteRequest` messages.
+        ///   - serializer: A serializer for `Blocktree_V1_WriteRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_WriteResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func write<Result>(
+            request: GRPCCore.StreamingClientRequest<Blocktree_V1_WriteRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_WriteRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_WriteResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_WriteResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
         /// Call the "MakeDirectory" method.
@@ -4998,10 +4967,105 @@ extension Blocktree_V1_FilesystemService {
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_MakeDirectoryResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
+        /// Call the "Rename" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Renames or moves a file or directory atomically, and replaces an existing file or empty directory of the new name.
+        /// > Needs permission to write both parent directories. In a directory with the sticky bit, the caller must own the file
+        /// > or the directory.
+        /// > 
+        /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; NOT_EMPTY; CROSS_GENERATION; MORE_READERS; LOOP for a directory that would be
+        /// > moved into itself; WRONG_TYPE for credential files and directories that contain one.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_RenameRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_RenameRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_RenameResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func rename<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_RenameRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_RenameRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_RenameResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_RenameResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Remove" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Removes a file, symbolic link or empty directory. It goes to the trash, unless the request is `permanent`, no trash
+        /// > rule applies, or the trash has no space for it. Needs permission to write the parent directory; if that has the
+        /// > sticky bit, the caller must own the file or the directory.
+        /// > 
+        /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; WRONG_TYPE for a user or node, whose removal needs
+        /// > REMOVE_KIND_CREDENTIAL.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_RemoveRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_RemoveRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_RemoveResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func remove<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_RemoveRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_RemoveRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_RemoveResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_RemoveResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Watch" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The first message
+        /// > arrives when the watch has begun: all later changes are reported. After a lost connection, send the last `position`
+        /// > to continue, at any node that serves the path.
+        /// > 
+        /// > The caller must be permitted to list the directory, or to call Stat for the file. If a watched directory is removed
+        /// > or renamed, the call ends without an error. A watch of a file continues, and reports when a file gets this path
+        /// > again. docs/services-reference.md#the-watch-call has the rules for rare cases.
+        /// > 
+        /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the node already watches too many for
+        /// > other calls. PERMISSION_DENIED for anonymous callers.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_WatchRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_WatchRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_WatchResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func watch<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_WatchRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_WatchRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_WatchResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_WatchResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
         /// Call the "MakeSymbolicLink" method.
         ///
         /// > Source IDL Documentation:
         /// >
+        /// > --- Advanced ---
         /// > Creates a symbolic link. Needs permission to write the parent directory.
         /// > 
         /// > Errors: ALREADY_EXISTS.
@@ -5079,64 +5143,6 @@ extension Blocktree_V1_FilesystemService {
             deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_MakeLinkResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_MakeLinkResponse>) async throws -> Result
-        ) async throws -> Result where Result: Sendable
-
-        /// Call the "Read" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
-        /// > version, even if the file changes meanwhile.
-        /// > 
-        /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the node does not
-        /// > store the file, and the file changes during a read of more than 1 MiB. Read it again then.
-        /// > 
-        /// > For applications; only reads. Local endpoint: routed.
-        ///
-        /// - Parameters:
-        ///   - request: A request containing a single `Blocktree_V1_ReadRequest` message.
-        ///   - serializer: A serializer for `Blocktree_V1_ReadRequest` messages.
-        ///   - deserializer: A deserializer for `Blocktree_V1_ReadResponse` messages.
-        ///   - options: Options to apply to this RPC.
-        ///   - handleResponse: A closure which handles the response and returns its result to
-        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-        ///       already finished.
-        /// - Returns: The result of `handleResponse`.
-        func read<Result>(
-            request: GRPCCore.ClientRequest<Blocktree_V1_ReadRequest>,
-            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_ReadRequest>,
-            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_ReadResponse>,
-            options: GRPCCore.CallOptions,
-            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_ReadResponse>) async throws -> Result
-        ) async throws -> Result where Result: Sendable
-
-        /// Call the "Write" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Writes a file. The first message has the header, and can have data; the other messages have no header. Needs
-        /// > permission to write the file, or to write the directory if the file is new.
-        /// > 
-        /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE; for an open file
-        /// > NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
-        /// > 
-        /// > For applications; changes state. Local endpoint: routed.
-        ///
-        /// - Parameters:
-        ///   - request: A streaming request producing `Blocktree_V1_WriteRequest` messages.
-        ///   - serializer: A serializer for `Blocktree_V1_WriteRequest` messages.
-        ///   - deserializer: A deserializer for `Blocktree_V1_WriteResponse` messages.
-        ///   - options: Options to apply to this RPC.
-        ///   - handleResponse: A closure which handles the response and returns its result to
-        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-        ///       already finished.
-        /// - Returns: The result of `handleResponse`.
-        func write<Result>(
-            request: GRPCCore.StreamingClientRequest<Blocktree_V1_WriteRequest>,
-            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_WriteRequest>,
-            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_WriteResponse>,
-            options: GRPCCore.CallOptions,
-            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_WriteResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
         /// Call the "Upload" method.
@@ -5242,6 +5248,10 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Sets the size of a file, in one atomic step. Added bytes read as zeros. Needs permission to write the file.
         /// > 
+        /// > Emptying a file keeps its content as a version. Above 16 MiB, that works only by path, for a file with one name
+        /// > that is neither open nor locked; the name then belongs to a new file, as after Write. A request whose `known` has
+        /// > the file's own id never gets a new file.
+        /// > 
         /// > Errors: IS_DIRECTORY; WRONG_TYPE; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR and FENCED.
         /// > 
         /// > For applications; changes state. Local endpoint: routed.
@@ -5261,70 +5271,6 @@ extension Blocktree_V1_FilesystemService {
             deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_TruncateResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_TruncateResponse>) async throws -> Result
-        ) async throws -> Result where Result: Sendable
-
-        /// Call the "Rename" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Renames or moves a file or directory atomically, and replaces an existing file or empty directory of the new name.
-        /// > Needs permission to write both parent directories. In a directory with the sticky bit, the caller must own the file
-        /// > or the directory.
-        /// > 
-        /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; NOT_EMPTY; CROSS_GENERATION; MORE_READERS; LOOP for a directory that would be
-        /// > moved into itself; WRONG_TYPE for credential files and directories that contain one.
-        /// > 
-        /// > For applications; changes state. Local endpoint: routed.
-        ///
-        /// - Parameters:
-        ///   - request: A request containing a single `Blocktree_V1_RenameRequest` message.
-        ///   - serializer: A serializer for `Blocktree_V1_RenameRequest` messages.
-        ///   - deserializer: A deserializer for `Blocktree_V1_RenameResponse` messages.
-        ///   - options: Options to apply to this RPC.
-        ///   - handleResponse: A closure which handles the response and returns its result to
-        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-        ///       already finished.
-        /// - Returns: The result of `handleResponse`.
-        func rename<Result>(
-            request: GRPCCore.ClientRequest<Blocktree_V1_RenameRequest>,
-            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_RenameRequest>,
-            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_RenameResponse>,
-            options: GRPCCore.CallOptions,
-            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_RenameResponse>) async throws -> Result
-        ) async throws -> Result where Result: Sendable
-
-        /// Call the "Remove" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Removes the name of a file, symbolic link or empty directory. A file is deleted with its last name. Needs
-        /// > permission to write the parent directory; if that has the sticky bit, the caller must own the file or the
-        /// > directory.
-        /// > 
-        /// > Only the kind CREDENTIAL removes a user, device, login or node. Users can always remove their own devices. A node
-        /// > that stores a site's data first leaves the site's cluster, unless `force` is set.
-        /// > 
-        /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; WRONG_TYPE for a credential file with another kind,
-        /// > and for another file with the kind CREDENTIAL. For credential files also LAST_OWNER, LAST_PROCESS, PROCESS_NEEDED,
-        /// > DELEGATED and SITE_UNCONFIRMED.
-        /// > 
-        /// > For applications; changes state. Local endpoint: routed.
-        ///
-        /// - Parameters:
-        ///   - request: A request containing a single `Blocktree_V1_RemoveRequest` message.
-        ///   - serializer: A serializer for `Blocktree_V1_RemoveRequest` messages.
-        ///   - deserializer: A deserializer for `Blocktree_V1_RemoveResponse` messages.
-        ///   - options: Options to apply to this RPC.
-        ///   - handleResponse: A closure which handles the response and returns its result to
-        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-        ///       already finished.
-        /// - Returns: The result of `handleResponse`.
-        func remove<Result>(
-            request: GRPCCore.ClientRequest<Blocktree_V1_RemoveRequest>,
-            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_RemoveRequest>,
-            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_RemoveResponse>,
-            options: GRPCCore.CallOptions,
-            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_RemoveResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
         /// Call the "OpenFile" method.
@@ -5582,52 +5528,6 @@ extension Blocktree_V1_FilesystemService {
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_StatFilesystemResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
-        /// Call the "Watch" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The node sends
-        /// > the first message when the watch has begun: all later changes are reported. Each message has a position. After a
-        /// > lost connection, the caller can continue at any node that serves the path: it sends the last position that it got.
-        /// > 
-        /// > The caller must be permitted to list the directory, or to call Stat for the file. The node checks this again for
-        /// > each change. It does not report changes in subdirectories that the caller may not list. If the caller loses the
-        /// > permission for the path itself, the call ends with PERMISSION_DENIED. If a watched directory is removed or renamed,
-        /// > the call ends without an error. A watch of a file continues, and reports when a file gets this path again.
-        /// > 
-        /// > Where List is filtered, a watch reports only the names that List shows. A name that becomes visible or hidden is
-        /// > CREATED or REMOVED, some seconds later. If the visible names there differ when the caller continues, the watch
-        /// > reports CHANGES_LOST.
-        /// > 
-        /// > A position also records what the path led to. If it leads elsewhere when the caller continues, the watch of a file
-        /// > reports CHANGED, REMOVED or CREATED. If the path led or leads to a directory, the watch reports CHANGES_LOST. A
-        /// > missing directory is NOT_FOUND, and so is a missing file without a position.
-        /// > 
-        /// > Every member of a cluster accepts this call. The leader reports changes some milliseconds earlier than the others.
-        /// > A gateway answers NOT_LEADER, and names a member to call instead.
-        /// > 
-        /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the node already watches too many for
-        /// > other calls. PERMISSION_DENIED for anonymous callers.
-        /// > 
-        /// > For applications; only reads. Local endpoint: routed.
-        ///
-        /// - Parameters:
-        ///   - request: A request containing a single `Blocktree_V1_WatchRequest` message.
-        ///   - serializer: A serializer for `Blocktree_V1_WatchRequest` messages.
-        ///   - deserializer: A deserializer for `Blocktree_V1_WatchResponse` messages.
-        ///   - options: Options to apply to this RPC.
-        ///   - handleResponse: A closure which handles the response and returns its result to
-        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-        ///       already finished.
-        /// - Returns: The result of `handleResponse`.
-        func watch<Result>(
-            request: GRPCCore.ClientRequest<Blocktree_V1_WatchRequest>,
-            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_WatchRequest>,
-            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_WatchResponse>,
-            options: GRPCCore.CallOptions,
-            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_WatchResponse>) async throws -> Result
-        ) async throws -> Result where Result: Sendable
-
         /// Call the "HoldLeases" method.
         ///
         /// > Source IDL Documentation:
@@ -5735,7 +5635,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
         /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the node reads further ones when
         /// > earlier ones are answered. Only the leader of the cluster performs changes here: other nodes answer them with
-        /// > NOT_LEADER.
+        /// > NOT_LEADER. An unknown field fails only its operation, and is ignored in operations that only read.
         /// > 
         /// > For applications; changes state. Local endpoint: one node.
         ///
@@ -6050,20 +5950,22 @@ extension Blocktree_V1_FilesystemService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Files and directories by path.
+    /// > Files and directories by path. Most programs need only the first eight calls, and in each message only the fields
+    /// > above the line "Advanced".
     /// > 
     /// > A path is "/a/b", from the root directory of the domain. Symbolic links on the way are followed; a link at the end is
     /// > followed only if the request says so. A change is durable when it is answered. Times are nanoseconds since 1970 UTC.
+    /// > Removed and replaced content goes to the trash, where a trash rule applies, unless the request is `permanent`.
     /// > 
-    /// > Callers are principals of the domain, with the permissions of the directories and files. Anonymous callers can only
-    /// > read, and only where every directory on the way lets everyone read.
+    /// > Callers are principals of the domain, with the permissions that docs/access-reference.md describes. Anonymous callers
+    /// > can only read, and only where every directory on the way lets everyone read.
     /// > 
-    /// > A domain is private unless others may read and enter "/". There, the mode bits for others and for the group "/" only
-    /// > let a caller pass directories, down to the first one that names the caller: as its owner, in its share or access
-    /// > list, with a key, or by another group. An access entry for the group "/" names every user.
+    /// > Every node of a cluster accepts these calls. Sources/Clients/README.md has the exceptions, and says how a client
+    /// > library saves a round trip by calling the leader.
     /// > 
     /// > Every call can fail with these errors, beside those that it lists:
-    /// > - INVALID_REQUEST, INVALID_PATH, TOO_LARGE: the request is malformed.
+    /// > - INVALID_REQUEST, INVALID_PATH, TOO_LARGE: the request is malformed. A call that changes state also refuses fields
+    /// >   that the node does not know.
     /// > - NOT_FOUND, NOT_DIRECTORY, LOOP: the path leads nowhere.
     /// > - PERMISSION_DENIED: the caller may not do this, or may not know whether the file exists.
     /// > - REDIRECTED: another cluster serves the path. Send the request to the nodes that the error names.
@@ -6071,20 +5973,6 @@ extension Blocktree_V1_FilesystemService {
     /// > - DATA_LOSS, NO_KEY: the node cannot read the file.
     /// > - For changes, also NO_SPACE and GENERATION_FROZEN; and with an operation id SESSION_UNKNOWN, OPERATION_TOO_OLD and
     /// >   OPERATION_REUSED.
-    /// > 
-    /// > Every node of a cluster accepts these calls. A node that is not the leader sends the commit to the leader, which
-    /// > takes one more round trip. A client that can call the leader itself saves that: it sends the metadata
-    /// > `blocktree-leader: only` with its calls. Other nodes then refuse changes with NOT_LEADER and the leader's addresses.
-    /// > 
-    /// > Without this metadata, only these calls get NOT_LEADER:
-    /// > - Session, Drain and ListTasks at a node that is not the leader;
-    /// > - every call after three seconds without a leader;
-    /// > - calls about keys, credentials or the trash, if the node is a gateway; and calls about credentials in a key-isolated
-    /// >   site (a directory with its own cluster).
-    /// > 
-    /// > NOT_LEADER never names a storage-only node. While such a node leads, the other nodes ignore `blocktree-leader`, and
-    /// > accept changes in a Session. A call that needs the leader itself waits about two seconds for it to hand over, and
-    /// > then fails with LEADER_WITHOUT_KEYS.
     public struct Client<Transport>: ClientProtocol where Transport: GRPCCore.ClientTransport {
         private let client: GRPCCore.GRPCClient<Transport>
 
@@ -6139,11 +6027,8 @@ extension Blocktree_V1_FilesystemService {
         /// > Lists a directory, one page at a time. Needs permission to read the directory. Entries that exist the whole time
         /// > are listed exactly once, even if others are added or removed meanwhile.
         /// > 
-        /// > In a private domain, a user only passes the directories above the first one that she owns, or that names her by a
-        /// > share, a grant, a key, or a group other than `/`. If the mode lets her read such a directory, she gets a filtered
-        /// > listing: credentials, sites, entries that name her, and directories that lead to a credential, a site or one of her
-        /// > shares. A directory that is closed to her is listed only if it leads to one of her shares. A
-        /// > filtered listing has no lease.
+        /// > In a private domain, the directories above a user's own folders show her only some entries; see
+        /// > `ListResponse.is_filtered`.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -6168,6 +6053,85 @@ extension Blocktree_V1_FilesystemService {
             try await self.client.unary(
                 request: request,
                 descriptor: Blocktree_V1_FilesystemService.Method.List.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "Read" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
+        /// > version, even if the file changes meanwhile.
+        /// > 
+        /// > Errors: IS_DIRECTORY; WRONG_TYPE; VERSION_GONE if the node does not store the file, and the file changes during a
+        /// > read of more than 1 MiB. Read it again then.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_ReadRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_ReadRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_ReadResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        public func read<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_ReadRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_ReadRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_ReadResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_ReadResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.serverStreaming(
+                request: request,
+                descriptor: Blocktree_V1_FilesystemService.Method.Read.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "Write" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Writes a file. Needs permission to write the file, or to write the directory if the file is new.
+        /// > 
+        /// > For up to 1 MiB, send one message with the header and the data. For more, send the header alone, then the data, and
+        /// > `total_byte_count` in the last message. If a stream ends without it, the old file stays.
+        /// > 
+        /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request producing `Blocktree_V1_WriteRequest` messages.
+        ///   - serializer: A serializer for `Blocktree_V1_WriteRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_WriteResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        public func write<Result>(
+            request: GRPCCore.StreamingClientRequest<Blocktree_V1_WriteRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_WriteRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_WriteResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_WriteResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.clientStreaming(
+                request: request,
+                descriptor: Blocktree_V1_FilesystemService.Method.Write.descriptor,
                 serializer: serializer,
                 deserializer: deserializer,
                 options: options,
@@ -6213,10 +6177,136 @@ extension Blocktree_V1_FilesystemService {
             )
         }
 
+        /// Call the "Rename" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Renames or moves a file or directory atomically, and replaces an existing file or empty directory of the new name.
+        /// > Needs permission to write both parent directories. In a directory with the sticky bit, the caller must own the file
+        /// > or the directory.
+        /// > 
+        /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; NOT_EMPTY; CROSS_GENERATION; MORE_READERS; LOOP for a directory that would be
+        /// > moved into itself; WRONG_TYPE for credential files and directories that contain one.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_RenameRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_RenameRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_RenameResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        public func rename<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_RenameRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_RenameRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_RenameResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_RenameResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Blocktree_V1_FilesystemService.Method.Rename.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "Remove" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Removes a file, symbolic link or empty directory. It goes to the trash, unless the request is `permanent`, no trash
+        /// > rule applies, or the trash has no space for it. Needs permission to write the parent directory; if that has the
+        /// > sticky bit, the caller must own the file or the directory.
+        /// > 
+        /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; WRONG_TYPE for a user or node, whose removal needs
+        /// > REMOVE_KIND_CREDENTIAL.
+        /// > 
+        /// > For applications; changes state. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_RemoveRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_RemoveRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_RemoveResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        public func remove<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_RemoveRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_RemoveRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_RemoveResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_RemoveResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Blocktree_V1_FilesystemService.Method.Remove.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "Watch" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The first message
+        /// > arrives when the watch has begun: all later changes are reported. After a lost connection, send the last `position`
+        /// > to continue, at any node that serves the path.
+        /// > 
+        /// > The caller must be permitted to list the directory, or to call Stat for the file. If a watched directory is removed
+        /// > or renamed, the call ends without an error. A watch of a file continues, and reports when a file gets this path
+        /// > again. docs/services-reference.md#the-watch-call has the rules for rare cases.
+        /// > 
+        /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the node already watches too many for
+        /// > other calls. PERMISSION_DENIED for anonymous callers.
+        /// > 
+        /// > For applications; only reads. Local endpoint: routed.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_WatchRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_WatchRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_WatchResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        public func watch<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_WatchRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_WatchRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_WatchResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_WatchResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.serverStreaming(
+                request: request,
+                descriptor: Blocktree_V1_FilesystemService.Method.Watch.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
         /// Call the "MakeSymbolicLink" method.
         ///
         /// > Source IDL Documentation:
         /// >
+        /// > --- Advanced ---
         /// > Creates a symbolic link. Needs permission to write the parent directory.
         /// > 
         /// > Errors: ALREADY_EXISTS.
@@ -6322,84 +6412,6 @@ extension Blocktree_V1_FilesystemService {
             try await self.client.unary(
                 request: request,
                 descriptor: Blocktree_V1_FilesystemService.Method.MakeLink.descriptor,
-                serializer: serializer,
-                deserializer: deserializer,
-                options: options,
-                onResponse: handleResponse
-            )
-        }
-
-        /// Call the "Read" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
-        /// > version, even if the file changes meanwhile.
-        /// > 
-        /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the node does not
-        /// > store the file, and the file changes during a read of more than 1 MiB. Read it again then.
-        /// > 
-        /// > For applications; only reads. Local endpoint: routed.
-        ///
-        /// - Parameters:
-        ///   - request: A request containing a single `Blocktree_V1_ReadRequest` message.
-        ///   - serializer: A serializer for `Blocktree_V1_ReadRequest` messages.
-        ///   - deserializer: A deserializer for `Blocktree_V1_ReadResponse` messages.
-        ///   - options: Options to apply to this RPC.
-        ///   - handleResponse: A closure which handles the response and returns its result to
-        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-        ///       already finished.
-        /// - Returns: The result of `handleResponse`.
-        public func read<Result>(
-            request: GRPCCore.ClientRequest<Blocktree_V1_ReadRequest>,
-            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_ReadRequest>,
-            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_ReadResponse>,
-            options: GRPCCore.CallOptions = .defaults,
-            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_ReadResponse>) async throws -> Result
-        ) async throws -> Result where Result: Sendable {
-            try await self.client.serverStreaming(
-                request: request,
-                descriptor: Blocktree_V1_FilesystemService.Method.Read.descriptor,
-                serializer: serializer,
-                deserializer: deserializer,
-                options: options,
-                onResponse: handleResponse
-            )
-        }
-
-        /// Call the "Write" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Writes a file. The first message has the header, and can have data; the other messages have no header. Needs
-        /// > permission to write the file, or to write the directory if the file is new.
-        /// > 
-        /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE; for an open file
-        /// > NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
-        /// > 
-        /// > For applications; changes state. Local endpoint: routed.
-        ///
-        /// - Parameters:
-        ///   - request: A streaming request producing `Blocktree_V1_WriteRequest` messages.
-        ///   - serializer: A serializer for `Blocktree_V1_WriteRequest` messages.
-        ///   - deserializer: A deserializer for `Blocktree_V1_WriteResponse` messages.
-        ///   - options: Options to apply to this RPC.
-        ///   - handleResponse: A closure which handles the response and returns its result to
-        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-        ///       already finished.
-        /// - Returns: The result of `handleResponse`.
-        public func write<Result>(
-            request: GRPCCore.StreamingClientRequest<Blocktree_V1_WriteRequest>,
-            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_WriteRequest>,
-            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_WriteResponse>,
-            options: GRPCCore.CallOptions = .defaults,
-            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_WriteResponse>) async throws -> Result = { response in
-                try response.message
-            }
-        ) async throws -> Result where Result: Sendable {
-            try await self.client.clientStreaming(
-                request: request,
-                descriptor: Blocktree_V1_FilesystemService.Method.Write.descriptor,
                 serializer: serializer,
                 deserializer: deserializer,
                 options: options,
@@ -6539,6 +6551,10 @@ extension Blocktree_V1_FilesystemService {
         /// >
         /// > Sets the size of a file, in one atomic step. Added bytes read as zeros. Needs permission to write the file.
         /// > 
+        /// > Emptying a file keeps its content as a version. Above 16 MiB, that works only by path, for a file with one name
+        /// > that is neither open nor locked; the name then belongs to a new file, as after Write. A request whose `known` has
+        /// > the file's own id never gets a new file.
+        /// > 
         /// > Errors: IS_DIRECTORY; WRONG_TYPE; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR and FENCED.
         /// > 
         /// > For applications; changes state. Local endpoint: routed.
@@ -6564,92 +6580,6 @@ extension Blocktree_V1_FilesystemService {
             try await self.client.unary(
                 request: request,
                 descriptor: Blocktree_V1_FilesystemService.Method.Truncate.descriptor,
-                serializer: serializer,
-                deserializer: deserializer,
-                options: options,
-                onResponse: handleResponse
-            )
-        }
-
-        /// Call the "Rename" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Renames or moves a file or directory atomically, and replaces an existing file or empty directory of the new name.
-        /// > Needs permission to write both parent directories. In a directory with the sticky bit, the caller must own the file
-        /// > or the directory.
-        /// > 
-        /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; NOT_EMPTY; CROSS_GENERATION; MORE_READERS; LOOP for a directory that would be
-        /// > moved into itself; WRONG_TYPE for credential files and directories that contain one.
-        /// > 
-        /// > For applications; changes state. Local endpoint: routed.
-        ///
-        /// - Parameters:
-        ///   - request: A request containing a single `Blocktree_V1_RenameRequest` message.
-        ///   - serializer: A serializer for `Blocktree_V1_RenameRequest` messages.
-        ///   - deserializer: A deserializer for `Blocktree_V1_RenameResponse` messages.
-        ///   - options: Options to apply to this RPC.
-        ///   - handleResponse: A closure which handles the response and returns its result to
-        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-        ///       already finished.
-        /// - Returns: The result of `handleResponse`.
-        public func rename<Result>(
-            request: GRPCCore.ClientRequest<Blocktree_V1_RenameRequest>,
-            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_RenameRequest>,
-            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_RenameResponse>,
-            options: GRPCCore.CallOptions = .defaults,
-            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_RenameResponse>) async throws -> Result = { response in
-                try response.message
-            }
-        ) async throws -> Result where Result: Sendable {
-            try await self.client.unary(
-                request: request,
-                descriptor: Blocktree_V1_FilesystemService.Method.Rename.descriptor,
-                serializer: serializer,
-                deserializer: deserializer,
-                options: options,
-                onResponse: handleResponse
-            )
-        }
-
-        /// Call the "Remove" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Removes the name of a file, symbolic link or empty directory. A file is deleted with its last name. Needs
-        /// > permission to write the parent directory; if that has the sticky bit, the caller must own the file or the
-        /// > directory.
-        /// > 
-        /// > Only the kind CREDENTIAL removes a user, device, login or node. Users can always remove their own devices. A node
-        /// > that stores a site's data first leaves the site's cluster, unless `force` is set.
-        /// > 
-        /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; WRONG_TYPE for a credential file with another kind,
-        /// > and for another file with the kind CREDENTIAL. For credential files also LAST_OWNER, LAST_PROCESS, PROCESS_NEEDED,
-        /// > DELEGATED and SITE_UNCONFIRMED.
-        /// > 
-        /// > For applications; changes state. Local endpoint: routed.
-        ///
-        /// - Parameters:
-        ///   - request: A request containing a single `Blocktree_V1_RemoveRequest` message.
-        ///   - serializer: A serializer for `Blocktree_V1_RemoveRequest` messages.
-        ///   - deserializer: A deserializer for `Blocktree_V1_RemoveResponse` messages.
-        ///   - options: Options to apply to this RPC.
-        ///   - handleResponse: A closure which handles the response and returns its result to
-        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-        ///       already finished.
-        /// - Returns: The result of `handleResponse`.
-        public func remove<Result>(
-            request: GRPCCore.ClientRequest<Blocktree_V1_RemoveRequest>,
-            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_RemoveRequest>,
-            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_RemoveResponse>,
-            options: GRPCCore.CallOptions = .defaults,
-            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_RemoveResponse>) async throws -> Result = { response in
-                try response.message
-            }
-        ) async throws -> Result where Result: Sendable {
-            try await self.client.unary(
-                request: request,
-                descriptor: Blocktree_V1_FilesystemService.Method.Remove.descriptor,
                 serializer: serializer,
                 deserializer: deserializer,
                 options: options,
@@ -7011,61 +6941,6 @@ extension Blocktree_V1_FilesystemService {
             )
         }
 
-        /// Call the "Watch" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The node sends
-        /// > the first message when the watch has begun: all later changes are reported. Each message has a position. After a
-        /// > lost connection, the caller can continue at any node that serves the path: it sends the last position that it got.
-        /// > 
-        /// > The caller must be permitted to list the directory, or to call Stat for the file. The node checks this again for
-        /// > each change. It does not report changes in subdirectories that the caller may not list. If the caller loses the
-        /// > permission for the path itself, the call ends with PERMISSION_DENIED. If a watched directory is removed or renamed,
-        /// > the call ends without an error. A watch of a file continues, and reports when a file gets this path again.
-        /// > 
-        /// > Where List is filtered, a watch reports only the names that List shows. A name that becomes visible or hidden is
-        /// > CREATED or REMOVED, some seconds later. If the visible names there differ when the caller continues, the watch
-        /// > reports CHANGES_LOST.
-        /// > 
-        /// > A position also records what the path led to. If it leads elsewhere when the caller continues, the watch of a file
-        /// > reports CHANGED, REMOVED or CREATED. If the path led or leads to a directory, the watch reports CHANGES_LOST. A
-        /// > missing directory is NOT_FOUND, and so is a missing file without a position.
-        /// > 
-        /// > Every member of a cluster accepts this call. The leader reports changes some milliseconds earlier than the others.
-        /// > A gateway answers NOT_LEADER, and names a member to call instead.
-        /// > 
-        /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the node already watches too many for
-        /// > other calls. PERMISSION_DENIED for anonymous callers.
-        /// > 
-        /// > For applications; only reads. Local endpoint: routed.
-        ///
-        /// - Parameters:
-        ///   - request: A request containing a single `Blocktree_V1_WatchRequest` message.
-        ///   - serializer: A serializer for `Blocktree_V1_WatchRequest` messages.
-        ///   - deserializer: A deserializer for `Blocktree_V1_WatchResponse` messages.
-        ///   - options: Options to apply to this RPC.
-        ///   - handleResponse: A closure which handles the response and returns its result to
-        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-        ///       already finished.
-        /// - Returns: The result of `handleResponse`.
-        public func watch<Result>(
-            request: GRPCCore.ClientRequest<Blocktree_V1_WatchRequest>,
-            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_WatchRequest>,
-            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_WatchResponse>,
-            options: GRPCCore.CallOptions = .defaults,
-            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_WatchResponse>) async throws -> Result
-        ) async throws -> Result where Result: Sendable {
-            try await self.client.serverStreaming(
-                request: request,
-                descriptor: Blocktree_V1_FilesystemService.Method.Watch.descriptor,
-                serializer: serializer,
-                deserializer: deserializer,
-                options: options,
-                onResponse: handleResponse
-            )
-        }
-
         /// Call the "HoldLeases" method.
         ///
         /// > Source IDL Documentation:
@@ -7204,7 +7079,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
         /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the node reads further ones when
         /// > earlier ones are answered. Only the leader of the cluster performs changes here: other nodes answer them with
-        /// > NOT_LEADER.
+        /// > NOT_LEADER. An unknown field fails only its operation, and is ignored in operations that only read.
         /// > 
         /// > For applications; changes state. Local endpoint: one node.
         ///
@@ -7672,11 +7547,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Lists a directory, one page at a time. Needs permission to read the directory. Entries that exist the whole time
     /// > are listed exactly once, even if others are added or removed meanwhile.
     /// > 
-    /// > In a private domain, a user only passes the directories above the first one that she owns, or that names her by a
-    /// > share, a grant, a key, or a group other than `/`. If the mode lets her read such a directory, she gets a filtered
-    /// > listing: credentials, sites, entries that name her, and directories that lead to a credential, a site or one of her
-    /// > shares. A directory that is closed to her is listed only if it leads to one of her shares. A
-    /// > filtered listing has no lease.
+    /// > In a private domain, the directories above a user's own folders show her only some entries; see
+    /// > `ListResponse.is_filtered`.
     /// > 
     /// > For applications; only reads. Local endpoint: routed.
     ///
@@ -7698,6 +7570,75 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_ListRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_ListResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Read" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
+    /// > version, even if the file changes meanwhile.
+    /// > 
+    /// > Errors: IS_DIRECTORY; WRONG_TYPE; VERSION_GONE if the node does not store the file, and the file changes during a
+    /// > read of more than 1 MiB. Read it again then.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Blocktree_V1_ReadRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func read<Result>(
+        request: GRPCCore.ClientRequest<Blocktree_V1_ReadRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_ReadResponse>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        try await self.read(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_ReadRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_ReadResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Write" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Writes a file. Needs permission to write the file, or to write the directory if the file is new.
+    /// > 
+    /// > For up to 1 MiB, send one message with the header and the data. For more, send the header alone, then the data, and
+    /// > `total_byte_count` in the last message. If a stream ends without it, the old file stays.
+    /// > 
+    /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
+    ///
+    /// - Parameters:
+    ///   - request: A streaming request producing `Blocktree_V1_WriteRequest` messages.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func write<Result>(
+        request: GRPCCore.StreamingClientRequest<Blocktree_V1_WriteRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_WriteResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.write(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_WriteRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_WriteResponse>(),
             options: options,
             onResponse: handleResponse
         )
@@ -7736,10 +7677,121 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
         )
     }
 
+    /// Call the "Rename" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Renames or moves a file or directory atomically, and replaces an existing file or empty directory of the new name.
+    /// > Needs permission to write both parent directories. In a directory with the sticky bit, the caller must own the file
+    /// > or the directory.
+    /// > 
+    /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; NOT_EMPTY; CROSS_GENERATION; MORE_READERS; LOOP for a directory that would be
+    /// > moved into itself; WRONG_TYPE for credential files and directories that contain one.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Blocktree_V1_RenameRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func rename<Result>(
+        request: GRPCCore.ClientRequest<Blocktree_V1_RenameRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_RenameResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.rename(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_RenameRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_RenameResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Remove" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Removes a file, symbolic link or empty directory. It goes to the trash, unless the request is `permanent`, no trash
+    /// > rule applies, or the trash has no space for it. Needs permission to write the parent directory; if that has the
+    /// > sticky bit, the caller must own the file or the directory.
+    /// > 
+    /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; WRONG_TYPE for a user or node, whose removal needs
+    /// > REMOVE_KIND_CREDENTIAL.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Blocktree_V1_RemoveRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func remove<Result>(
+        request: GRPCCore.ClientRequest<Blocktree_V1_RemoveRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_RemoveResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.remove(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_RemoveRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_RemoveResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Watch" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The first message
+    /// > arrives when the watch has begun: all later changes are reported. After a lost connection, send the last `position`
+    /// > to continue, at any node that serves the path.
+    /// > 
+    /// > The caller must be permitted to list the directory, or to call Stat for the file. If a watched directory is removed
+    /// > or renamed, the call ends without an error. A watch of a file continues, and reports when a file gets this path
+    /// > again. docs/services-reference.md#the-watch-call has the rules for rare cases.
+    /// > 
+    /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the node already watches too many for
+    /// > other calls. PERMISSION_DENIED for anonymous callers.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Blocktree_V1_WatchRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func watch<Result>(
+        request: GRPCCore.ClientRequest<Blocktree_V1_WatchRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_WatchResponse>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        try await self.watch(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_WatchRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_WatchResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
     /// Call the "MakeSymbolicLink" method.
     ///
     /// > Source IDL Documentation:
     /// >
+    /// > --- Advanced ---
     /// > Creates a symbolic link. Needs permission to write the parent directory.
     /// > 
     /// > Errors: ALREADY_EXISTS.
@@ -7832,74 +7884,6 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_MakeLinkRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_MakeLinkResponse>(),
-            options: options,
-            onResponse: handleResponse
-        )
-    }
-
-    /// Call the "Read" method.
-    ///
-    /// > Source IDL Documentation:
-    /// >
-    /// > Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
-    /// > version, even if the file changes meanwhile.
-    /// > 
-    /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the node does not
-    /// > store the file, and the file changes during a read of more than 1 MiB. Read it again then.
-    /// > 
-    /// > For applications; only reads. Local endpoint: routed.
-    ///
-    /// - Parameters:
-    ///   - request: A request containing a single `Blocktree_V1_ReadRequest` message.
-    ///   - options: Options to apply to this RPC.
-    ///   - handleResponse: A closure which handles the response and returns its result to
-    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-    ///       already finished.
-    /// - Returns: The result of `handleResponse`.
-    public func read<Result>(
-        request: GRPCCore.ClientRequest<Blocktree_V1_ReadRequest>,
-        options: GRPCCore.CallOptions = .defaults,
-        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_ReadResponse>) async throws -> Result
-    ) async throws -> Result where Result: Sendable {
-        try await self.read(
-            request: request,
-            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_ReadRequest>(),
-            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_ReadResponse>(),
-            options: options,
-            onResponse: handleResponse
-        )
-    }
-
-    /// Call the "Write" method.
-    ///
-    /// > Source IDL Documentation:
-    /// >
-    /// > Writes a file. The first message has the header, and can have data; the other messages have no header. Needs
-    /// > permission to write the file, or to write the directory if the file is new.
-    /// > 
-    /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE; for an open file
-    /// > NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
-    /// > 
-    /// > For applications; changes state. Local endpoint: routed.
-    ///
-    /// - Parameters:
-    ///   - request: A streaming request producing `Blocktree_V1_WriteRequest` messages.
-    ///   - options: Options to apply to this RPC.
-    ///   - handleResponse: A closure which handles the response and returns its result to
-    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-    ///       already finished.
-    /// - Returns: The result of `handleResponse`.
-    public func write<Result>(
-        request: GRPCCore.StreamingClientRequest<Blocktree_V1_WriteRequest>,
-        options: GRPCCore.CallOptions = .defaults,
-        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_WriteResponse>) async throws -> Result = { response in
-            try response.message
-        }
-    ) async throws -> Result where Result: Sendable {
-        try await self.write(
-            request: request,
-            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_WriteRequest>(),
-            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_WriteResponse>(),
             options: options,
             onResponse: handleResponse
         )
@@ -8022,6 +8006,10 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// >
     /// > Sets the size of a file, in one atomic step. Added bytes read as zeros. Needs permission to write the file.
     /// > 
+    /// > Emptying a file keeps its content as a version. Above 16 MiB, that works only by path, for a file with one name
+    /// > that is neither open nor locked; the name then belongs to a new file, as after Write. A request whose `known` has
+    /// > the file's own id never gets a new file.
+    /// > 
     /// > Errors: IS_DIRECTORY; WRONG_TYPE; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR and FENCED.
     /// > 
     /// > For applications; changes state. Local endpoint: routed.
@@ -8044,82 +8032,6 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_TruncateRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_TruncateResponse>(),
-            options: options,
-            onResponse: handleResponse
-        )
-    }
-
-    /// Call the "Rename" method.
-    ///
-    /// > Source IDL Documentation:
-    /// >
-    /// > Renames or moves a file or directory atomically, and replaces an existing file or empty directory of the new name.
-    /// > Needs permission to write both parent directories. In a directory with the sticky bit, the caller must own the file
-    /// > or the directory.
-    /// > 
-    /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; NOT_EMPTY; CROSS_GENERATION; MORE_READERS; LOOP for a directory that would be
-    /// > moved into itself; WRONG_TYPE for credential files and directories that contain one.
-    /// > 
-    /// > For applications; changes state. Local endpoint: routed.
-    ///
-    /// - Parameters:
-    ///   - request: A request containing a single `Blocktree_V1_RenameRequest` message.
-    ///   - options: Options to apply to this RPC.
-    ///   - handleResponse: A closure which handles the response and returns its result to
-    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-    ///       already finished.
-    /// - Returns: The result of `handleResponse`.
-    public func rename<Result>(
-        request: GRPCCore.ClientRequest<Blocktree_V1_RenameRequest>,
-        options: GRPCCore.CallOptions = .defaults,
-        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_RenameResponse>) async throws -> Result = { response in
-            try response.message
-        }
-    ) async throws -> Result where Result: Sendable {
-        try await self.rename(
-            request: request,
-            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_RenameRequest>(),
-            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_RenameResponse>(),
-            options: options,
-            onResponse: handleResponse
-        )
-    }
-
-    /// Call the "Remove" method.
-    ///
-    /// > Source IDL Documentation:
-    /// >
-    /// > Removes the name of a file, symbolic link or empty directory. A file is deleted with its last name. Needs
-    /// > permission to write the parent directory; if that has the sticky bit, the caller must own the file or the
-    /// > directory.
-    /// > 
-    /// > Only the kind CREDENTIAL removes a user, device, login or node. Users can always remove their own devices. A node
-    /// > that stores a site's data first leaves the site's cluster, unless `force` is set.
-    /// > 
-    /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; WRONG_TYPE for a credential file with another kind,
-    /// > and for another file with the kind CREDENTIAL. For credential files also LAST_OWNER, LAST_PROCESS, PROCESS_NEEDED,
-    /// > DELEGATED and SITE_UNCONFIRMED.
-    /// > 
-    /// > For applications; changes state. Local endpoint: routed.
-    ///
-    /// - Parameters:
-    ///   - request: A request containing a single `Blocktree_V1_RemoveRequest` message.
-    ///   - options: Options to apply to this RPC.
-    ///   - handleResponse: A closure which handles the response and returns its result to
-    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-    ///       already finished.
-    /// - Returns: The result of `handleResponse`.
-    public func remove<Result>(
-        request: GRPCCore.ClientRequest<Blocktree_V1_RemoveRequest>,
-        options: GRPCCore.CallOptions = .defaults,
-        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_RemoveResponse>) async throws -> Result = { response in
-            try response.message
-        }
-    ) async throws -> Result where Result: Sendable {
-        try await self.remove(
-            request: request,
-            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_RemoveRequest>(),
-            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_RemoveResponse>(),
             options: options,
             onResponse: handleResponse
         )
@@ -8434,56 +8346,6 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
         )
     }
 
-    /// Call the "Watch" method.
-    ///
-    /// > Source IDL Documentation:
-    /// >
-    /// > Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The node sends
-    /// > the first message when the watch has begun: all later changes are reported. Each message has a position. After a
-    /// > lost connection, the caller can continue at any node that serves the path: it sends the last position that it got.
-    /// > 
-    /// > The caller must be permitted to list the directory, or to call Stat for the file. The node checks this again for
-    /// > each change. It does not report changes in subdirectories that the caller may not list. If the caller loses the
-    /// > permission for the path itself, the call ends with PERMISSION_DENIED. If a watched directory is removed or renamed,
-    /// > the call ends without an error. A watch of a file continues, and reports when a file gets this path again.
-    /// > 
-    /// > Where List is filtered, a watch reports only the names that List shows. A name that becomes visible or hidden is
-    /// > CREATED or REMOVED, some seconds later. If the visible names there differ when the caller continues, the watch
-    /// > reports CHANGES_LOST.
-    /// > 
-    /// > A position also records what the path led to. If it leads elsewhere when the caller continues, the watch of a file
-    /// > reports CHANGED, REMOVED or CREATED. If the path led or leads to a directory, the watch reports CHANGES_LOST. A
-    /// > missing directory is NOT_FOUND, and so is a missing file without a position.
-    /// > 
-    /// > Every member of a cluster accepts this call. The leader reports changes some milliseconds earlier than the others.
-    /// > A gateway answers NOT_LEADER, and names a member to call instead.
-    /// > 
-    /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the node already watches too many for
-    /// > other calls. PERMISSION_DENIED for anonymous callers.
-    /// > 
-    /// > For applications; only reads. Local endpoint: routed.
-    ///
-    /// - Parameters:
-    ///   - request: A request containing a single `Blocktree_V1_WatchRequest` message.
-    ///   - options: Options to apply to this RPC.
-    ///   - handleResponse: A closure which handles the response and returns its result to
-    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-    ///       already finished.
-    /// - Returns: The result of `handleResponse`.
-    public func watch<Result>(
-        request: GRPCCore.ClientRequest<Blocktree_V1_WatchRequest>,
-        options: GRPCCore.CallOptions = .defaults,
-        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_WatchResponse>) async throws -> Result
-    ) async throws -> Result where Result: Sendable {
-        try await self.watch(
-            request: request,
-            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_WatchRequest>(),
-            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_WatchResponse>(),
-            options: options,
-            onResponse: handleResponse
-        )
-    }
-
     /// Call the "HoldLeases" method.
     ///
     /// > Source IDL Documentation:
@@ -8607,7 +8469,7 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
     /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the node reads further ones when
     /// > earlier ones are answered. Only the leader of the cluster performs changes here: other nodes answer them with
-    /// > NOT_LEADER.
+    /// > NOT_LEADER. An unknown field fails only its operation, and is ignored in operations that only read.
     /// > 
     /// > For applications; changes state. Local endpoint: one node.
     ///
@@ -9023,11 +8885,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Lists a directory, one page at a time. Needs permission to read the directory. Entries that exist the whole time
     /// > are listed exactly once, even if others are added or removed meanwhile.
     /// > 
-    /// > In a private domain, a user only passes the directories above the first one that she owns, or that names her by a
-    /// > share, a grant, a key, or a group other than `/`. If the mode lets her read such a directory, she gets a filtered
-    /// > listing: credentials, sites, entries that name her, and directories that lead to a credential, a site or one of her
-    /// > shares. A directory that is closed to her is listed only if it leads to one of her shares. A
-    /// > filtered listing has no lease.
+    /// > In a private domain, the directories above a user's own folders show her only some entries; see
+    /// > `ListResponse.is_filtered`.
     /// > 
     /// > For applications; only reads. Local endpoint: routed.
     ///
@@ -9052,6 +8911,84 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
             metadata: metadata
         )
         return try await self.list(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Read" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
+    /// > version, even if the file changes meanwhile.
+    /// > 
+    /// > Errors: IS_DIRECTORY; WRONG_TYPE; VERSION_GONE if the node does not store the file, and the file changes during a
+    /// > read of more than 1 MiB. Read it again then.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func read<Result>(
+        _ message: Blocktree_V1_ReadRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_ReadResponse>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Blocktree_V1_ReadRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.read(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Write" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Writes a file. Needs permission to write the file, or to write the directory if the file is new.
+    /// > 
+    /// > For up to 1 MiB, send one message with the header and the data. For more, send the header alone, then the data, and
+    /// > `total_byte_count` in the last message. If a stream ends without it, the old file stays.
+    /// > 
+    /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
+    ///
+    /// - Parameters:
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - producer: A closure producing request messages to send to the server. Returning
+    ///       from the closure closes the request stream.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func write<Result>(
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        requestProducer producer: @Sendable @escaping (GRPCCore.RPCWriter<Blocktree_V1_WriteRequest>) async throws -> Void,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_WriteResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.StreamingClientRequest<Blocktree_V1_WriteRequest>(
+            metadata: metadata,
+            producer: producer
+        )
+        return try await self.write(
             request: request,
             options: options,
             onResponse: handleResponse
@@ -9095,10 +9032,133 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
         )
     }
 
+    /// Call the "Rename" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Renames or moves a file or directory atomically, and replaces an existing file or empty directory of the new name.
+    /// > Needs permission to write both parent directories. In a directory with the sticky bit, the caller must own the file
+    /// > or the directory.
+    /// > 
+    /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; NOT_EMPTY; CROSS_GENERATION; MORE_READERS; LOOP for a directory that would be
+    /// > moved into itself; WRONG_TYPE for credential files and directories that contain one.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func rename<Result>(
+        _ message: Blocktree_V1_RenameRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_RenameResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Blocktree_V1_RenameRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.rename(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Remove" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Removes a file, symbolic link or empty directory. It goes to the trash, unless the request is `permanent`, no trash
+    /// > rule applies, or the trash has no space for it. Needs permission to write the parent directory; if that has the
+    /// > sticky bit, the caller must own the file or the directory.
+    /// > 
+    /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; WRONG_TYPE for a user or node, whose removal needs
+    /// > REMOVE_KIND_CREDENTIAL.
+    /// > 
+    /// > For applications; changes state. Local endpoint: routed.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func remove<Result>(
+        _ message: Blocktree_V1_RemoveRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_RemoveResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Blocktree_V1_RemoveRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.remove(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Watch" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The first message
+    /// > arrives when the watch has begun: all later changes are reported. After a lost connection, send the last `position`
+    /// > to continue, at any node that serves the path.
+    /// > 
+    /// > The caller must be permitted to list the directory, or to call Stat for the file. If a watched directory is removed
+    /// > or renamed, the call ends without an error. A watch of a file continues, and reports when a file gets this path
+    /// > again. docs/services-reference.md#the-watch-call has the rules for rare cases.
+    /// > 
+    /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the node already watches too many for
+    /// > other calls. PERMISSION_DENIED for anonymous callers.
+    /// > 
+    /// > For applications; only reads. Local endpoint: routed.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func watch<Result>(
+        _ message: Blocktree_V1_WatchRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_WatchResponse>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Blocktree_V1_WatchRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.watch(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
     /// Call the "MakeSymbolicLink" method.
     ///
     /// > Source IDL Documentation:
     /// >
+    /// > --- Advanced ---
     /// > Creates a symbolic link. Needs permission to write the parent directory.
     /// > 
     /// > Errors: ALREADY_EXISTS.
@@ -9202,83 +9262,6 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
             metadata: metadata
         )
         return try await self.makeLink(
-            request: request,
-            options: options,
-            onResponse: handleResponse
-        )
-    }
-
-    /// Call the "Read" method.
-    ///
-    /// > Source IDL Documentation:
-    /// >
-    /// > Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
-    /// > version, even if the file changes meanwhile.
-    /// > 
-    /// > Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the node does not
-    /// > store the file, and the file changes during a read of more than 1 MiB. Read it again then.
-    /// > 
-    /// > For applications; only reads. Local endpoint: routed.
-    ///
-    /// - Parameters:
-    ///   - message: request message to send.
-    ///   - metadata: Additional metadata to send, defaults to empty.
-    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
-    ///   - handleResponse: A closure which handles the response and returns its result to
-    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-    ///       already finished.
-    /// - Returns: The result of `handleResponse`.
-    public func read<Result>(
-        _ message: Blocktree_V1_ReadRequest,
-        metadata: GRPCCore.Metadata = [:],
-        options: GRPCCore.CallOptions = .defaults,
-        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_ReadResponse>) async throws -> Result
-    ) async throws -> Result where Result: Sendable {
-        let request = GRPCCore.ClientRequest<Blocktree_V1_ReadRequest>(
-            message: message,
-            metadata: metadata
-        )
-        return try await self.read(
-            request: request,
-            options: options,
-            onResponse: handleResponse
-        )
-    }
-
-    /// Call the "Write" method.
-    ///
-    /// > Source IDL Documentation:
-    /// >
-    /// > Writes a file. The first message has the header, and can have data; the other messages have no header. Needs
-    /// > permission to write the file, or to write the directory if the file is new.
-    /// > 
-    /// > Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE; for an open file
-    /// > NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
-    /// > 
-    /// > For applications; changes state. Local endpoint: routed.
-    ///
-    /// - Parameters:
-    ///   - metadata: Additional metadata to send, defaults to empty.
-    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
-    ///   - producer: A closure producing request messages to send to the server. Returning
-    ///       from the closure closes the request stream.
-    ///   - handleResponse: A closure which handles the response and returns its result to
-    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-    ///       already finished.
-    /// - Returns: The result of `handleResponse`.
-    public func write<Result>(
-        metadata: GRPCCore.Metadata = [:],
-        options: GRPCCore.CallOptions = .defaults,
-        requestProducer producer: @Sendable @escaping (GRPCCore.RPCWriter<Blocktree_V1_WriteRequest>) async throws -> Void,
-        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_WriteResponse>) async throws -> Result = { response in
-            try response.message
-        }
-    ) async throws -> Result where Result: Sendable {
-        let request = GRPCCore.StreamingClientRequest<Blocktree_V1_WriteRequest>(
-            metadata: metadata,
-            producer: producer
-        )
-        return try await self.write(
             request: request,
             options: options,
             onResponse: handleResponse
@@ -9415,6 +9398,10 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// >
     /// > Sets the size of a file, in one atomic step. Added bytes read as zeros. Needs permission to write the file.
     /// > 
+    /// > Emptying a file keeps its content as a version. Above 16 MiB, that works only by path, for a file with one name
+    /// > that is neither open nor locked; the name then belongs to a new file, as after Write. A request whose `known` has
+    /// > the file's own id never gets a new file.
+    /// > 
     /// > Errors: IS_DIRECTORY; WRONG_TYPE; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR and FENCED.
     /// > 
     /// > For applications; changes state. Local endpoint: routed.
@@ -9440,90 +9427,6 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
             metadata: metadata
         )
         return try await self.truncate(
-            request: request,
-            options: options,
-            onResponse: handleResponse
-        )
-    }
-
-    /// Call the "Rename" method.
-    ///
-    /// > Source IDL Documentation:
-    /// >
-    /// > Renames or moves a file or directory atomically, and replaces an existing file or empty directory of the new name.
-    /// > Needs permission to write both parent directories. In a directory with the sticky bit, the caller must own the file
-    /// > or the directory.
-    /// > 
-    /// > Errors: ALREADY_EXISTS; IS_DIRECTORY; NOT_EMPTY; CROSS_GENERATION; MORE_READERS; LOOP for a directory that would be
-    /// > moved into itself; WRONG_TYPE for credential files and directories that contain one.
-    /// > 
-    /// > For applications; changes state. Local endpoint: routed.
-    ///
-    /// - Parameters:
-    ///   - message: request message to send.
-    ///   - metadata: Additional metadata to send, defaults to empty.
-    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
-    ///   - handleResponse: A closure which handles the response and returns its result to
-    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-    ///       already finished.
-    /// - Returns: The result of `handleResponse`.
-    public func rename<Result>(
-        _ message: Blocktree_V1_RenameRequest,
-        metadata: GRPCCore.Metadata = [:],
-        options: GRPCCore.CallOptions = .defaults,
-        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_RenameResponse>) async throws -> Result = { response in
-            try response.message
-        }
-    ) async throws -> Result where Result: Sendable {
-        let request = GRPCCore.ClientRequest<Blocktree_V1_RenameRequest>(
-            message: message,
-            metadata: metadata
-        )
-        return try await self.rename(
-            request: request,
-            options: options,
-            onResponse: handleResponse
-        )
-    }
-
-    /// Call the "Remove" method.
-    ///
-    /// > Source IDL Documentation:
-    /// >
-    /// > Removes the name of a file, symbolic link or empty directory. A file is deleted with its last name. Needs
-    /// > permission to write the parent directory; if that has the sticky bit, the caller must own the file or the
-    /// > directory.
-    /// > 
-    /// > Only the kind CREDENTIAL removes a user, device, login or node. Users can always remove their own devices. A node
-    /// > that stores a site's data first leaves the site's cluster, unless `force` is set.
-    /// > 
-    /// > Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; WRONG_TYPE for a credential file with another kind,
-    /// > and for another file with the kind CREDENTIAL. For credential files also LAST_OWNER, LAST_PROCESS, PROCESS_NEEDED,
-    /// > DELEGATED and SITE_UNCONFIRMED.
-    /// > 
-    /// > For applications; changes state. Local endpoint: routed.
-    ///
-    /// - Parameters:
-    ///   - message: request message to send.
-    ///   - metadata: Additional metadata to send, defaults to empty.
-    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
-    ///   - handleResponse: A closure which handles the response and returns its result to
-    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-    ///       already finished.
-    /// - Returns: The result of `handleResponse`.
-    public func remove<Result>(
-        _ message: Blocktree_V1_RemoveRequest,
-        metadata: GRPCCore.Metadata = [:],
-        options: GRPCCore.CallOptions = .defaults,
-        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_RemoveResponse>) async throws -> Result = { response in
-            try response.message
-        }
-    ) async throws -> Result where Result: Sendable {
-        let request = GRPCCore.ClientRequest<Blocktree_V1_RemoveRequest>(
-            message: message,
-            metadata: metadata
-        )
-        return try await self.remove(
             request: request,
             options: options,
             onResponse: handleResponse
@@ -9875,60 +9778,6 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
         )
     }
 
-    /// Call the "Watch" method.
-    ///
-    /// > Source IDL Documentation:
-    /// >
-    /// > Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The node sends
-    /// > the first message when the watch has begun: all later changes are reported. Each message has a position. After a
-    /// > lost connection, the caller can continue at any node that serves the path: it sends the last position that it got.
-    /// > 
-    /// > The caller must be permitted to list the directory, or to call Stat for the file. The node checks this again for
-    /// > each change. It does not report changes in subdirectories that the caller may not list. If the caller loses the
-    /// > permission for the path itself, the call ends with PERMISSION_DENIED. If a watched directory is removed or renamed,
-    /// > the call ends without an error. A watch of a file continues, and reports when a file gets this path again.
-    /// > 
-    /// > Where List is filtered, a watch reports only the names that List shows. A name that becomes visible or hidden is
-    /// > CREATED or REMOVED, some seconds later. If the visible names there differ when the caller continues, the watch
-    /// > reports CHANGES_LOST.
-    /// > 
-    /// > A position also records what the path led to. If it leads elsewhere when the caller continues, the watch of a file
-    /// > reports CHANGED, REMOVED or CREATED. If the path led or leads to a directory, the watch reports CHANGES_LOST. A
-    /// > missing directory is NOT_FOUND, and so is a missing file without a position.
-    /// > 
-    /// > Every member of a cluster accepts this call. The leader reports changes some milliseconds earlier than the others.
-    /// > A gateway answers NOT_LEADER, and names a member to call instead.
-    /// > 
-    /// > Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the node already watches too many for
-    /// > other calls. PERMISSION_DENIED for anonymous callers.
-    /// > 
-    /// > For applications; only reads. Local endpoint: routed.
-    ///
-    /// - Parameters:
-    ///   - message: request message to send.
-    ///   - metadata: Additional metadata to send, defaults to empty.
-    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
-    ///   - handleResponse: A closure which handles the response and returns its result to
-    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-    ///       already finished.
-    /// - Returns: The result of `handleResponse`.
-    public func watch<Result>(
-        _ message: Blocktree_V1_WatchRequest,
-        metadata: GRPCCore.Metadata = [:],
-        options: GRPCCore.CallOptions = .defaults,
-        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Blocktree_V1_WatchResponse>) async throws -> Result
-    ) async throws -> Result where Result: Sendable {
-        let request = GRPCCore.ClientRequest<Blocktree_V1_WatchRequest>(
-            message: message,
-            metadata: metadata
-        )
-        return try await self.watch(
-            request: request,
-            options: options,
-            onResponse: handleResponse
-        )
-    }
-
     /// Call the "HoldLeases" method.
     ///
     /// > Source IDL Documentation:
@@ -10065,7 +9914,7 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
     /// > order in which operations finish. At most 256 operations and 4 MiB are in flight; the node reads further ones when
     /// > earlier ones are answered. Only the leader of the cluster performs changes here: other nodes answer them with
-    /// > NOT_LEADER.
+    /// > NOT_LEADER. An unknown field fails only its operation, and is ignored in operations that only read.
     /// > 
     /// > For applications; changes state. Local endpoint: one node.
     ///

@@ -27,81 +27,31 @@ fileprivate nonisolated struct _GeneratedWithProtocGenSwiftVersion: SwiftProtobu
   typealias Version = _2
 }
 
-/// The reason why an item is in the trash.
-public nonisolated enum Blocktree_V1_TrashItemKind: SwiftProtobuf.Enum, Swift.CaseIterable {
-  public typealias RawValue = Int
-
-  /// The item was stored without a kind. It may be a version of the file with its name.
-  case unspecified // = 0
-
-  /// The file or directory was removed, or an unrelated one has taken its name.
-  case removed // = 1
-
-  /// The item is the former content of a file.
-  case version // = 2
-  case UNRECOGNIZED(Int)
-
-  public init() {
-    self = .unspecified
-  }
-
-  public init?(rawValue: Int) {
-    switch rawValue {
-    case 0: self = .unspecified
-    case 1: self = .removed
-    case 2: self = .version
-    default: self = .UNRECOGNIZED(rawValue)
-    }
-  }
-
-  public var rawValue: Int {
-    switch self {
-    case .unspecified: return 0
-    case .removed: return 1
-    case .version: return 2
-    case .UNRECOGNIZED(let i): return i
-    }
-  }
-
-  // The compiler won't synthesize support with the UNRECOGNIZED case.
-  public static let allCases: [Blocktree_V1_TrashItemKind] = [
-    .unspecified,
-    .removed,
-    .version,
-  ]
-
-}
-
 /// How a write treats an existing file.
 public nonisolated enum Blocktree_V1_WriteMode: SwiftProtobuf.Enum, Swift.CaseIterable {
   public typealias RawValue = Int
 
-  /// Not set. Refused.
+  /// Not set. Means REPLACE.
   case unspecified // = 0
 
-  /// Replaces the whole content, atomically at the end of the stream. If the stream breaks, the file stays as it was.
-  /// Creates the file if it does not exist. The name then belongs to a new file with the owner, group, mode, access list
-  /// and extended attributes of the old one. Other names of the old file keep the old content. In a shared folder, a
-  /// member who replaces or empties a file becomes its owner.
+  /// Creates the file, or replaces its whole content atomically. If the write fails halfway, the file stays as it was.
   case replace // = 1
 
   /// Like REPLACE, but fails if the file exists.
   case create // = 2
 
-  /// Writes into the existing file from an offset, in atomic steps of at most 1 MiB. Each step is durable before the
-  /// next one begins.
-  case atOffset // = 3
+  /// Like REPLACE, but only if the file still has `replaced_token`. Otherwise the write fails with FILE_CHANGED.
+  case replaceUnchanged // = 6
 
   /// Writes at the end of the file, in atomic steps of at most 1 MiB. Creates the file if it does not exist.
   case append // = 4
 
-  /// Like REPLACE, for copies of files from elsewhere: accepts `zeros` and `takes_name`.
-  case copy // = 5
+  /// Writes into the existing file from `offset`, in atomic steps of at most 1 MiB. Each is durable before the next.
+  case atOffset // = 3
 
-  /// Like REPLACE, but only if the file still matches `replaced` and `replaced_token`; set one or both. Otherwise
-  /// nothing is written, and the error is FILE_CHANGED. If several clients have read the same version and write at the
-  /// same time, one of them succeeds.
-  case replaceUnchanged // = 6
+  /// --- Advanced ---
+  /// Like REPLACE, but `replaced` and `replaced_token` can set a condition. `offset` is refused.
+  case copy // = 5
 
   /// Extends an open file to at least `offset` bytes, in one atomic step. Added bytes read as zeros. Does not change a
   /// longer file. The request has no data.
@@ -145,10 +95,10 @@ public nonisolated enum Blocktree_V1_WriteMode: SwiftProtobuf.Enum, Swift.CaseIt
     .unspecified,
     .replace,
     .create,
-    .atOffset,
-    .append,
-    .copy,
     .replaceUnchanged,
+    .append,
+    .atOffset,
+    .copy,
     .enlarge,
   ]
 
@@ -175,8 +125,12 @@ public nonisolated enum Blocktree_V1_RemoveKind: SwiftProtobuf.Enum, Swift.CaseI
   /// is FILE_CHANGED.
   case unchanged // = 4
 
-  /// A credential file, which all other kinds refuse. Its user, device or node is locked out permanently: the file never
-  /// goes to the trash.
+  /// --- Advanced ---
+  /// A credential file, which all other kinds refuse. Its user, device, login or node is locked out permanently: the
+  /// file never goes to the trash. Users can always remove their own devices. A node that stores a site's data first
+  /// leaves the site's cluster, unless `force` is set.
+  ///
+  /// Errors: WRONG_TYPE for another file; LAST_OWNER, LAST_PROCESS, PROCESS_NEEDED, DELEGATED and SITE_UNCONFIRMED.
   case credential // = 5
   case UNRECOGNIZED(Int)
 
@@ -220,24 +174,18 @@ public nonisolated enum Blocktree_V1_RemoveKind: SwiftProtobuf.Enum, Swift.CaseI
 
 }
 
-/// The kind of change to an extended attribute.
-public nonisolated enum Blocktree_V1_ExtendedAttributeChange: SwiftProtobuf.Enum, Swift.CaseIterable {
+/// The reason why an item is in the trash.
+public nonisolated enum Blocktree_V1_TrashItemKind: SwiftProtobuf.Enum, Swift.CaseIterable {
   public typealias RawValue = Int
 
-  /// Not set. Refused.
+  /// The item was stored without a kind. It may be a version of the file with its name.
   case unspecified // = 0
 
-  /// Sets the value, whether or not the attribute exists.
-  case set // = 1
+  /// The file or directory was removed, or an unrelated one has taken its name.
+  case removed // = 1
 
-  /// Sets the value. Fails with ALREADY_EXISTS if the attribute exists.
-  case create // = 2
-
-  /// Sets the value. Fails with NO_SUCH_ATTRIBUTE if the attribute does not exist.
-  case replace // = 3
-
-  /// Removes the attribute. Fails with NO_SUCH_ATTRIBUTE if it does not exist.
-  case remove // = 4
+  /// The item is the former content of a file.
+  case version // = 2
   case UNRECOGNIZED(Int)
 
   public init() {
@@ -247,10 +195,8 @@ public nonisolated enum Blocktree_V1_ExtendedAttributeChange: SwiftProtobuf.Enum
   public init?(rawValue: Int) {
     switch rawValue {
     case 0: self = .unspecified
-    case 1: self = .set
-    case 2: self = .create
-    case 3: self = .replace
-    case 4: self = .remove
+    case 1: self = .removed
+    case 2: self = .version
     default: self = .UNRECOGNIZED(rawValue)
     }
   }
@@ -258,21 +204,17 @@ public nonisolated enum Blocktree_V1_ExtendedAttributeChange: SwiftProtobuf.Enum
   public var rawValue: Int {
     switch self {
     case .unspecified: return 0
-    case .set: return 1
-    case .create: return 2
-    case .replace: return 3
-    case .remove: return 4
+    case .removed: return 1
+    case .version: return 2
     case .UNRECOGNIZED(let i): return i
     }
   }
 
   // The compiler won't synthesize support with the UNRECOGNIZED case.
-  public static let allCases: [Blocktree_V1_ExtendedAttributeChange] = [
+  public static let allCases: [Blocktree_V1_TrashItemKind] = [
     .unspecified,
-    .set,
-    .create,
-    .replace,
-    .remove,
+    .removed,
+    .version,
   ]
 
 }
@@ -360,6 +302,63 @@ public nonisolated enum Blocktree_V1_WatchEventKind: SwiftProtobuf.Enum, Swift.C
     .namesChanged,
     .changesLost,
     .unwatched,
+  ]
+
+}
+
+/// The kind of change to an extended attribute.
+public nonisolated enum Blocktree_V1_ExtendedAttributeChange: SwiftProtobuf.Enum, Swift.CaseIterable {
+  public typealias RawValue = Int
+
+  /// Not set. Refused.
+  case unspecified // = 0
+
+  /// Sets the value, whether or not the attribute exists.
+  case set // = 1
+
+  /// Sets the value. Fails with ALREADY_EXISTS if the attribute exists.
+  case create // = 2
+
+  /// Sets the value. Fails with NO_SUCH_ATTRIBUTE if the attribute does not exist.
+  case replace // = 3
+
+  /// Removes the attribute. Fails with NO_SUCH_ATTRIBUTE if it does not exist.
+  case remove // = 4
+  case UNRECOGNIZED(Int)
+
+  public init() {
+    self = .unspecified
+  }
+
+  public init?(rawValue: Int) {
+    switch rawValue {
+    case 0: self = .unspecified
+    case 1: self = .set
+    case 2: self = .create
+    case 3: self = .replace
+    case 4: self = .remove
+    default: self = .UNRECOGNIZED(rawValue)
+    }
+  }
+
+  public var rawValue: Int {
+    switch self {
+    case .unspecified: return 0
+    case .set: return 1
+    case .create: return 2
+    case .replace: return 3
+    case .remove: return 4
+    case .UNRECOGNIZED(let i): return i
+    }
+  }
+
+  // The compiler won't synthesize support with the UNRECOGNIZED case.
+  public static let allCases: [Blocktree_V1_ExtendedAttributeChange] = [
+    .unspecified,
+    .set,
+    .create,
+    .replace,
+    .remove,
   ]
 
 }
@@ -656,21 +655,105 @@ public nonisolated enum Blocktree_V1_FoundEntryKind: SwiftProtobuf.Enum, Swift.C
 
 }
 
+/// Asks for the description of a file.
+public nonisolated struct Blocktree_V1_StatRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The path of the file.
+  public var path: String = String()
+
+  /// Whether to follow a symbolic link at the end of the path.
+  public var follow: Bool = false
+
+  /// --- Advanced ---
+  /// The address of an open file, instead of a path.
+  public var openFile: String = String()
+
+  /// The file, or its directory, if the caller has found it before.
+  public var known: Blocktree_V1_KnownFile {
+    get {_known ?? Blocktree_V1_KnownFile()}
+    set {_known = newValue}
+  }
+  /// Returns true if `known` has been explicitly set.
+  public var hasKnown: Bool {self._known != nil}
+  /// Clears the value of `known`. Subsequent reads from it will return its default value.
+  public mutating func clearKnown() {self._known = nil}
+
+  /// Asks for a lease of the directory that contains the file. If the directory has no such name, the response can then
+  /// lack `info`. Ignored with `follow` or `open_file`, and in a Session.
+  public var lease: Blocktree_V1_LeaseRequest {
+    get {_lease ?? Blocktree_V1_LeaseRequest()}
+    set {_lease = newValue}
+  }
+  /// Returns true if `lease` has been explicitly set.
+  public var hasLease: Bool {self._lease != nil}
+  /// Clears the value of `lease`. Subsequent reads from it will return its default value.
+  public mutating func clearLease() {self._lease = nil}
+
+  /// Asks for `access`. Ignored with `open_file`, `known` or `lease`, and in a Session.
+  public var withAccess: Bool = false
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _known: Blocktree_V1_KnownFile? = nil
+  fileprivate var _lease: Blocktree_V1_LeaseRequest? = nil
+}
+
+/// Answers Stat.
+public nonisolated struct Blocktree_V1_StatResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The description of the file.
+  public var info: Blocktree_V1_FileInfo {
+    get {_info ?? Blocktree_V1_FileInfo()}
+    set {_info = newValue}
+  }
+  /// Returns true if `info` has been explicitly set.
+  public var hasInfo: Bool {self._info != nil}
+  /// Clears the value of `info`. Subsequent reads from it will return its default value.
+  public mutating func clearInfo() {self._info = nil}
+
+  /// --- Advanced ---
+  /// The lease, if it was requested and granted.
+  public var lease: Blocktree_V1_LeaseGrant {
+    get {_lease ?? Blocktree_V1_LeaseGrant()}
+    set {_lease = newValue}
+  }
+  /// Returns true if `lease` has been explicitly set.
+  public var hasLease: Bool {self._lease != nil}
+  /// Clears the value of `lease`. Subsequent reads from it will return its default value.
+  public mutating func clearLease() {self._lease = nil}
+
+  /// The answer to `with_access`.
+  public var access: Blocktree_V1_AccessContext {
+    get {_access ?? Blocktree_V1_AccessContext()}
+    set {_access = newValue}
+  }
+  /// Returns true if `access` has been explicitly set.
+  public var hasAccess: Bool {self._access != nil}
+  /// Clears the value of `access`. Subsequent reads from it will return its default value.
+  public mutating func clearAccess() {self._access = nil}
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _info: Blocktree_V1_FileInfo? = nil
+  fileprivate var _lease: Blocktree_V1_LeaseGrant? = nil
+  fileprivate var _access: Blocktree_V1_AccessContext? = nil
+}
+
 /// Describes a file, directory or symbolic link.
 public nonisolated struct Blocktree_V1_FileInfo: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
-
-  /// The id, which never changes.
-  public var fileID: Blocktree_V1_FileId {
-    get {_storage._fileID ?? Blocktree_V1_FileId()}
-    set {_uniqueStorage()._fileID = newValue}
-  }
-  /// Returns true if `fileID` has been explicitly set.
-  public var hasFileID: Bool {_storage._fileID != nil}
-  /// Clears the value of `fileID`. Subsequent reads from it will return its default value.
-  public mutating func clearFileID() {_uniqueStorage()._fileID = nil}
 
   /// The type, which never changes.
   public var type: Blocktree_V1_FileType {
@@ -684,17 +767,23 @@ public nonisolated struct Blocktree_V1_FileInfo: @unchecked Sendable {
     set {_uniqueStorage()._size = newValue}
   }
 
-  /// Grows by one with each change of the content, the attributes or the names. Ids and versions can repeat after a
-  /// restore or recovery: see `content_token`.
-  public var version: UInt64 {
-    get {_storage._version}
-    set {_uniqueStorage()._version = newValue}
+  /// Time of the last change of the content.
+  public var modifiedNs: Int64 {
+    get {_storage._modifiedNs}
+    set {_uniqueStorage()._modifiedNs = newValue}
   }
 
-  /// Number of names.
-  public var linkCount: UInt32 {
-    get {_storage._linkCount}
-    set {_uniqueStorage()._linkCount = newValue}
+  /// Time of creation.
+  public var createdNs: Int64 {
+    get {_storage._createdNs}
+    set {_uniqueStorage()._createdNs = newValue}
+  }
+
+  /// Identifies this content of this file forever, also after a restore or recovery. Each write changes it; attributes,
+  /// renames and new keys do not. Opaque: at most 64 ASCII letters and digits.
+  public var contentToken: String {
+    get {_storage._contentToken}
+    set {_uniqueStorage()._contentToken = newValue}
   }
 
   /// The twelve mode bits, as in POSIX.
@@ -715,16 +804,34 @@ public nonisolated struct Blocktree_V1_FileInfo: @unchecked Sendable {
     set {_uniqueStorage()._group = newValue}
   }
 
+  /// --- Advanced ---
+  /// The id, which never changes.
+  public var fileID: Blocktree_V1_FileId {
+    get {_storage._fileID ?? Blocktree_V1_FileId()}
+    set {_uniqueStorage()._fileID = newValue}
+  }
+  /// Returns true if `fileID` has been explicitly set.
+  public var hasFileID: Bool {_storage._fileID != nil}
+  /// Clears the value of `fileID`. Subsequent reads from it will return its default value.
+  public mutating func clearFileID() {_uniqueStorage()._fileID = nil}
+
+  /// Grows by one with each change of the content, the attributes or the names. Ids and versions can repeat after a
+  /// restore or recovery: see `content_token`.
+  public var version: UInt64 {
+    get {_storage._version}
+    set {_uniqueStorage()._version = newValue}
+  }
+
+  /// Number of names.
+  public var linkCount: UInt32 {
+    get {_storage._linkCount}
+    set {_uniqueStorage()._linkCount = newValue}
+  }
+
   /// Permissions beyond those of the mode; at most 64 entries.
   public var access: [Blocktree_V1_AccessEntry] {
     get {_storage._access}
     set {_uniqueStorage()._access = newValue}
-  }
-
-  /// Time of the last change of the content.
-  public var modifiedNs: Int64 {
-    get {_storage._modifiedNs}
-    set {_uniqueStorage()._modifiedNs = newValue}
   }
 
   /// Time of the last change of the content, the attributes or the names.
@@ -737,12 +844,6 @@ public nonisolated struct Blocktree_V1_FileInfo: @unchecked Sendable {
   public var accessedNs: Int64 {
     get {_storage._accessedNs}
     set {_uniqueStorage()._accessedNs = newValue}
-  }
-
-  /// Time of creation.
-  public var createdNs: Int64 {
-    get {_storage._createdNs}
-    set {_uniqueStorage()._createdNs = newValue}
   }
 
   /// Bytes of its sectors, including those in holes.
@@ -814,7 +915,7 @@ public nonisolated struct Blocktree_V1_FileInfo: @unchecked Sendable {
   public mutating func clearUnix() {_uniqueStorage()._unix = nil}
 
   /// For a directory: the number of its subdirectories. Absent if the count is unknown, or if the caller only passes the
-  /// directory; see List.
+  /// directory; see `ListResponse.is_filtered`.
   public var directoryCount: UInt32 {
     get {_storage._directoryCount ?? 0}
     set {_uniqueStorage()._directoryCount = newValue}
@@ -862,298 +963,11 @@ public nonisolated struct Blocktree_V1_FileInfo: @unchecked Sendable {
   /// Clears the value of `sharePermission`. Subsequent reads from it will return its default value.
   public mutating func clearSharePermission() {_uniqueStorage()._sharePermission = nil}
 
-  /// Stands for this content of this file forever, also after a restore or recovery. Each write changes it; attributes,
-  /// renames and new keys do not. Opaque: at most 64 ASCII letters and digits.
-  public var contentToken: String {
-    get {_storage._contentToken}
-    set {_uniqueStorage()._contentToken = newValue}
-  }
-
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 
   fileprivate var _storage = _StorageClass.defaultInstance
-}
-
-/// A file or directory that the caller has found before, or a name in such a directory.
-///
-/// Next to the path of a request, it selects this very file, even if the file or a directory above it was renamed since.
-/// Permissions are checked along its present path. If no path lets the caller know about the file, the answer is the
-/// same as for a removed file.
-///
-/// Leave the request's path empty if it is known to be outdated, or would be too long.
-public nonisolated struct Blocktree_V1_KnownFile: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// The id of the file or directory.
-  public var fileID: Blocktree_V1_FileId {
-    get {_fileID ?? Blocktree_V1_FileId()}
-    set {_fileID = newValue}
-  }
-  /// Returns true if `fileID` has been explicitly set.
-  public var hasFileID: Bool {self._fileID != nil}
-  /// Clears the value of `fileID`. Subsequent reads from it will return its default value.
-  public mutating func clearFileID() {self._fileID = nil}
-
-  /// The name in that directory, equal to the last name of the request's path. Empty to select `file_id` itself; a
-  /// symbolic link is then not followed.
-  public var name: String = String()
-
-  /// If the path of the request is empty: the last known path of `file_id`. It helps to find the nodes that serve the
-  /// file.
-  public var path: String = String()
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
-
-  fileprivate var _fileID: Blocktree_V1_FileId? = nil
-}
-
-/// Asks for the description of a file.
-public nonisolated struct Blocktree_V1_StatRequest: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// The path of the file.
-  public var path: String = String()
-
-  /// Whether to follow a symbolic link at the end of the path.
-  public var follow: Bool = false
-
-  /// The address of an open file, instead of a path.
-  public var openFile: String = String()
-
-  /// The file, or its directory, if the caller has found it before.
-  public var known: Blocktree_V1_KnownFile {
-    get {_known ?? Blocktree_V1_KnownFile()}
-    set {_known = newValue}
-  }
-  /// Returns true if `known` has been explicitly set.
-  public var hasKnown: Bool {self._known != nil}
-  /// Clears the value of `known`. Subsequent reads from it will return its default value.
-  public mutating func clearKnown() {self._known = nil}
-
-  /// Asks for a lease of the directory that contains the file. Ignored with `follow` or `open_file`, and in a Session.
-  public var lease: Blocktree_V1_LeaseRequest {
-    get {_lease ?? Blocktree_V1_LeaseRequest()}
-    set {_lease = newValue}
-  }
-  /// Returns true if `lease` has been explicitly set.
-  public var hasLease: Bool {self._lease != nil}
-  /// Clears the value of `lease`. Subsequent reads from it will return its default value.
-  public mutating func clearLease() {self._lease = nil}
-
-  /// Asks for `access`. Ignored with `open_file`, `known` or `lease`, and in a Session.
-  public var withAccess: Bool = false
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
-
-  fileprivate var _known: Blocktree_V1_KnownFile? = nil
-  fileprivate var _lease: Blocktree_V1_LeaseRequest? = nil
-}
-
-/// Answers Stat.
-public nonisolated struct Blocktree_V1_StatResponse: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// The description. Absent only if `lease` is set, and the directory has no such name.
-  public var info: Blocktree_V1_FileInfo {
-    get {_info ?? Blocktree_V1_FileInfo()}
-    set {_info = newValue}
-  }
-  /// Returns true if `info` has been explicitly set.
-  public var hasInfo: Bool {self._info != nil}
-  /// Clears the value of `info`. Subsequent reads from it will return its default value.
-  public mutating func clearInfo() {self._info = nil}
-
-  /// The lease, if it was requested and granted.
-  public var lease: Blocktree_V1_LeaseGrant {
-    get {_lease ?? Blocktree_V1_LeaseGrant()}
-    set {_lease = newValue}
-  }
-  /// Returns true if `lease` has been explicitly set.
-  public var hasLease: Bool {self._lease != nil}
-  /// Clears the value of `lease`. Subsequent reads from it will return its default value.
-  public mutating func clearLease() {self._lease = nil}
-
-  /// The answer to `with_access`.
-  public var access: Blocktree_V1_AccessContext {
-    get {_access ?? Blocktree_V1_AccessContext()}
-    set {_access = newValue}
-  }
-  /// Returns true if `access` has been explicitly set.
-  public var hasAccess: Bool {self._access != nil}
-  /// Clears the value of `access`. Subsequent reads from it will return its default value.
-  public mutating func clearAccess() {self._access = nil}
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
-
-  fileprivate var _info: Blocktree_V1_FileInfo? = nil
-  fileprivate var _lease: Blocktree_V1_LeaseGrant? = nil
-  fileprivate var _access: Blocktree_V1_AccessContext? = nil
-}
-
-/// The facts that decide who can read and write a file, apart from its own FileInfo.
-///
-/// It is complete for the file's owner, the users of its share, the owner of the root directory, and callers that may
-/// see all directories above the file. Other callers learn only about their own access.
-public nonisolated struct Blocktree_V1_AccessContext: @unchecked Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// The path without symbolic links. Empty if the caller learns only about its own access.
-  public var path: String {
-    get {_storage._path}
-    set {_uniqueStorage()._path = newValue}
-  }
-
-  /// The owner of the root directory. Empty if `path` is empty.
-  public var rootOwner: String {
-    get {_storage._rootOwner}
-    set {_uniqueStorage()._rootOwner = newValue}
-  }
-
-  /// The callers that reach the file by this path. For a shared folder, only the keys are set.
-  public var audience: Blocktree_V1_Audience {
-    get {_storage._audience ?? Blocktree_V1_Audience()}
-    set {_uniqueStorage()._audience = newValue}
-  }
-  /// Returns true if `audience` has been explicitly set.
-  public var hasAudience: Bool {_storage._audience != nil}
-  /// Clears the value of `audience`. Subsequent reads from it will return its default value.
-  public mutating func clearAudience() {_uniqueStorage()._audience = nil}
-
-  /// The callers that reach the file's names in other directories; at most 16. Only with `caller_may_manage`.
-  public var otherNames: [Blocktree_V1_Audience] {
-    get {_storage._otherNames}
-    set {_uniqueStorage()._otherNames = newValue}
-  }
-
-  /// Whether the file has names in directories that `other_names` does not cover.
-  public var omitsNames: Bool {
-    get {_storage._omitsNames}
-    set {_uniqueStorage()._omitsNames = newValue}
-  }
-
-  /// The key holders that are known to be processes: nodes, or programs that host a service.
-  public var processes: [String] {
-    get {_storage._processes}
-    set {_uniqueStorage()._processes = newValue}
-  }
-
-  /// Whether the caller may write the file, or add names to the directory.
-  public var callerMayWrite: Bool {
-    get {_storage._callerMayWrite}
-    set {_uniqueStorage()._callerMayWrite = newValue}
-  }
-
-  /// Whether the caller has an owner's rights for the file, or owns the root directory.
-  public var callerMayManage: Bool {
-    get {_storage._callerMayManage}
-    set {_uniqueStorage()._callerMayManage = newValue}
-  }
-
-  /// The key holders and the names in the access list that are known to be devices or logins.
-  public var devices: [String] {
-    get {_storage._devices}
-    set {_uniqueStorage()._devices = newValue}
-  }
-
-  /// The trash rule of the nearest directory that has one, beginning with the file itself. Without `kept_seconds` if no
-  /// directory has one. Absent if `path` is empty, or if a rule cannot be read.
-  public var trash: Blocktree_V1_TrashRule {
-    get {_storage._trash ?? Blocktree_V1_TrashRule()}
-    set {_uniqueStorage()._trash = newValue}
-  }
-  /// Returns true if `trash` has been explicitly set.
-  public var hasTrash: Bool {_storage._trash != nil}
-  /// Clears the value of `trash`. Subsequent reads from it will return its default value.
-  public mutating func clearTrash() {_uniqueStorage()._trash = nil}
-
-  /// Only for paths in the trash: the permissions by this path after all rules of the trash; at most 512. Without an
-  /// entry, the innermost listed group counts. The empty path stands for anonymous callers.
-  public var keptAccess: [Blocktree_V1_AccessEntry] {
-    get {_storage._keptAccess}
-    set {_uniqueStorage()._keptAccess = newValue}
-  }
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
-
-  fileprivate var _storage = _StorageClass.defaultInstance
-}
-
-/// The callers that reach the files in one directory. A depth is the number of names in a path: 0 for the root.
-public nonisolated struct Blocktree_V1_Audience: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// Outside shares: what this directory and all above it allow each principal or group. `permission` is 0 if one is
-  /// closed, 1 if all permissions of the files count, 2 if the directories can only be passed, as in a private domain,
-  /// and 3 above the root directory. Without an entry, the innermost listed group counts; without one, 0. At most 256.
-  public var passage: [Blocktree_V1_AccessEntry] = []
-
-  /// Whether anonymous callers may pass.
-  public var isOpenToAnonymous: Bool = false
-
-  /// The innermost share. If the caller may not see it, it has the manager "/" and no members.
-  public var share: Blocktree_V1_Share {
-    get {_share ?? Blocktree_V1_Share()}
-    set {_share = newValue}
-  }
-  /// Returns true if `share` has been explicitly set.
-  public var hasShare: Bool {self._share != nil}
-  /// Clears the value of `share`. Subsequent reads from it will return its default value.
-  public mutating func clearShare() {self._share = nil}
-
-  /// The depth of the shared folder.
-  public var shareDepth: UInt32 = 0
-
-  /// The keys that open the directory; at most 256.
-  public var keys: [Blocktree_V1_HeldKey] = []
-
-  /// Whether more callers may reach the files than this message shows.
-  public var isPartial: Bool = false
-
-  /// The depth of the files in the directory.
-  public var depth: UInt32 = 0
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
-
-  fileprivate var _share: Blocktree_V1_Share? = nil
-}
-
-/// A readcap of a directory above a file.
-public nonisolated struct Blocktree_V1_HeldKey: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// The path of the holder's credential.
-  public var holder: String = String()
-
-  /// The depth of the directory.
-  public var depth: UInt32 = 0
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
 }
 
 /// Asks for one page of a directory.
@@ -1174,6 +988,11 @@ public nonisolated struct Blocktree_V1_ListRequest: Sendable {
   /// Whether to describe each entry.
   public var withInfo: Bool = false
 
+  /// --- Advanced ---
+  /// Whether to list only removed files that are still in the trash. Needs permission to read and write the directory,
+  /// and lists only items that the caller may remove.
+  public var trash: Bool = false
+
   /// The directory, or the one above it, if the caller has found it before.
   public var known: Blocktree_V1_KnownFile {
     get {_known ?? Blocktree_V1_KnownFile()}
@@ -1183,10 +1002,6 @@ public nonisolated struct Blocktree_V1_ListRequest: Sendable {
   public var hasKnown: Bool {self._known != nil}
   /// Clears the value of `known`. Subsequent reads from it will return its default value.
   public mutating func clearKnown() {self._known = nil}
-
-  /// Whether to list only removed files that are still in the trash. Needs permission to read and write the directory,
-  /// and lists only items that the caller may remove.
-  public var trash: Bool = false
 
   /// Asks for a lease of the directory. Ignored with `trash`.
   public var lease: Blocktree_V1_LeaseRequest {
@@ -1218,76 +1033,31 @@ public nonisolated struct Blocktree_V1_ListRequest: Sendable {
   fileprivate var _ahead: Blocktree_V1_ListingsAhead? = nil
 }
 
-/// Limits the directories that a node lists ahead of their use. The requested page counts towards each limit, but is
-/// never cut by them. A larger value than the maximum stands for the maximum.
-///
-/// The node prefers directories with few siblings on their way, so it follows narrow chains deeply. It leaves out those
-/// that have changed in the last second, that need several pages, or of which the caller cannot have a lease.
-public nonisolated struct Blocktree_V1_ListingsAhead: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// Maximum number of directories, at most 256.
-  public var directoryCount: UInt32 = 0
-
-  /// Maximum number of entries, at most 4,096.
-  public var entryCount: UInt32 = 0
-
-  /// Maximum estimated size in bytes, at most 1 MiB.
-  public var byteCount: UInt32 = 0
-
-  /// The only entry of the requested page to descend into; empty for all.
-  public var toward: String = String()
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
-}
-
-/// All entries of a directory that was listed ahead.
-public nonisolated struct Blocktree_V1_ListingAhead: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// The names that lead from the requested directory to this one.
-  public var names: [String] = []
-
-  /// The entries, as List would give them.
-  public var entries: [Blocktree_V1_DirectoryEntry] = []
-
-  /// The lease of the directory.
-  public var lease: Blocktree_V1_LeaseGrant {
-    get {_lease ?? Blocktree_V1_LeaseGrant()}
-    set {_lease = newValue}
-  }
-  /// Returns true if `lease` has been explicitly set.
-  public var hasLease: Bool {self._lease != nil}
-  /// Clears the value of `lease`. Subsequent reads from it will return its default value.
-  public mutating func clearLease() {self._lease = nil}
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
-
-  fileprivate var _lease: Blocktree_V1_LeaseGrant? = nil
-}
-
 /// Answers List.
 public nonisolated struct Blocktree_V1_ListResponse: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The entries, in no particular order. A page ends at about 1 MiB, so it can have fewer entries than requested.
+  /// The entries, in no particular order. A page ends at about 1 MiB, so it can have fewer entries than requested. The
+  /// node skips the trash until the page is full, for up to three quarters of the call's deadline, or else 10 seconds.
   public var entries: [Blocktree_V1_DirectoryEntry] = []
 
-  /// The start of the next page; empty after the last page.
+  /// The start of the next page; empty after the last page. A page can have no entries although more follow.
   public var nextCursor: Data = Data()
 
+  /// --- Advanced ---
   /// Whether the entries may be outdated; see FileInfo.
   public var isStale: Bool = false
+
+  /// Whether the listing is filtered. In a private domain, a user only passes the directories above the first one that
+  /// she owns, or that names her by a share, a grant, a key, or a group other than `/`. If the mode lets her read such a
+  /// directory, she sees only credentials, sites, entries that name her, and directories that lead to a credential, a
+  /// site or one of her shares. A directory that is closed to her is listed only if it leads to one of her shares.
+  ///
+  /// A filtered listing has no lease. A name that is not listed may still lead to a file that the caller may use.
+  /// `is_stale` is also set if entries may be missing because the cluster that stores them cannot be reached.
+  public var isFiltered: Bool = false
 
   /// The lease, if it was requested and granted.
   public var lease: Blocktree_V1_LeaseGrant {
@@ -1301,11 +1071,6 @@ public nonisolated struct Blocktree_V1_ListResponse: Sendable {
 
   /// The directories that were listed ahead, parents first.
   public var ahead: [Blocktree_V1_ListingAhead] = []
-
-  /// Whether the listing is filtered; see List. A name that is not listed may still lead to a file that the caller may
-  /// use. A page can be empty although more follow. `is_stale` is also set if entries may be missing because the cluster
-  /// that stores them cannot be reached.
-  public var isFiltered: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -1323,17 +1088,7 @@ public nonisolated struct Blocktree_V1_DirectoryEntry: Sendable {
   /// The name: 1 to 255 bytes, never "." or "..".
   public var name: String = String()
 
-  /// The id of the file or directory.
-  public var fileID: Blocktree_V1_FileId {
-    get {_fileID ?? Blocktree_V1_FileId()}
-    set {_fileID = newValue}
-  }
-  /// Returns true if `fileID` has been explicitly set.
-  public var hasFileID: Bool {self._fileID != nil}
-  /// Clears the value of `fileID`. Subsequent reads from it will return its default value.
-  public mutating func clearFileID() {self._fileID = nil}
-
-  /// Its type.
+  /// The type of the file or directory.
   public var type: Blocktree_V1_FileType = .unspecified
 
   /// Its description, for `with_info`. An entry without one still exists: see `is_damaged` and `is_withheld`. If neither
@@ -1346,6 +1101,17 @@ public nonisolated struct Blocktree_V1_DirectoryEntry: Sendable {
   public var hasInfo: Bool {self._info != nil}
   /// Clears the value of `info`. Subsequent reads from it will return its default value.
   public mutating func clearInfo() {self._info = nil}
+
+  /// --- Advanced ---
+  /// The id of the file or directory.
+  public var fileID: Blocktree_V1_FileId {
+    get {_fileID ?? Blocktree_V1_FileId()}
+    set {_fileID = newValue}
+  }
+  /// Returns true if `fileID` has been explicitly set.
+  public var hasFileID: Bool {self._fileID != nil}
+  /// Clears the value of `fileID`. Subsequent reads from it will return its default value.
+  public mutating func clearFileID() {self._fileID = nil}
 
   /// Whether the description is missing because the file is damaged. Stat returns the details.
   public var isDamaged: Bool = false
@@ -1367,52 +1133,394 @@ public nonisolated struct Blocktree_V1_DirectoryEntry: Sendable {
 
   public init() {}
 
-  fileprivate var _fileID: Blocktree_V1_FileId? = nil
   fileprivate var _info: Blocktree_V1_FileInfo? = nil
+  fileprivate var _fileID: Blocktree_V1_FileId? = nil
   fileprivate var _trash: Blocktree_V1_TrashItem? = nil
 }
 
-/// A removed file or directory that is still in the trash.
-///
-/// It stays in its directory under another name, which only List with `trash` shows. With that name, the item can be
-/// read, restored by Rename, and deleted by Remove. Clients cannot create files with such names.
-///
-/// A removed file keeps its own access rules. A former version belongs to a file, and is renamed along with it. To read
-/// or restore a version, a caller must be permitted to read both the version and its file. A restored version gets the
-/// access rules and keys of its file, except for principals who could not read the version.
-public nonisolated struct Blocktree_V1_TrashItem: Sendable {
+/// Asks for bytes of a file.
+public nonisolated struct Blocktree_V1_ReadRequest: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The present name in the directory.
-  public var name: String = String()
+  /// The path of the file. Symbolic links are followed.
+  public var path: String = String()
 
-  /// The name before the removal.
-  public var originalName: String = String()
+  /// The first byte. At or after the end of the file, the answer has no data.
+  public var offset: UInt64 = 0
 
-  /// Time of the removal.
-  public var removedNs: Int64 = 0
+  /// Maximum number of bytes; 0 to read up to the end. On a session at most 1 MiB.
+  public var length: UInt64 = 0
 
-  /// Time when the item expires, unless the trash rule changes. It can go sooner: when space runs out, the oldest items
-  /// are deleted, and versions that their author replaced are thinned out.
-  public var keptUntilNs: Int64 = 0
+  /// --- Advanced ---
+  /// The address of an open file, instead of a path. If it was closed, the error is NO_SUCH_ACTOR.
+  public var openFile: String = String()
 
-  /// Whether the item is a removed file or a former version.
-  public var kind: Blocktree_V1_TrashItemKind = .unspecified
+  /// For an open file: the oldest acceptable version. If the node has this version or a later one, it reads that without
+  /// asking for a newer one. 0 for the newest version.
+  public var knownVersion: UInt64 = 0
 
-  /// For a version: the present name of its file in the same directory, which may be a name in the trash. Empty if the
-  /// version has stayed behind. Then only its owner and the holders of the directory's key can use it, and it is
-  /// restored with permissions for its owner alone.
-  public var versionOf: String = String()
+  /// The file, or its directory, if the caller has found it before.
+  public var known: Blocktree_V1_KnownFile {
+    get {_known ?? Blocktree_V1_KnownFile()}
+    set {_known = newValue}
+  }
+  /// Returns true if `known` has been explicitly set.
+  public var hasKnown: Bool {self._known != nil}
+  /// Clears the value of `known`. Subsequent reads from it will return its default value.
+  public mutating func clearKnown() {self._known = nil}
 
-  /// With `with_info`: whether the file was written after it went to the trash, through another name or while it was
-  /// open.
-  public var isChanged: Bool = false
+  /// Whether to find the data or hole at the offset, instead of reading. The answer then has `stretch`.
+  public var findsHoles: Bool = false
+
+  /// For a file whose description a lease covers: the largest `LeaseGrant.log_index` that the holder has got. A member
+  /// that has applied this entry, and was current within the last two seconds, answers without asking the others. The
+  /// holder must compare the answer's content token and version with its own. Ignored if 0, or with `open_file`.
+  public var leasedLogIndex: UInt64 = 0
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
+
+  fileprivate var _known: Blocktree_V1_KnownFile? = nil
+}
+
+/// A part of the answer to Read.
+public nonisolated struct Blocktree_V1_ReadResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The description of the version that is read. In the first message only.
+  public var info: Blocktree_V1_FileInfo {
+    get {_info ?? Blocktree_V1_FileInfo()}
+    set {_info = newValue}
+  }
+  /// Returns true if `info` has been explicitly set.
+  public var hasInfo: Bool {self._info != nil}
+  /// Clears the value of `info`. Subsequent reads from it will return its default value.
+  public mutating func clearInfo() {self._info = nil}
+
+  /// The next bytes.
+  public var data: Data = Data()
+
+  /// --- Advanced ---
+  /// The data or hole at the offset, for `finds_holes`. Absent if the offset is not within the file.
+  public var stretch: Blocktree_V1_FileStretch {
+    get {_stretch ?? Blocktree_V1_FileStretch()}
+    set {_stretch = newValue}
+  }
+  /// Returns true if `stretch` has been explicitly set.
+  public var hasStretch: Bool {self._stretch != nil}
+  /// Clears the value of `stretch`. Subsequent reads from it will return its default value.
+  public mutating func clearStretch() {self._stretch = nil}
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _info: Blocktree_V1_FileInfo? = nil
+  fileprivate var _stretch: Blocktree_V1_FileStretch? = nil
+}
+
+/// A part of a write.
+public nonisolated struct Blocktree_V1_WriteRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Says how to write. In the first message only.
+  public var header: Blocktree_V1_WriteHeader {
+    get {_header ?? Blocktree_V1_WriteHeader()}
+    set {_header = newValue}
+  }
+  /// Returns true if `header` has been explicitly set.
+  public var hasHeader: Bool {self._header != nil}
+  /// Clears the value of `header`. Subsequent reads from it will return its default value.
+  public mutating func clearHeader() {self._header = nil}
+
+  /// The next bytes, at most 1 MiB; 64 to 128 KiB is fastest. A first message with data, even empty, is the whole write.
+  public var data: Data {
+    get {_data ?? Data()}
+    set {_data = newValue}
+  }
+  /// Returns true if `data` has been explicitly set.
+  public var hasData: Bool {self._data != nil}
+  /// Clears the value of `data`. Subsequent reads from it will return its default value.
+  public mutating func clearData() {self._data = nil}
+
+  /// Ends a write of several messages: the size of the data in all of them, including this one.
+  public var totalByteCount: UInt64 {
+    get {_totalByteCount ?? 0}
+    set {_totalByteCount = newValue}
+  }
+  /// Returns true if `totalByteCount` has been explicitly set.
+  public var hasTotalByteCount: Bool {self._totalByteCount != nil}
+  /// Clears the value of `totalByteCount`. Subsequent reads from it will return its default value.
+  public mutating func clearTotalByteCount() {self._totalByteCount = nil}
+
+  /// --- Advanced ---
+  /// For a whole file: the number of zeros after the data. They count towards `total_byte_count`. Whole sectors of zeros
+  /// are not stored. The file can have at most 2^50 bytes.
+  public var zeros: UInt64 = 0
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _header: Blocktree_V1_WriteHeader? = nil
+  fileprivate var _data: Data? = nil
+  fileprivate var _totalByteCount: UInt64? = nil
+}
+
+/// Says how to write.
+public nonisolated struct Blocktree_V1_WriteHeader: @unchecked Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The path of the file. Symbolic links are followed.
+  public var path: String {
+    get {_storage._path}
+    set {_uniqueStorage()._path = newValue}
+  }
+
+  /// How to treat an existing file. By default, the write replaces it; see docs/files-reference.md#replacing-a-file.
+  public var writeMode: Blocktree_V1_WriteMode {
+    get {_storage._writeMode}
+    set {_uniqueStorage()._writeMode = newValue}
+  }
+
+  /// For REPLACE_UNCHANGED: the `FileInfo.content_token` that the file must have, from Stat, Read or an earlier Write.
+  public var replacedToken: String {
+    get {_storage._replacedToken}
+    set {_uniqueStorage()._replacedToken = newValue}
+  }
+
+  /// For AT_OFFSET: the position of the first byte. Refused with REPLACE, CREATE, REPLACE_UNCHANGED and APPEND.
+  public var offset: UInt64 {
+    get {_storage._offset}
+    set {_uniqueStorage()._offset = newValue}
+  }
+
+  /// The mode bits of a new file; 0 for 0644. A replaced file keeps its mode.
+  public var mode: UInt32 {
+    get {_storage._mode}
+    set {_uniqueStorage()._mode = newValue}
+  }
+
+  /// The modification time to set, in nanoseconds since 1970 UTC; 0 for the present time.
+  public var modifiedNs: Int64 {
+    get {_storage._modifiedNs}
+    set {_uniqueStorage()._modifiedNs = newValue}
+  }
+
+  /// Whether to delete the replaced content, instead of keeping it as a version in the trash.
+  public var permanent: Bool {
+    get {_storage._permanent}
+    set {_uniqueStorage()._permanent = newValue}
+  }
+
+  /// --- Advanced ---
+  /// Makes retries safe. AT_OFFSET and APPEND by path accept it only in a write of one message. For an open file, they
+  /// then write all data in one atomic step of at most 2 MiB.
+  public var operation: Blocktree_V1_OperationId {
+    get {_storage._operation ?? Blocktree_V1_OperationId()}
+    set {_uniqueStorage()._operation = newValue}
+  }
+  /// Returns true if `operation` has been explicitly set.
+  public var hasOperation: Bool {_storage._operation != nil}
+  /// Clears the value of `operation`. Subsequent reads from it will return its default value.
+  public mutating func clearOperation() {_uniqueStorage()._operation = nil}
+
+  /// The address of an open file, instead of a path. For AT_OFFSET, APPEND and ENLARGE. The write can then also fail
+  /// with NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
+  public var openFile: String {
+    get {_storage._openFile}
+    set {_uniqueStorage()._openFile = newValue}
+  }
+
+  /// The mode bits of a new file, instead of `mode`. Here 0 means mode 0.
+  public var exactMode: UInt32 {
+    get {_storage._exactMode ?? 0}
+    set {_uniqueStorage()._exactMode = newValue}
+  }
+  /// Returns true if `exactMode` has been explicitly set.
+  public var hasExactMode: Bool {_storage._exactMode != nil}
+  /// Clears the value of `exactMode`. Subsequent reads from it will return its default value.
+  public mutating func clearExactMode() {_uniqueStorage()._exactMode = nil}
+
+  /// The file, or its directory, if the caller has found it before.
+  public var known: Blocktree_V1_KnownFile {
+    get {_storage._known ?? Blocktree_V1_KnownFile()}
+    set {_uniqueStorage()._known = newValue}
+  }
+  /// Returns true if `known` has been explicitly set.
+  public var hasKnown: Bool {_storage._known != nil}
+  /// Clears the value of `known`. Subsequent reads from it will return its default value.
+  public mutating func clearKnown() {_uniqueStorage()._known = nil}
+
+  /// For a path with `operation`: whether no earlier attempt with this id can have been applied. Without it, an append
+  /// or a write at an offset in a site's top directory needs the parent cluster. With it, a long upload finishes in a
+  /// new session if the node has dropped its session, which happens when the owner opens more than a thousand others.
+  public var isFirstAttempt: Bool {
+    get {_storage._isFirstAttempt}
+    set {_uniqueStorage()._isFirstAttempt = newValue}
+  }
+
+  /// For a whole file over a stream: the expected size in bytes, without whole sectors of `zeros`. If this many bytes
+  /// cannot fit a quota or the disks, even by displacing the trash, the node refuses a long write after its first 2 MiB.
+  /// A write of one message announces its own size. Without a size, or with more data than announced, a whole file
+  /// displaces only the caller's own items in the trash; docs/files-reference.md has the rules for other writes. A wrong
+  /// size that fits is not an error.
+  public var announcedByteCount: UInt64 {
+    get {_storage._announcedByteCount ?? 0}
+    set {_uniqueStorage()._announcedByteCount = newValue}
+  }
+  /// Returns true if `announcedByteCount` has been explicitly set.
+  public var hasAnnouncedByteCount: Bool {_storage._announcedByteCount != nil}
+  /// Clears the value of `announcedByteCount`. Subsequent reads from it will return its default value.
+  public mutating func clearAnnouncedByteCount() {_uniqueStorage()._announcedByteCount = nil}
+
+  /// For REPLACE_UNCHANGED and COPY: the file that the caller expects to replace, instead of `replaced_token` or in
+  /// addition to it. With a token, it needs no `file_id`. If it has one, the id and version must match, too.
+  public var replaced: Blocktree_V1_ReplacedFile {
+    get {_storage._replaced ?? Blocktree_V1_ReplacedFile()}
+    set {_uniqueStorage()._replaced = newValue}
+  }
+  /// Returns true if `replaced` has been explicitly set.
+  public var hasReplaced: Bool {_storage._replaced != nil}
+  /// Clears the value of `replaced`. Subsequent reads from it will return its default value.
+  public mutating func clearReplaced() {_uniqueStorage()._replaced = nil}
+
+  /// The modification time to set, instead of `modified_ns`. It can hold times of any year, and the beginning of 1970.
+  public var modified: Blocktree_V1_FileTime {
+    get {_storage._modified ?? Blocktree_V1_FileTime()}
+    set {_uniqueStorage()._modified = newValue}
+  }
+  /// Returns true if `modified` has been explicitly set.
+  public var hasModified: Bool {_storage._modified != nil}
+  /// Clears the value of `modified`. Subsequent reads from it will return its default value.
+  public mutating func clearModified() {_uniqueStorage()._modified = nil}
+
+  /// For a whole file: whether to replace the name itself, as Rename does. This replaces a symbolic link instead of
+  /// following it. It also replaces the caller's own file if its mode does not let the caller write it. Refused in
+  /// other modes.
+  public var takesName: Bool {
+    get {_storage._takesName}
+    set {_uniqueStorage()._takesName = newValue}
+  }
+
+  /// Attributes of a new file; see MakeDirectoryRequest. A file that replaces another one keeps the attributes of that
+  /// one.
+  public var unix: Blocktree_V1_UnixAttributes {
+    get {_storage._unix ?? Blocktree_V1_UnixAttributes()}
+    set {_uniqueStorage()._unix = newValue}
+  }
+  /// Returns true if `unix` has been explicitly set.
+  public var hasUnix: Bool {_storage._unix != nil}
+  /// Clears the value of `unix`. Subsequent reads from it will return its default value.
+  public mutating func clearUnix() {_uniqueStorage()._unix = nil}
+
+  /// Attributes of an open file to set in the same atomic step as the data, which may be empty. If the write has several
+  /// steps, the last one sets them. Refused with INVALID_REQUEST for a path.
+  public var attributes: Blocktree_V1_WrittenAttributes {
+    get {_storage._attributes ?? Blocktree_V1_WrittenAttributes()}
+    set {_uniqueStorage()._attributes = newValue}
+  }
+  /// Returns true if `attributes` has been explicitly set.
+  public var hasAttributes: Bool {_storage._attributes != nil}
+  /// Clears the value of `attributes`. Subsequent reads from it will return its default value.
+  public mutating func clearAttributes() {_uniqueStorage()._attributes = nil}
+
+  /// For AT_OFFSET and APPEND to an open file, with `operation`: the write that must precede this one, and may still be
+  /// in progress. If that was not the last change through this open file, nothing is written, and the error is
+  /// OUT_OF_ORDER.
+  public var follows: Blocktree_V1_OperationId {
+    get {_storage._follows ?? Blocktree_V1_OperationId()}
+    set {_uniqueStorage()._follows = newValue}
+  }
+  /// Returns true if `follows` has been explicitly set.
+  public var hasFollows: Bool {_storage._follows != nil}
+  /// Clears the value of `follows`. Subsequent reads from it will return its default value.
+  public mutating func clearFollows() {_uniqueStorage()._follows = nil}
+
+  /// The size of all data and zeros of the stream, instead of `total_byte_count`; 0 for none. If the size is different,
+  /// the error is INVALID_REQUEST, and an atomic write stores nothing.
+  public var stepByteCount: UInt32 {
+    get {_storage._stepByteCount}
+    set {_uniqueStorage()._stepByteCount = newValue}
+  }
+
+  /// For a whole file: as in RenameRequest.
+  public var keptSeconds: UInt32 {
+    get {_storage._keptSeconds}
+    set {_uniqueStorage()._keptSeconds = newValue}
+  }
+
+  /// Only for CREATE: the id and further attributes of the file. A symbolic link at the path is then an error.
+  public var prepared: Blocktree_V1_PreparedFile {
+    get {_storage._prepared ?? Blocktree_V1_PreparedFile()}
+    set {_uniqueStorage()._prepared = newValue}
+  }
+  /// Returns true if `prepared` has been explicitly set.
+  public var hasPrepared: Bool {_storage._prepared != nil}
+  /// Clears the value of `prepared`. Subsequent reads from it will return its default value.
+  public mutating func clearPrepared() {_uniqueStorage()._prepared = nil}
+
+  /// The program that a mount or a WebDAV server acts for.
+  public var origin: Blocktree_V1_RequestOrigin {
+    get {_storage._origin ?? Blocktree_V1_RequestOrigin()}
+    set {_uniqueStorage()._origin = newValue}
+  }
+  /// Returns true if `origin` has been explicitly set.
+  public var hasOrigin: Bool {_storage._origin != nil}
+  /// Clears the value of `origin`. Subsequent reads from it will return its default value.
+  public mutating func clearOrigin() {_uniqueStorage()._origin = nil}
+
+  /// Whether more messages can follow although the first one has data. The last one must have `total_byte_count`.
+  public var endsExplicitly: Bool {
+    get {_storage._endsExplicitly}
+    set {_uniqueStorage()._endsExplicitly = newValue}
+  }
+
+  /// Has no effect; see `permanent`.
+  ///
+  /// NOTE: This field was marked as deprecated in the .proto file.
+  public var replacedToTrash: Bool {
+    get {_storage._replacedToTrash}
+    set {_uniqueStorage()._replacedToTrash = newValue}
+  }
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+/// Answers Write.
+public nonisolated struct Blocktree_V1_WriteResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The file after the write.
+  public var info: Blocktree_V1_FileInfo {
+    get {_info ?? Blocktree_V1_FileInfo()}
+    set {_info = newValue}
+  }
+  /// Returns true if `info` has been explicitly set.
+  public var hasInfo: Bool {self._info != nil}
+  /// Clears the value of `info`. Subsequent reads from it will return its default value.
+  public mutating func clearInfo() {self._info = nil}
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _info: Blocktree_V1_FileInfo? = nil
 }
 
 /// Asks for a new directory.
@@ -1427,7 +1535,7 @@ public nonisolated struct Blocktree_V1_MakeDirectoryRequest: @unchecked Sendable
     set {_uniqueStorage()._path = newValue}
   }
 
-  /// The mode bits; 0 for 0755, unless `exact_mode` is set.
+  /// The mode bits; 0 for 0755.
   public var mode: UInt32 {
     get {_storage._mode}
     set {_uniqueStorage()._mode = newValue}
@@ -1439,6 +1547,7 @@ public nonisolated struct Blocktree_V1_MakeDirectoryRequest: @unchecked Sendable
     set {_uniqueStorage()._parents = newValue}
   }
 
+  /// --- Advanced ---
   /// Makes retries safe.
   public var operation: Blocktree_V1_OperationId {
     get {_storage._operation ?? Blocktree_V1_OperationId()}
@@ -1510,6 +1619,499 @@ public nonisolated struct Blocktree_V1_MakeDirectoryResponse: Sendable {
   fileprivate var _info: Blocktree_V1_FileInfo? = nil
 }
 
+/// Asks for another name.
+public nonisolated struct Blocktree_V1_RenameRequest: @unchecked Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The present path. A symbolic link at the end is not followed.
+  public var from: String {
+    get {_storage._from}
+    set {_uniqueStorage()._from = newValue}
+  }
+
+  /// The new path.
+  public var to: String {
+    get {_storage._to}
+    set {_uniqueStorage()._to = newValue}
+  }
+
+  /// Whether an existing file of the new name is an error.
+  public var noReplace: Bool {
+    get {_storage._noReplace}
+    set {_uniqueStorage()._noReplace = newValue}
+  }
+
+  /// Whether to exchange the two names atomically. Both must exist. `no_replace` may be set or not, and has no effect.
+  ///
+  /// If `from` is a file in the trash, and `to` is its former name, this restores the file, and moves the present file
+  /// to the trash, even if no rule keeps removed files there.
+  public var exchange: Bool {
+    get {_storage._exchange}
+    set {_uniqueStorage()._exchange = newValue}
+  }
+
+  /// Whether to delete a replaced file, instead of moving it to the trash.
+  public var permanent: Bool {
+    get {_storage._permanent}
+    set {_uniqueStorage()._permanent = newValue}
+  }
+
+  /// --- Advanced ---
+  /// Makes retries safe.
+  public var operation: Blocktree_V1_OperationId {
+    get {_storage._operation ?? Blocktree_V1_OperationId()}
+    set {_uniqueStorage()._operation = newValue}
+  }
+  /// Returns true if `operation` has been explicitly set.
+  public var hasOperation: Bool {_storage._operation != nil}
+  /// Clears the value of `operation`. Subsequent reads from it will return its default value.
+  public mutating func clearOperation() {_uniqueStorage()._operation = nil}
+
+  /// Whether to allow a new directory whose key gives more principals access to the file, whatever its mode says.
+  /// Otherwise such a move is refused with MORE_READERS. Only the owner of a file, and the owner of the root directory,
+  /// can allow that; for a directory only the latter.
+  public var acceptsMoreReaders: Bool {
+    get {_storage._acceptsMoreReaders}
+    set {_uniqueStorage()._acceptsMoreReaders = newValue}
+  }
+
+  /// The file to rename, or its directory, if the caller has found it before.
+  public var knownFrom: Blocktree_V1_KnownFile {
+    get {_storage._knownFrom ?? Blocktree_V1_KnownFile()}
+    set {_uniqueStorage()._knownFrom = newValue}
+  }
+  /// Returns true if `knownFrom` has been explicitly set.
+  public var hasKnownFrom: Bool {_storage._knownFrom != nil}
+  /// Clears the value of `knownFrom`. Subsequent reads from it will return its default value.
+  public mutating func clearKnownFrom() {_uniqueStorage()._knownFrom = nil}
+
+  /// The new name, if the caller has found its directory before.
+  public var knownTo: Blocktree_V1_KnownFile {
+    get {_storage._knownTo ?? Blocktree_V1_KnownFile()}
+    set {_uniqueStorage()._knownTo = newValue}
+  }
+  /// Returns true if `knownTo` has been explicitly set.
+  public var hasKnownTo: Bool {_storage._knownTo != nil}
+  /// Clears the value of `knownTo`. Subsequent reads from it will return its default value.
+  public mutating func clearKnownTo() {_uniqueStorage()._knownTo = nil}
+
+  /// Whether a file takes over the mode, group and access list of the file that it replaces, in the same step. For
+  /// programs that save a file by replacing it, and set no modes. With `exchange`, applies to both files. A file keeps
+  /// its own access if it is not readable for everyone, has several names, or belongs to another principal.
+  public var inheritsAccess: Bool {
+    get {_storage._inheritsAccess}
+    set {_uniqueStorage()._inheritsAccess = newValue}
+  }
+
+  /// Whether the file keeps its mode, and takes over only the group and access list. For programs that set the mode, but
+  /// do not know about groups and access lists. The file may then have several names. It keeps all of its access if it
+  /// has an access list or a group of its own, or if its mode denies reads that the old mode permitted. Only with
+  /// `inherits_access`.
+  public var keepsMode: Bool {
+    get {_storage._keepsMode}
+    set {_uniqueStorage()._keepsMode = newValue}
+  }
+
+  /// Whether to replace a directory together with its contents, and a file by a directory or the reverse. Not with
+  /// `permanent`, and only where a trash rule applies; elsewhere the errors are those of a plain rename. If the
+  /// caller may not remove all contents, the error is NOT_EMPTY with the metadata "trash".
+  public var replacesContents: Bool {
+    get {_storage._replacesContents}
+    set {_uniqueStorage()._replacesContents = newValue}
+  }
+
+  /// How many seconds to keep the replaced file if no directory has a trash rule, at most 315,360,000 (ten years). 0 to
+  /// delete it. Not with `permanent`.
+  public var keptSeconds: UInt32 {
+    get {_storage._keptSeconds}
+    set {_uniqueStorage()._keptSeconds = newValue}
+  }
+
+  /// If this is not 0: deletes a replaced file at once if it is temporary, or a lock file: an open or new file of at
+  /// most 12 bytes. A file is temporary if its creation and modification times are less than this many seconds ago, it
+  /// has no versions, and no other user has renamed it. Versions do not protect a file that a program removes and
+  /// creates again and again, as a linker does. For programs that do not know about the trash.
+  public var minimumAgeSeconds: UInt32 {
+    get {_storage._minimumAgeSeconds}
+    set {_uniqueStorage()._minimumAgeSeconds = newValue}
+  }
+
+  /// The program that a mount or a WebDAV server acts for.
+  public var origin: Blocktree_V1_RequestOrigin {
+    get {_storage._origin ?? Blocktree_V1_RequestOrigin()}
+    set {_uniqueStorage()._origin = newValue}
+  }
+  /// Returns true if `origin` has been explicitly set.
+  public var hasOrigin: Bool {_storage._origin != nil}
+  /// Clears the value of `origin`. Subsequent reads from it will return its default value.
+  public mutating func clearOrigin() {_uniqueStorage()._origin = nil}
+
+  /// Has no effect; see `permanent`.
+  ///
+  /// NOTE: This field was marked as deprecated in the .proto file.
+  public var replacedToTrash: Bool {
+    get {_storage._replacedToTrash}
+    set {_uniqueStorage()._replacedToTrash = newValue}
+  }
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+/// Answers Rename.
+public nonisolated struct Blocktree_V1_RenameResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The file with its new name.
+  public var info: Blocktree_V1_FileInfo {
+    get {_info ?? Blocktree_V1_FileInfo()}
+    set {_info = newValue}
+  }
+  /// Returns true if `info` has been explicitly set.
+  public var hasInfo: Bool {self._info != nil}
+  /// Clears the value of `info`. Subsequent reads from it will return its default value.
+  public mutating func clearInfo() {self._info = nil}
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _info: Blocktree_V1_FileInfo? = nil
+}
+
+/// Asks to remove a name.
+public nonisolated struct Blocktree_V1_RemoveRequest: @unchecked Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The path. A symbolic link at the end is not followed.
+  public var path: String {
+    get {_storage._path}
+    set {_uniqueStorage()._path = newValue}
+  }
+
+  /// The expected type. By default, a file or symbolic link.
+  public var kind: Blocktree_V1_RemoveKind {
+    get {_storage._kind}
+    set {_uniqueStorage()._kind = newValue}
+  }
+
+  /// For UNCHANGED: the file that the caller expects to remove.
+  public var expected: Blocktree_V1_RemovedFile {
+    get {_storage._expected ?? Blocktree_V1_RemovedFile()}
+    set {_uniqueStorage()._expected = newValue}
+  }
+  /// Returns true if `expected` has been explicitly set.
+  public var hasExpected: Bool {_storage._expected != nil}
+  /// Clears the value of `expected`. Subsequent reads from it will return its default value.
+  public mutating func clearExpected() {_uniqueStorage()._expected = nil}
+
+  /// Whether to move a directory to the trash together with its contents. The error is NOT_EMPTY if no trash rule
+  /// applies, and NOT_EMPTY with the metadata "trash" if the caller may not remove all contents.
+  public var withContents: Bool {
+    get {_storage._withContents}
+    set {_uniqueStorage()._withContents = newValue}
+  }
+
+  /// Whether to delete the file and its versions, instead of moving them to the trash. Not with `with_contents`.
+  public var permanent: Bool {
+    get {_storage._permanent}
+    set {_uniqueStorage()._permanent = newValue}
+  }
+
+  /// --- Advanced ---
+  /// Makes retries safe.
+  public var operation: Blocktree_V1_OperationId {
+    get {_storage._operation ?? Blocktree_V1_OperationId()}
+    set {_uniqueStorage()._operation = newValue}
+  }
+  /// Returns true if `operation` has been explicitly set.
+  public var hasOperation: Bool {_storage._operation != nil}
+  /// Clears the value of `operation`. Subsequent reads from it will return its default value.
+  public mutating func clearOperation() {_uniqueStorage()._operation = nil}
+
+  /// The file, or its directory, if the caller has found it before.
+  public var known: Blocktree_V1_KnownFile {
+    get {_storage._known ?? Blocktree_V1_KnownFile()}
+    set {_uniqueStorage()._known = newValue}
+  }
+  /// Returns true if `known` has been explicitly set.
+  public var hasKnown: Bool {_storage._known != nil}
+  /// Clears the value of `known`. Subsequent reads from it will return its default value.
+  public mutating func clearKnown() {_uniqueStorage()._known = nil}
+
+  /// Whether to fail, instead of deleting the file, if a trash rule applies and the trash has no space. Not with
+  /// `permanent`. `with_contents` implies it.
+  public var toTrash: Bool {
+    get {_storage._toTrash}
+    set {_uniqueStorage()._toTrash = newValue}
+  }
+
+  /// How many seconds to keep the file if no directory has a trash rule, at most 315,360,000 (ten years). 0 to delete
+  /// it. If this is not 0, lock files are deleted everywhere: open or new files of up to 12 bytes. Not with
+  /// `permanent`.
+  public var keptSeconds: UInt32 {
+    get {_storage._keptSeconds}
+    set {_uniqueStorage()._keptSeconds = newValue}
+  }
+
+  /// If this is not 0: deletes the name at once if the file is a lock file, has other names, or is temporary; see
+  /// `RenameRequest.minimum_age_seconds`. For programs that do not know about the trash.
+  public var minimumAgeSeconds: UInt32 {
+    get {_storage._minimumAgeSeconds}
+    set {_uniqueStorage()._minimumAgeSeconds = newValue}
+  }
+
+  /// For the credential file of a process: whether to replace its keys only for future writes. Existing data is not
+  /// sealed again, so the former keys still open it. Refused for other files.
+  public var keysOnly: Bool {
+    get {_storage._keysOnly}
+    set {_uniqueStorage()._keysOnly = newValue}
+  }
+
+  /// The program that a mount or a WebDAV server acts for.
+  public var origin: Blocktree_V1_RequestOrigin {
+    get {_storage._origin ?? Blocktree_V1_RequestOrigin()}
+    set {_uniqueStorage()._origin = newValue}
+  }
+  /// Returns true if `origin` has been explicitly set.
+  public var hasOrigin: Bool {_storage._origin != nil}
+  /// Clears the value of `origin`. Subsequent reads from it will return its default value.
+  public mutating func clearOrigin() {_uniqueStorage()._origin = nil}
+
+  /// Whether to remove a site's node without asking the site, which can lose its quorum or the only copy of its files.
+  /// Only with the kind CREDENTIAL. A site's last node is never removed.
+  public var force: Bool {
+    get {_storage._force}
+    set {_uniqueStorage()._force = newValue}
+  }
+
+  /// With `permanent`: whether the file's versions stay in the trash, as after a move to another cluster.
+  public var leavesVersions: Bool {
+    get {_storage._leavesVersions}
+    set {_uniqueStorage()._leavesVersions = newValue}
+  }
+
+  /// Means the same as `permanent`.
+  ///
+  /// NOTE: This field was marked as deprecated in the .proto file.
+  public var withVersions: Bool {
+    get {_storage._withVersions}
+    set {_uniqueStorage()._withVersions = newValue}
+  }
+
+  /// Has no effect; see `permanent`.
+  ///
+  /// NOTE: This field was marked as deprecated in the .proto file.
+  public var prefersTrash: Bool {
+    get {_storage._prefersTrash}
+    set {_uniqueStorage()._prefersTrash = newValue}
+  }
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+/// The file that a removal expects.
+public nonisolated struct Blocktree_V1_RemovedFile: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The `FileInfo.content_token` that the file must have. Without `file_id` and `version`, changed attributes are
+  /// accepted.
+  public var contentToken: String = String()
+
+  /// The id of the file.
+  public var fileID: Blocktree_V1_FileId {
+    get {_fileID ?? Blocktree_V1_FileId()}
+    set {_fileID = newValue}
+  }
+  /// Returns true if `fileID` has been explicitly set.
+  public var hasFileID: Bool {self._fileID != nil}
+  /// Clears the value of `fileID`. Subsequent reads from it will return its default value.
+  public mutating func clearFileID() {self._fileID = nil}
+
+  /// The version from FileInfo, plus one for each other name of the file that the caller has removed since. Neither the
+  /// content nor the attributes must have changed otherwise. 0 for a name whose file is missing.
+  public var version: UInt64 = 0
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _fileID: Blocktree_V1_FileId? = nil
+}
+
+/// Answers Remove.
+public nonisolated struct Blocktree_V1_RemoveResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The new item in the trash. Absent if the file was deleted.
+  public var trash: Blocktree_V1_TrashItem {
+    get {_trash ?? Blocktree_V1_TrashItem()}
+    set {_trash = newValue}
+  }
+  /// Returns true if `trash` has been explicitly set.
+  public var hasTrash: Bool {self._trash != nil}
+  /// Clears the value of `trash`. Subsequent reads from it will return its default value.
+  public mutating func clearTrash() {self._trash = nil}
+
+  /// --- Advanced ---
+  /// Whether the node has accepted `keys_only`.
+  public var keysOnly: Bool = false
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _trash: Blocktree_V1_TrashItem? = nil
+}
+
+/// A removed file or directory that is still in the trash.
+///
+/// It stays in its directory under another name, which only List with `trash` shows. With that name, the item can be
+/// read, restored by Rename, and deleted by Remove. Clients cannot create files with such names.
+///
+/// A removed file keeps its own access rules. A former version belongs to a file, and is renamed along with it. To read
+/// or restore a version, a caller must be permitted to read both the version and its file. A restored version gets the
+/// access rules and keys of its file, except for principals who could not read the version.
+public nonisolated struct Blocktree_V1_TrashItem: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The present name in the directory.
+  public var name: String = String()
+
+  /// The name before the removal.
+  public var originalName: String = String()
+
+  /// Time of the removal.
+  public var removedNs: Int64 = 0
+
+  /// Time when the item expires, unless the trash rule changes. It can go sooner: when space runs out, the oldest items
+  /// are deleted, and versions that their author replaced are thinned out.
+  public var keptUntilNs: Int64 = 0
+
+  /// Whether the item is a removed file or a former version.
+  public var kind: Blocktree_V1_TrashItemKind = .unspecified
+
+  /// --- Advanced ---
+  /// For a version: the present name of its file in the same directory, which may be a name in the trash. Empty if the
+  /// version has stayed behind. Then only its owner and the holders of the directory's key can use it, and it is
+  /// restored with permissions for its owner alone.
+  public var versionOf: String = String()
+
+  /// With `with_info`: whether the file was written after it went to the trash, through another name or while it was
+  /// open.
+  public var isChanged: Bool = false
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
+/// Watches a file or directory.
+public nonisolated struct Blocktree_V1_WatchRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The path of the file or directory. A symbolic link at the end is followed.
+  public var path: String = String()
+
+  /// For a directory: whether to also watch all directories below it.
+  public var recursive: Bool = false
+
+  /// The position in the last WatchResponse that the caller has handled, to continue an earlier watch. Empty to report
+  /// only changes from now on.
+  public var position: Data = Data()
+
+  /// --- Advanced ---
+  /// If set, the call ends after the first message with events other than UNWATCHED, or after this many milliseconds, at
+  /// most 60,000. For programs that cannot keep a call open.
+  public var waitMs: UInt32 = 0
+
+  /// Whether followers accept this call even if the caller sends the metadata `blocktree-leader: only`.
+  public var anyMember: Bool = false
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
+/// Changes that Watch reports.
+public nonisolated struct Blocktree_V1_WatchResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The changes. Empty if only the position has advanced.
+  public var events: [Blocktree_V1_WatchEvent] = []
+
+  /// The caller now knows all changes up to this position. At most 64 bytes. Valid at all nodes that serve the path.
+  public var position: Data = Data()
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
+/// A change. One event can stand for several changes of the same file. A caller that continues an earlier watch can get
+/// an event twice.
+public nonisolated struct Blocktree_V1_WatchEvent: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The kind of the change.
+  public var kind: Blocktree_V1_WatchEventKind = .unspecified
+
+  /// The path, which begins with the path of the request.
+  public var path: String = String()
+
+  /// For RENAMED: the former path.
+  public var formerPath: String = String()
+
+  /// The type of the file or directory.
+  public var type: Blocktree_V1_FileType = .unspecified
+
+  /// --- Advanced ---
+  /// The id of the file or directory. Generation 1 and inode 1, which no file has, if a continued watch finds its file
+  /// missing.
+  public var fileID: Blocktree_V1_FileId {
+    get {_fileID ?? Blocktree_V1_FileId()}
+    set {_fileID = newValue}
+  }
+  /// Returns true if `fileID` has been explicitly set.
+  public var hasFileID: Bool {self._fileID != nil}
+  /// Clears the value of `fileID`. Subsequent reads from it will return its default value.
+  public mutating func clearFileID() {self._fileID = nil}
+
+  /// The version of the file or directory. 0 if unknown.
+  public var version: UInt64 = 0
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _fileID: Blocktree_V1_FileId? = nil
+}
+
 /// Asks for a new symbolic link.
 public nonisolated struct Blocktree_V1_MakeSymbolicLinkRequest: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
@@ -1522,6 +2124,7 @@ public nonisolated struct Blocktree_V1_MakeSymbolicLinkRequest: Sendable {
   /// The target: 1 to 4,095 bytes. Relative to the link's directory, or absolute within the domain.
   public var target: String = String()
 
+  /// --- Advanced ---
   /// Makes retries safe.
   public var operation: Blocktree_V1_OperationId {
     get {_operation ?? Blocktree_V1_OperationId()}
@@ -1593,6 +2196,7 @@ public nonisolated struct Blocktree_V1_ReadSymbolicLinkRequest: Sendable {
   /// The path of the link.
   public var path: String = String()
 
+  /// --- Advanced ---
   /// The link, or its directory, if the caller has found it before.
   public var known: Blocktree_V1_KnownFile {
     get {_known ?? Blocktree_V1_KnownFile()}
@@ -1636,6 +2240,7 @@ public nonisolated struct Blocktree_V1_MakeLinkRequest: Sendable {
   /// The path of the new name.
   public var path: String = String()
 
+  /// --- Advanced ---
   /// Makes retries safe.
   public var operation: Blocktree_V1_OperationId {
     get {_operation ?? Blocktree_V1_OperationId()}
@@ -1701,550 +2306,15 @@ public nonisolated struct Blocktree_V1_MakeLinkResponse: Sendable {
   fileprivate var _info: Blocktree_V1_FileInfo? = nil
 }
 
-/// Asks for bytes of a file.
-public nonisolated struct Blocktree_V1_ReadRequest: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// The path of the file. Symbolic links are followed.
-  public var path: String = String()
-
-  /// The first byte. At or after the end of the file, the answer has no data.
-  public var offset: UInt64 = 0
-
-  /// Maximum number of bytes; 0 to read up to the end. On a session at most 1 MiB.
-  public var length: UInt64 = 0
-
-  /// The address of an open file, instead of a path.
-  public var openFile: String = String()
-
-  /// For an open file: the oldest acceptable version. If the node has this version or a later one, it reads that without
-  /// asking for a newer one. 0 for the newest version.
-  public var knownVersion: UInt64 = 0
-
-  /// The file, or its directory, if the caller has found it before.
-  public var known: Blocktree_V1_KnownFile {
-    get {_known ?? Blocktree_V1_KnownFile()}
-    set {_known = newValue}
-  }
-  /// Returns true if `known` has been explicitly set.
-  public var hasKnown: Bool {self._known != nil}
-  /// Clears the value of `known`. Subsequent reads from it will return its default value.
-  public mutating func clearKnown() {self._known = nil}
-
-  /// Whether to find the data or hole at the offset, instead of reading. The answer then has `stretch`.
-  public var findsHoles: Bool = false
-
-  /// For a file whose description a lease covers: the largest `LeaseGrant.log_index` that the holder has got. A member
-  /// that has applied this entry, and was current within the last two seconds, answers without asking the others. The
-  /// holder must compare the answer's content token and version with its own. Ignored if 0, or with `open_file`.
-  public var leasedLogIndex: UInt64 = 0
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
-
-  fileprivate var _known: Blocktree_V1_KnownFile? = nil
-}
-
-/// A part of the answer to Read.
-public nonisolated struct Blocktree_V1_ReadResponse: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// The description of the version that is read. In the first message only.
-  public var info: Blocktree_V1_FileInfo {
-    get {_info ?? Blocktree_V1_FileInfo()}
-    set {_info = newValue}
-  }
-  /// Returns true if `info` has been explicitly set.
-  public var hasInfo: Bool {self._info != nil}
-  /// Clears the value of `info`. Subsequent reads from it will return its default value.
-  public mutating func clearInfo() {self._info = nil}
-
-  /// The next bytes.
-  public var data: Data = Data()
-
-  /// The data or hole at the offset, for `finds_holes`. Absent if the offset is not within the file.
-  public var stretch: Blocktree_V1_FileStretch {
-    get {_stretch ?? Blocktree_V1_FileStretch()}
-    set {_stretch = newValue}
-  }
-  /// Returns true if `stretch` has been explicitly set.
-  public var hasStretch: Bool {self._stretch != nil}
-  /// Clears the value of `stretch`. Subsequent reads from it will return its default value.
-  public mutating func clearStretch() {self._stretch = nil}
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
-
-  fileprivate var _info: Blocktree_V1_FileInfo? = nil
-  fileprivate var _stretch: Blocktree_V1_FileStretch? = nil
-}
-
-/// A range of a file, from the offset of a request, that is either all data or all hole.
-public nonisolated struct Blocktree_V1_FileStretch: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// Whether the range is a hole, which reads as zeros.
-  public var isHole: Bool = false
-
-  /// The offset after the last byte of the range. At most the size of the file.
-  public var end: UInt64 = 0
-
-  /// Whether the range may continue after `end`, because the node has not looked further.
-  public var mayGoOn: Bool = false
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
-}
-
-/// The file that a write expects to replace.
-public nonisolated struct Blocktree_V1_ReplacedFile: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// The id of the file; absent to accept any existing file.
-  public var fileID: Blocktree_V1_FileId {
-    get {_fileID ?? Blocktree_V1_FileId()}
-    set {_fileID = newValue}
-  }
-  /// Returns true if `fileID` has been explicitly set.
-  public var hasFileID: Bool {self._fileID != nil}
-  /// Clears the value of `fileID`. Subsequent reads from it will return its default value.
-  public mutating func clearFileID() {self._fileID = nil}
-
-  /// The version from FileInfo. The content must not have changed since then. Changed attributes are accepted, because
-  /// the new file keeps them.
-  public var version: UInt64 = 0
-
-  /// Only for COPY, without an id or token: whether the path must be free. If it is not, the error is ALREADY_EXISTS.
-  public var isAbsent: Bool = false
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
-
-  fileprivate var _fileID: Blocktree_V1_FileId? = nil
-}
-
-/// A part of a write.
-public nonisolated struct Blocktree_V1_WriteRequest: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// Says how to write. In the first message only.
-  public var header: Blocktree_V1_WriteHeader {
-    get {_header ?? Blocktree_V1_WriteHeader()}
-    set {_header = newValue}
-  }
-  /// Returns true if `header` has been explicitly set.
-  public var hasHeader: Bool {self._header != nil}
-  /// Clears the value of `header`. Subsequent reads from it will return its default value.
-  public mutating func clearHeader() {self._header = nil}
-
-  /// The next bytes, at most 1 MiB in a message. 64 to 128 KiB is fastest.
-  public var data: Data = Data()
-
-  /// For COPY: the number of zeros after the data. Whole sectors of zeros are not stored. The file can have at most 2^50
-  /// bytes.
-  public var zeros: UInt64 = 0
-
-  /// Ends the write: the size of the data and zeros in all messages, including this one. Only in the last message. See
-  /// `WriteHeader.ends_explicitly`.
-  public var totalByteCount: UInt64 {
-    get {_totalByteCount ?? 0}
-    set {_totalByteCount = newValue}
-  }
-  /// Returns true if `totalByteCount` has been explicitly set.
-  public var hasTotalByteCount: Bool {self._totalByteCount != nil}
-  /// Clears the value of `totalByteCount`. Subsequent reads from it will return its default value.
-  public mutating func clearTotalByteCount() {self._totalByteCount = nil}
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
-
-  fileprivate var _header: Blocktree_V1_WriteHeader? = nil
-  fileprivate var _totalByteCount: UInt64? = nil
-}
-
-/// Says how to write.
-public nonisolated struct Blocktree_V1_WriteHeader: @unchecked Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// The path of the file. Symbolic links are followed.
-  public var path: String {
-    get {_storage._path}
-    set {_uniqueStorage()._path = newValue}
-  }
-
-  /// How to treat an existing file.
-  public var writeMode: Blocktree_V1_WriteMode {
-    get {_storage._writeMode}
-    set {_uniqueStorage()._writeMode = newValue}
-  }
-
-  /// For AT_OFFSET: the first byte. For ENLARGE: the minimum size.
-  public var offset: UInt64 {
-    get {_storage._offset}
-    set {_uniqueStorage()._offset = newValue}
-  }
-
-  /// The mode bits of a new file; 0 for 0644, unless `exact_mode` is set.
-  public var mode: UInt32 {
-    get {_storage._mode}
-    set {_uniqueStorage()._mode = newValue}
-  }
-
-  /// Makes retries safe. AT_OFFSET and APPEND over a stream accept it only for an open file. They then write all data in
-  /// one atomic step of `step_byte_count`.
-  public var operation: Blocktree_V1_OperationId {
-    get {_storage._operation ?? Blocktree_V1_OperationId()}
-    set {_uniqueStorage()._operation = newValue}
-  }
-  /// Returns true if `operation` has been explicitly set.
-  public var hasOperation: Bool {_storage._operation != nil}
-  /// Clears the value of `operation`. Subsequent reads from it will return its default value.
-  public mutating func clearOperation() {_uniqueStorage()._operation = nil}
-
-  /// The modification time to set; 0 for the present time.
-  public var modifiedNs: Int64 {
-    get {_storage._modifiedNs}
-    set {_uniqueStorage()._modifiedNs = newValue}
-  }
-
-  /// The address of an open file, instead of a path. For AT_OFFSET, APPEND and ENLARGE.
-  public var openFile: String {
-    get {_storage._openFile}
-    set {_uniqueStorage()._openFile = newValue}
-  }
-
-  /// The modification time to set, instead of `modified_ns`. It can hold times of any year, and the beginning of 1970.
-  public var modified: Blocktree_V1_FileTime {
-    get {_storage._modified ?? Blocktree_V1_FileTime()}
-    set {_uniqueStorage()._modified = newValue}
-  }
-  /// Returns true if `modified` has been explicitly set.
-  public var hasModified: Bool {_storage._modified != nil}
-  /// Clears the value of `modified`. Subsequent reads from it will return its default value.
-  public mutating func clearModified() {_uniqueStorage()._modified = nil}
-
-  /// For COPY: whether to replace the name itself, as Rename does. This replaces a symbolic link instead of following
-  /// it. It also replaces the caller's own file if its mode does not let the caller write it.
-  public var takesName: Bool {
-    get {_storage._takesName}
-    set {_uniqueStorage()._takesName = newValue}
-  }
-
-  /// The mode bits of a new file, instead of `mode`. Here 0 means mode 0.
-  public var exactMode: UInt32 {
-    get {_storage._exactMode ?? 0}
-    set {_uniqueStorage()._exactMode = newValue}
-  }
-  /// Returns true if `exactMode` has been explicitly set.
-  public var hasExactMode: Bool {_storage._exactMode != nil}
-  /// Clears the value of `exactMode`. Subsequent reads from it will return its default value.
-  public mutating func clearExactMode() {_uniqueStorage()._exactMode = nil}
-
-  /// Attributes of a new file; see MakeDirectoryRequest. A file that replaces another one keeps the attributes of that
-  /// one.
-  public var unix: Blocktree_V1_UnixAttributes {
-    get {_storage._unix ?? Blocktree_V1_UnixAttributes()}
-    set {_uniqueStorage()._unix = newValue}
-  }
-  /// Returns true if `unix` has been explicitly set.
-  public var hasUnix: Bool {_storage._unix != nil}
-  /// Clears the value of `unix`. Subsequent reads from it will return its default value.
-  public mutating func clearUnix() {_uniqueStorage()._unix = nil}
-
-  /// Attributes of an open file to set in the same atomic step as the data, which may be empty. If the write has several
-  /// steps, the last one sets them. Refused with INVALID_REQUEST for a path.
-  public var attributes: Blocktree_V1_WrittenAttributes {
-    get {_storage._attributes ?? Blocktree_V1_WrittenAttributes()}
-    set {_uniqueStorage()._attributes = newValue}
-  }
-  /// Returns true if `attributes` has been explicitly set.
-  public var hasAttributes: Bool {_storage._attributes != nil}
-  /// Clears the value of `attributes`. Subsequent reads from it will return its default value.
-  public mutating func clearAttributes() {_uniqueStorage()._attributes = nil}
-
-  /// For AT_OFFSET and APPEND to an open file, with `operation`: the write that must precede this one, and may still be
-  /// in progress. If that was not the last change through this open file, nothing is written, and the error is
-  /// OUT_OF_ORDER.
-  public var follows: Blocktree_V1_OperationId {
-    get {_storage._follows ?? Blocktree_V1_OperationId()}
-    set {_uniqueStorage()._follows = newValue}
-  }
-  /// Returns true if `follows` has been explicitly set.
-  public var hasFollows: Bool {_storage._follows != nil}
-  /// Clears the value of `follows`. Subsequent reads from it will return its default value.
-  public mutating func clearFollows() {_uniqueStorage()._follows = nil}
-
-  /// For AT_OFFSET and APPEND over a stream with `operation`: the total size of the data, at most 2 MiB. If the size is
-  /// different, nothing is written.
-  public var stepByteCount: UInt32 {
-    get {_storage._stepByteCount}
-    set {_uniqueStorage()._stepByteCount = newValue}
-  }
-
-  /// The file, or its directory, if the caller has found it before.
-  public var known: Blocktree_V1_KnownFile {
-    get {_storage._known ?? Blocktree_V1_KnownFile()}
-    set {_uniqueStorage()._known = newValue}
-  }
-  /// Returns true if `known` has been explicitly set.
-  public var hasKnown: Bool {_storage._known != nil}
-  /// Clears the value of `known`. Subsequent reads from it will return its default value.
-  public mutating func clearKnown() {_uniqueStorage()._known = nil}
-
-  /// For REPLACE_UNCHANGED, and optionally for COPY: the file that the caller expects to replace.
-  public var replaced: Blocktree_V1_ReplacedFile {
-    get {_storage._replaced ?? Blocktree_V1_ReplacedFile()}
-    set {_uniqueStorage()._replaced = newValue}
-  }
-  /// Returns true if `replaced` has been explicitly set.
-  public var hasReplaced: Bool {_storage._replaced != nil}
-  /// Clears the value of `replaced`. Subsequent reads from it will return its default value.
-  public mutating func clearReplaced() {_uniqueStorage()._replaced = nil}
-
-  /// Whether to move the replaced file to the trash, if the owner of the directory has set a trash rule. Empty files,
-  /// and files whose names are too long for the trash, are always deleted. Not for AT_OFFSET and APPEND.
-  public var replacedToTrash: Bool {
-    get {_storage._replacedToTrash}
-    set {_uniqueStorage()._replacedToTrash = newValue}
-  }
-
-  /// With `replaced_to_trash`: as in RenameRequest.
-  public var keptSeconds: UInt32 {
-    get {_storage._keptSeconds}
-    set {_uniqueStorage()._keptSeconds = newValue}
-  }
-
-  /// For a whole file with `operation`: whether no earlier attempt of the operation has sent all of its data, so that
-  /// none can have been applied. The node drops a session if its owner opens more than a thousand others. If that
-  /// happens during a long upload, the node then finishes the upload in a new session.
-  public var isFirstAttempt: Bool {
-    get {_storage._isFirstAttempt}
-    set {_uniqueStorage()._isFirstAttempt = newValue}
-  }
-
-  /// For a whole file over a stream: the expected size in bytes, without whole sectors of `zeros`. If this many bytes
-  /// cannot fit a quota or the disks, even by displacing the trash, the node refuses a long write after its first 2 MiB.
-  /// Without this field, or with more data than announced, a whole file displaces only the caller's own items in the
-  /// trash; docs/files-reference.md has the rules for other writes. A wrong size that fits is not an error.
-  public var announcedByteCount: UInt64 {
-    get {_storage._announcedByteCount ?? 0}
-    set {_uniqueStorage()._announcedByteCount = newValue}
-  }
-  /// Returns true if `announcedByteCount` has been explicitly set.
-  public var hasAnnouncedByteCount: Bool {_storage._announcedByteCount != nil}
-  /// Clears the value of `announcedByteCount`. Subsequent reads from it will return its default value.
-  public mutating func clearAnnouncedByteCount() {_uniqueStorage()._announcedByteCount = nil}
-
-  /// Whether the last message will have `total_byte_count`. If it is missing or wrong, the error is UPLOAD_INCOMPLETE,
-  /// and the old file stays. For AT_OFFSET and APPEND, completed steps stay written.
-  public var endsExplicitly: Bool {
-    get {_storage._endsExplicitly}
-    set {_uniqueStorage()._endsExplicitly = newValue}
-  }
-
-  /// Only for REPLACE_UNCHANGED and COPY: the `FileInfo.content_token` that the file must have. `replaced` is optional
-  /// then, and needs no `file_id`. If it has one, the id and version must match, too.
-  public var replacedToken: String {
-    get {_storage._replacedToken}
-    set {_uniqueStorage()._replacedToken = newValue}
-  }
-
-  /// Only for CREATE: the id and further attributes of the file. A symbolic link at the path is then an error.
-  public var prepared: Blocktree_V1_PreparedFile {
-    get {_storage._prepared ?? Blocktree_V1_PreparedFile()}
-    set {_uniqueStorage()._prepared = newValue}
-  }
-  /// Returns true if `prepared` has been explicitly set.
-  public var hasPrepared: Bool {_storage._prepared != nil}
-  /// Clears the value of `prepared`. Subsequent reads from it will return its default value.
-  public mutating func clearPrepared() {_uniqueStorage()._prepared = nil}
-
-  /// The program that a mount or a WebDAV server acts for.
-  public var origin: Blocktree_V1_RequestOrigin {
-    get {_storage._origin ?? Blocktree_V1_RequestOrigin()}
-    set {_uniqueStorage()._origin = newValue}
-  }
-  /// Returns true if `origin` has been explicitly set.
-  public var hasOrigin: Bool {_storage._origin != nil}
-  /// Clears the value of `origin`. Subsequent reads from it will return its default value.
-  public mutating func clearOrigin() {_uniqueStorage()._origin = nil}
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
-
-  fileprivate var _storage = _StorageClass.defaultInstance
-}
-
-/// Marks a request that a mount or a WebDAV server makes for a program that knows nothing of versions, links or the
-/// trash. Such programs often save a file in several requests, and the node uses this message to recognize the save.
-/// Other clients leave it out.
-public nonisolated struct Blocktree_V1_RequestOrigin: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// Identifies the program's OS process among those of the caller; 0 if it is unknown. A file that one process removes
-  /// and creates again within a minute keeps its versions and links.
-  public var process: UInt64 = 0
-
-  /// The `FileInfo.content_token` of the removed, replaced or truncated file, if the caller has written all of that
-  /// content itself; otherwise empty. `minimum_age_seconds` then applies only to this content and to empty directories.
-  public var ownContentToken: String = String()
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
-}
-
-/// A new file that a client has shown to its programs before storing it.
-public nonisolated struct Blocktree_V1_PreparedFile: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// An id from `OpenFileResponse.first_reserved_id`. The file gets another id if the answering node has not reserved
-  /// this one for the caller, if a request has used it before, or if another generation stores the file.
-  public var fileID: Blocktree_V1_FileId {
-    get {_fileID ?? Blocktree_V1_FileId()}
-    set {_fileID = newValue}
-  }
-  /// Returns true if `fileID` has been explicitly set.
-  public var hasFileID: Bool {self._fileID != nil}
-  /// Clears the value of `fileID`. Subsequent reads from it will return its default value.
-  public mutating func clearFileID() {self._fileID = nil}
-
-  /// The path of the group; empty for the group of the directory.
-  public var group: String = String()
-
-  /// The twelve mode bits, instead of those in the request, which must be safe without `group`.
-  public var mode: UInt32 {
-    get {_mode ?? 0}
-    set {_mode = newValue}
-  }
-  /// Returns true if `mode` has been explicitly set.
-  public var hasMode: Bool {self._mode != nil}
-  /// Clears the value of `mode`. Subsequent reads from it will return its default value.
-  public mutating func clearMode() {self._mode = nil}
-
-  /// The time of the last read.
-  public var accessed: Blocktree_V1_FileTime {
-    get {_accessed ?? Blocktree_V1_FileTime()}
-    set {_accessed = newValue}
-  }
-  /// Returns true if `accessed` has been explicitly set.
-  public var hasAccessed: Bool {self._accessed != nil}
-  /// Clears the value of `accessed`. Subsequent reads from it will return its default value.
-  public mutating func clearAccessed() {self._accessed = nil}
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
-
-  fileprivate var _fileID: Blocktree_V1_FileId? = nil
-  fileprivate var _mode: UInt32? = nil
-  fileprivate var _accessed: Blocktree_V1_FileTime? = nil
-}
-
-/// Attributes to set together with data. Absent ones stay. The caller needs the same permissions as for SetAttributes;
-/// without them, the step writes nothing.
-public nonisolated struct Blocktree_V1_WrittenAttributes: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// The twelve mode bits.
-  public var mode: UInt32 {
-    get {_mode ?? 0}
-    set {_mode = newValue}
-  }
-  /// Returns true if `mode` has been explicitly set.
-  public var hasMode: Bool {self._mode != nil}
-  /// Clears the value of `mode`. Subsequent reads from it will return its default value.
-  public mutating func clearMode() {self._mode = nil}
-
-  /// The time of the last read.
-  public var accessed: Blocktree_V1_FileTime {
-    get {_accessed ?? Blocktree_V1_FileTime()}
-    set {_accessed = newValue}
-  }
-  /// Returns true if `accessed` has been explicitly set.
-  public var hasAccessed: Bool {self._accessed != nil}
-  /// Clears the value of `accessed`. Subsequent reads from it will return its default value.
-  public mutating func clearAccessed() {self._accessed = nil}
-
-  /// The modification time, instead of the present time.
-  public var modified: Blocktree_V1_FileTime {
-    get {_modified ?? Blocktree_V1_FileTime()}
-    set {_modified = newValue}
-  }
-  /// Returns true if `modified` has been explicitly set.
-  public var hasModified: Bool {self._modified != nil}
-  /// Clears the value of `modified`. Subsequent reads from it will return its default value.
-  public mutating func clearModified() {self._modified = nil}
-
-  /// Whether to clear the set-id bits, as POSIX requires after a write by an unprivileged program: the set-user-id bit,
-  /// and the set-group-id bit if the group may execute the file. The bits stay if the caller may not set the mode.
-  public var clearsSetID: Bool = false
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
-
-  fileprivate var _mode: UInt32? = nil
-  fileprivate var _accessed: Blocktree_V1_FileTime? = nil
-  fileprivate var _modified: Blocktree_V1_FileTime? = nil
-}
-
-/// Answers Write.
-public nonisolated struct Blocktree_V1_WriteResponse: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// The file after the write.
-  public var info: Blocktree_V1_FileInfo {
-    get {_info ?? Blocktree_V1_FileInfo()}
-    set {_info = newValue}
-  }
-  /// Returns true if `info` has been explicitly set.
-  public var hasInfo: Bool {self._info != nil}
-  /// Clears the value of `info`. Subsequent reads from it will return its default value.
-  public mutating func clearInfo() {self._info = nil}
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
-
-  fileprivate var _info: Blocktree_V1_FileInfo? = nil
-}
-
 /// A part of an upload.
 public nonisolated struct Blocktree_V1_UploadRequest: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// Only in the first message of each call. The mode must be REPLACE, CREATE, COPY or REPLACE_UNCHANGED. `operation` is
-  /// required, and `ends_explicitly` is implied. All calls of an upload send the same header; after SESSION_UNKNOWN or
-  /// OPERATION_TOO_OLD, the token also works with a new operation id.
+  /// Only in the first message of each call. The mode must be one for a whole file, and `operation` is required. All
+  /// calls of an upload send the same header; after SESSION_UNKNOWN or OPERATION_TOO_OLD, the token also works with a
+  /// new operation id.
   public var header: Blocktree_V1_WriteHeader {
     get {_header ?? Blocktree_V1_WriteHeader()}
     set {_header = newValue}
@@ -2256,9 +2326,6 @@ public nonisolated struct Blocktree_V1_UploadRequest: Sendable {
 
   /// The next bytes, at most 1 MiB.
   public var data: Data = Data()
-
-  /// As in WriteRequest.
-  public var zeros: UInt64 = 0
 
   /// The size of the whole file, including the bytes of earlier calls. Required in the last message, and only there.
   /// Close the stream after it.
@@ -2275,6 +2342,10 @@ public nonisolated struct Blocktree_V1_UploadRequest: Sendable {
   /// `stored_byte_count` that came with the token. The client must make sure that its source has not changed. If the
   /// cluster has stored further bytes, they must equal those of this call, or the error is UPLOAD_GONE.
   public var resumeToken: Data = Data()
+
+  /// --- Advanced ---
+  /// As in WriteRequest.
+  public var zeros: UInt64 = 0
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -2359,8 +2430,8 @@ public nonisolated struct Blocktree_V1_CopyRequest: Sendable {
   /// The `FileInfo.content_token` that the source must have; empty for any content.
   public var sourceToken: String = String()
 
-  /// Says where and how to write. The mode must be REPLACE, CREATE, COPY or REPLACE_UNCHANGED. With `operation`, a retry
-  /// returns the first result, even if the source has changed since. The node sets `announced_byte_count` itself.
+  /// Says where and how to write. The mode must be one for a whole file. With `operation`, a retry returns the
+  /// first result, even if the source has changed since. The node sets `announced_byte_count` itself.
   public var header: Blocktree_V1_WriteHeader {
     get {_header ?? Blocktree_V1_WriteHeader()}
     set {_header = newValue}
@@ -2404,65 +2475,92 @@ public nonisolated struct Blocktree_V1_CopyResponse: Sendable {
 }
 
 /// Asks for a new size.
-public nonisolated struct Blocktree_V1_TruncateRequest: Sendable {
+public nonisolated struct Blocktree_V1_TruncateRequest: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   /// The path of the file. Symbolic links are followed.
-  public var path: String = String()
+  public var path: String {
+    get {_storage._path}
+    set {_uniqueStorage()._path = newValue}
+  }
 
   /// The new size in bytes, at most 2^50.
-  public var size: UInt64 = 0
+  public var size: UInt64 {
+    get {_storage._size}
+    set {_uniqueStorage()._size = newValue}
+  }
 
+  /// For size 0: whether to delete the content, instead of keeping it as a version in the trash.
+  public var permanent: Bool {
+    get {_storage._permanent}
+    set {_uniqueStorage()._permanent = newValue}
+  }
+
+  /// --- Advanced ---
   /// Makes retries safe.
   public var operation: Blocktree_V1_OperationId {
-    get {_operation ?? Blocktree_V1_OperationId()}
-    set {_operation = newValue}
+    get {_storage._operation ?? Blocktree_V1_OperationId()}
+    set {_uniqueStorage()._operation = newValue}
   }
   /// Returns true if `operation` has been explicitly set.
-  public var hasOperation: Bool {self._operation != nil}
+  public var hasOperation: Bool {_storage._operation != nil}
   /// Clears the value of `operation`. Subsequent reads from it will return its default value.
-  public mutating func clearOperation() {self._operation = nil}
+  public mutating func clearOperation() {_uniqueStorage()._operation = nil}
 
   /// The address of an open file, instead of a path.
-  public var openFile: String = String()
+  public var openFile: String {
+    get {_storage._openFile}
+    set {_uniqueStorage()._openFile = newValue}
+  }
 
   /// The file, or its directory, if the caller has found it before.
   public var known: Blocktree_V1_KnownFile {
-    get {_known ?? Blocktree_V1_KnownFile()}
-    set {_known = newValue}
+    get {_storage._known ?? Blocktree_V1_KnownFile()}
+    set {_uniqueStorage()._known = newValue}
   }
   /// Returns true if `known` has been explicitly set.
-  public var hasKnown: Bool {self._known != nil}
+  public var hasKnown: Bool {_storage._known != nil}
   /// Clears the value of `known`. Subsequent reads from it will return its default value.
-  public mutating func clearKnown() {self._known = nil}
+  public mutating func clearKnown() {_uniqueStorage()._known = nil}
 
-  /// For size 0: whether to copy the content to the trash first, if the owner of the directory has set a trash rule. The
-  /// node does not copy files of more than 16 MiB, and no file whose last copy is less than `minimum_age_seconds` old.
-  public var toTrash: Bool = false
-
-  /// With `to_trash`: copies no file of at most 12 bytes, and no temporary file; see
-  /// `RenameRequest.minimum_age_seconds`.
-  public var minimumAgeSeconds: UInt32 = 0
+  /// If this is not 0: keeps no version of a file of at most 12 bytes, of a temporary file, or of a file whose newest
+  /// version is younger than this; see `RenameRequest.minimum_age_seconds`.
+  public var minimumAgeSeconds: UInt32 {
+    get {_storage._minimumAgeSeconds}
+    set {_uniqueStorage()._minimumAgeSeconds = newValue}
+  }
 
   /// The program that a mount acts for.
   public var origin: Blocktree_V1_RequestOrigin {
-    get {_origin ?? Blocktree_V1_RequestOrigin()}
-    set {_origin = newValue}
+    get {_storage._origin ?? Blocktree_V1_RequestOrigin()}
+    set {_uniqueStorage()._origin = newValue}
   }
   /// Returns true if `origin` has been explicitly set.
-  public var hasOrigin: Bool {self._origin != nil}
+  public var hasOrigin: Bool {_storage._origin != nil}
   /// Clears the value of `origin`. Subsequent reads from it will return its default value.
-  public mutating func clearOrigin() {self._origin = nil}
+  public mutating func clearOrigin() {_uniqueStorage()._origin = nil}
+
+  /// For a path with `operation`: as in WriteHeader.
+  public var isFirstAttempt: Bool {
+    get {_storage._isFirstAttempt}
+    set {_uniqueStorage()._isFirstAttempt = newValue}
+  }
+
+  /// Has no effect; see `permanent`.
+  ///
+  /// NOTE: This field was marked as deprecated in the .proto file.
+  public var toTrash: Bool {
+    get {_storage._toTrash}
+    set {_uniqueStorage()._toTrash = newValue}
+  }
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 
-  fileprivate var _operation: Blocktree_V1_OperationId? = nil
-  fileprivate var _known: Blocktree_V1_KnownFile? = nil
-  fileprivate var _origin: Blocktree_V1_RequestOrigin? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 /// Answers Truncate.
@@ -2512,7 +2610,13 @@ public nonisolated struct Blocktree_V1_OpenFileRequest: @unchecked Sendable {
     set {_uniqueStorage()._creates = newValue}
   }
 
-  /// The mode bits of a new file; 0 for 0644, unless `exact_mode` is set.
+  /// With `creates`: whether an existing file or symbolic link is an error.
+  public var exclusive: Bool {
+    get {_storage._exclusive}
+    set {_uniqueStorage()._exclusive = newValue}
+  }
+
+  /// The mode bits of a new file; 0 for 0644.
   public var mode: UInt32 {
     get {_storage._mode}
     set {_uniqueStorage()._mode = newValue}
@@ -2525,12 +2629,7 @@ public nonisolated struct Blocktree_V1_OpenFileRequest: @unchecked Sendable {
     set {_uniqueStorage()._owner = newValue}
   }
 
-  /// With `creates`: whether an existing file or symbolic link is an error.
-  public var exclusive: Bool {
-    get {_storage._exclusive}
-    set {_uniqueStorage()._exclusive = newValue}
-  }
-
+  /// --- Advanced ---
   /// The mode bits of a new file, instead of `mode`. Here 0 means mode 0.
   public var exactMode: UInt32 {
     get {_storage._exactMode ?? 0}
@@ -2628,6 +2727,7 @@ public nonisolated struct Blocktree_V1_OpenFileResponse: Sendable {
   /// Whether this request has created the file.
   public var wasMade: Bool = false
 
+  /// --- Advanced ---
   /// As in LockFileResponse.
   public var holder: Data = Data()
 
@@ -2701,6 +2801,7 @@ public nonisolated struct Blocktree_V1_KeptFile: Sendable {
   /// ranges that it had locked.
   public var hasLostLocks_p: Bool = false
 
+  /// --- Advanced ---
   /// A newer `OpenFileResponse.proof`. Empty while the last one is recent enough.
   public var proof: Data = Data()
 
@@ -2733,6 +2834,7 @@ public nonisolated struct Blocktree_V1_LockFileRequest: Sendable {
   /// of their requests, even if they must repeat them.
   public var waitMs: UInt32 = 0
 
+  /// --- Advanced ---
   /// Takes over all locks of another opening, whose node has failed, before this lock is set: the last `holder` of that
   /// opening, by the same principal. Refused with FENCED if those locks were lost, and with INVALID_REQUEST if this
   /// opening has locks of its own.
@@ -2740,6 +2842,8 @@ public nonisolated struct Blocktree_V1_LockFileRequest: Sendable {
 
   /// Has no effect. If the node is stopped, locks always stay until their lease ends, so that another opening can take
   /// them over.
+  ///
+  /// NOTE: This field was marked as deprecated in the .proto file.
   public var outlivesProcess: Bool = false
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -2762,6 +2866,7 @@ public nonisolated struct Blocktree_V1_LockFileResponse: Sendable {
   /// Whether locks in the unlocked range had been lost before.
   public var wereLost: Bool = false
 
+  /// --- Advanced ---
   /// Identifies the present or next locks of this opening, for `former_holder` of another request.
   public var holder: Data = Data()
 
@@ -2841,343 +2946,6 @@ public nonisolated struct Blocktree_V1_CloseFilesResponse: Sendable {
   public init() {}
 }
 
-/// Asks for another name.
-public nonisolated struct Blocktree_V1_RenameRequest: @unchecked Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// The present path. A symbolic link at the end is not followed.
-  public var from: String {
-    get {_storage._from}
-    set {_uniqueStorage()._from = newValue}
-  }
-
-  /// The new path.
-  public var to: String {
-    get {_storage._to}
-    set {_uniqueStorage()._to = newValue}
-  }
-
-  /// Whether an existing file of the new name is an error.
-  public var noReplace: Bool {
-    get {_storage._noReplace}
-    set {_uniqueStorage()._noReplace = newValue}
-  }
-
-  /// Makes retries safe.
-  public var operation: Blocktree_V1_OperationId {
-    get {_storage._operation ?? Blocktree_V1_OperationId()}
-    set {_uniqueStorage()._operation = newValue}
-  }
-  /// Returns true if `operation` has been explicitly set.
-  public var hasOperation: Bool {_storage._operation != nil}
-  /// Clears the value of `operation`. Subsequent reads from it will return its default value.
-  public mutating func clearOperation() {_uniqueStorage()._operation = nil}
-
-  /// Whether to allow a new directory whose key gives more principals access to the file, whatever its mode says.
-  /// Otherwise such a move is refused with MORE_READERS. Only the owner of a file, and the owner of the root directory,
-  /// can allow that; for a directory only the latter.
-  public var acceptsMoreReaders: Bool {
-    get {_storage._acceptsMoreReaders}
-    set {_uniqueStorage()._acceptsMoreReaders = newValue}
-  }
-
-  /// Whether to exchange the two names atomically. Both must exist. `no_replace` may be set or not, and has no effect.
-  ///
-  /// If `from` is a file in the trash, and `to` is its former name, this restores the file, and moves the present file
-  /// to the trash, even if no rule keeps removed files there.
-  public var exchange: Bool {
-    get {_storage._exchange}
-    set {_uniqueStorage()._exchange = newValue}
-  }
-
-  /// The file to rename, or its directory, if the caller has found it before.
-  public var knownFrom: Blocktree_V1_KnownFile {
-    get {_storage._knownFrom ?? Blocktree_V1_KnownFile()}
-    set {_uniqueStorage()._knownFrom = newValue}
-  }
-  /// Returns true if `knownFrom` has been explicitly set.
-  public var hasKnownFrom: Bool {_storage._knownFrom != nil}
-  /// Clears the value of `knownFrom`. Subsequent reads from it will return its default value.
-  public mutating func clearKnownFrom() {_uniqueStorage()._knownFrom = nil}
-
-  /// The new name, if the caller has found its directory before.
-  public var knownTo: Blocktree_V1_KnownFile {
-    get {_storage._knownTo ?? Blocktree_V1_KnownFile()}
-    set {_uniqueStorage()._knownTo = newValue}
-  }
-  /// Returns true if `knownTo` has been explicitly set.
-  public var hasKnownTo: Bool {_storage._knownTo != nil}
-  /// Clears the value of `knownTo`. Subsequent reads from it will return its default value.
-  public mutating func clearKnownTo() {_uniqueStorage()._knownTo = nil}
-
-  /// Whether a file takes over the mode, group and access list of the file that it replaces, in the same step. For
-  /// programs that save a file by replacing it, and set no modes. With `exchange`, applies to both files. A file keeps
-  /// its own access if it is not readable for everyone, has several names, or belongs to another principal.
-  public var inheritsAccess: Bool {
-    get {_storage._inheritsAccess}
-    set {_uniqueStorage()._inheritsAccess = newValue}
-  }
-
-  /// Whether the file keeps its mode, and takes over only the group and access list. For programs that set the mode, but
-  /// do not know about groups and access lists. The file may then have several names. It keeps all of its access if it
-  /// has an access list or a group of its own, or if its mode denies reads that the old mode permitted. Only with
-  /// `inherits_access`.
-  public var keepsMode: Bool {
-    get {_storage._keepsMode}
-    set {_uniqueStorage()._keepsMode = newValue}
-  }
-
-  /// Whether to move a replaced file to the trash, if the owner of the directory has set a trash rule. Files whose names
-  /// are too long for the trash are deleted.
-  public var replacedToTrash: Bool {
-    get {_storage._replacedToTrash}
-    set {_uniqueStorage()._replacedToTrash = newValue}
-  }
-
-  /// Whether to replace a directory together with its contents, and a file by a directory or the reverse. Only with
-  /// `replaced_to_trash`, and only where a trash rule applies; elsewhere the errors are those of a plain rename. If the
-  /// caller may not remove all contents, the error is NOT_EMPTY with the metadata "trash".
-  public var replacesContents: Bool {
-    get {_storage._replacesContents}
-    set {_uniqueStorage()._replacesContents = newValue}
-  }
-
-  /// With `replaced_to_trash`: how many seconds to keep the replaced file if no directory has a trash rule, at most
-  /// 315,360,000 (ten years). 0 to delete it.
-  public var keptSeconds: UInt32 {
-    get {_storage._keptSeconds}
-    set {_uniqueStorage()._keptSeconds = newValue}
-  }
-
-  /// With `replaced_to_trash`: deletes a replaced file at once if it is temporary, or a lock file: an open or new file
-  /// of at most 12 bytes. A file is temporary if it was created less than this many seconds ago, has no versions, and
-  /// was not renamed by another user. Versions do not protect a file that a program removes and creates again and again,
-  /// as a linker does. For programs that do not know about the trash, and often replace temporary files and lock files.
-  public var minimumAgeSeconds: UInt32 {
-    get {_storage._minimumAgeSeconds}
-    set {_uniqueStorage()._minimumAgeSeconds = newValue}
-  }
-
-  /// The program that a mount or a WebDAV server acts for.
-  public var origin: Blocktree_V1_RequestOrigin {
-    get {_storage._origin ?? Blocktree_V1_RequestOrigin()}
-    set {_uniqueStorage()._origin = newValue}
-  }
-  /// Returns true if `origin` has been explicitly set.
-  public var hasOrigin: Bool {_storage._origin != nil}
-  /// Clears the value of `origin`. Subsequent reads from it will return its default value.
-  public mutating func clearOrigin() {_uniqueStorage()._origin = nil}
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
-
-  fileprivate var _storage = _StorageClass.defaultInstance
-}
-
-/// Answers Rename.
-public nonisolated struct Blocktree_V1_RenameResponse: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// The file with its new name.
-  public var info: Blocktree_V1_FileInfo {
-    get {_info ?? Blocktree_V1_FileInfo()}
-    set {_info = newValue}
-  }
-  /// Returns true if `info` has been explicitly set.
-  public var hasInfo: Bool {self._info != nil}
-  /// Clears the value of `info`. Subsequent reads from it will return its default value.
-  public mutating func clearInfo() {self._info = nil}
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
-
-  fileprivate var _info: Blocktree_V1_FileInfo? = nil
-}
-
-/// The file that a removal expects.
-public nonisolated struct Blocktree_V1_RemovedFile: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// The id of the file.
-  public var fileID: Blocktree_V1_FileId {
-    get {_fileID ?? Blocktree_V1_FileId()}
-    set {_fileID = newValue}
-  }
-  /// Returns true if `fileID` has been explicitly set.
-  public var hasFileID: Bool {self._fileID != nil}
-  /// Clears the value of `fileID`. Subsequent reads from it will return its default value.
-  public mutating func clearFileID() {self._fileID = nil}
-
-  /// The version from FileInfo, plus one for each other name of the file that the caller has removed since. Neither the
-  /// content nor the attributes must have changed otherwise. 0 for a name whose file is missing.
-  public var version: UInt64 = 0
-
-  /// The `FileInfo.content_token` that the file must have. Without `file_id` and `version`, changed attributes are
-  /// accepted.
-  public var contentToken: String = String()
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
-
-  fileprivate var _fileID: Blocktree_V1_FileId? = nil
-}
-
-/// Asks to remove a name.
-public nonisolated struct Blocktree_V1_RemoveRequest: @unchecked Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// The path. A symbolic link at the end is not followed.
-  public var path: String {
-    get {_storage._path}
-    set {_uniqueStorage()._path = newValue}
-  }
-
-  /// The expected type.
-  public var kind: Blocktree_V1_RemoveKind {
-    get {_storage._kind}
-    set {_uniqueStorage()._kind = newValue}
-  }
-
-  /// Makes retries safe.
-  public var operation: Blocktree_V1_OperationId {
-    get {_storage._operation ?? Blocktree_V1_OperationId()}
-    set {_uniqueStorage()._operation = newValue}
-  }
-  /// Returns true if `operation` has been explicitly set.
-  public var hasOperation: Bool {_storage._operation != nil}
-  /// Clears the value of `operation`. Subsequent reads from it will return its default value.
-  public mutating func clearOperation() {_uniqueStorage()._operation = nil}
-
-  /// The file, or its directory, if the caller has found it before.
-  public var known: Blocktree_V1_KnownFile {
-    get {_storage._known ?? Blocktree_V1_KnownFile()}
-    set {_uniqueStorage()._known = newValue}
-  }
-  /// Returns true if `known` has been explicitly set.
-  public var hasKnown: Bool {_storage._known != nil}
-  /// Clears the value of `known`. Subsequent reads from it will return its default value.
-  public mutating func clearKnown() {_uniqueStorage()._known = nil}
-
-  /// Whether to move the file to the trash, if the owner of the directory has set a trash rule: see TrashRule.
-  /// Credential files are always deleted.
-  public var toTrash: Bool {
-    get {_storage._toTrash}
-    set {_uniqueStorage()._toTrash = newValue}
-  }
-
-  /// Whether to move a directory to the trash together with its contents. Only with `to_trash`. The error is NOT_EMPTY
-  /// if no trash rule applies, and NOT_EMPTY with the metadata "trash" if the caller may not remove all contents.
-  public var withContents: Bool {
-    get {_storage._withContents}
-    set {_uniqueStorage()._withContents = newValue}
-  }
-
-  /// With `to_trash`: how many seconds to keep the file if no directory has a trash rule, at most 315,360,000 (ten
-  /// years). 0 to delete it. If this is not 0, lock files are deleted everywhere: open or new files of up to 12 bytes.
-  public var keptSeconds: UInt32 {
-    get {_storage._keptSeconds}
-    set {_uniqueStorage()._keptSeconds = newValue}
-  }
-
-  /// For UNCHANGED: the file that the caller expects to remove.
-  public var expected: Blocktree_V1_RemovedFile {
-    get {_storage._expected ?? Blocktree_V1_RemovedFile()}
-    set {_uniqueStorage()._expected = newValue}
-  }
-  /// Returns true if `expected` has been explicitly set.
-  public var hasExpected: Bool {_storage._expected != nil}
-  /// Clears the value of `expected`. Subsequent reads from it will return its default value.
-  public mutating func clearExpected() {_uniqueStorage()._expected = nil}
-
-  /// If this is not 0: moves the file to the trash, as with `to_trash`. But deletes the name at once if the file is a
-  /// lock file, has other names, or is temporary; see `RenameRequest.minimum_age_seconds`. For programs that do not know
-  /// about the trash.
-  public var minimumAgeSeconds: UInt32 {
-    get {_storage._minimumAgeSeconds}
-    set {_uniqueStorage()._minimumAgeSeconds = newValue}
-  }
-
-  /// Whether to delete the file's former versions if the file is deleted. Otherwise they stay behind: see TrashItem.
-  public var withVersions: Bool {
-    get {_storage._withVersions}
-    set {_uniqueStorage()._withVersions = newValue}
-  }
-
-  /// Instead of `to_trash`: moves the file to the trash in the same way, but deletes it if the trash cannot take it.
-  /// That happens with a very long name, and without space.
-  public var prefersTrash: Bool {
-    get {_storage._prefersTrash}
-    set {_uniqueStorage()._prefersTrash = newValue}
-  }
-
-  /// For the credential file of a process: whether to replace its keys only for future writes. Existing data is not
-  /// sealed again, so the former keys still open it. Refused for other files.
-  public var keysOnly: Bool {
-    get {_storage._keysOnly}
-    set {_uniqueStorage()._keysOnly = newValue}
-  }
-
-  /// The program that a mount or a WebDAV server acts for.
-  public var origin: Blocktree_V1_RequestOrigin {
-    get {_storage._origin ?? Blocktree_V1_RequestOrigin()}
-    set {_uniqueStorage()._origin = newValue}
-  }
-  /// Returns true if `origin` has been explicitly set.
-  public var hasOrigin: Bool {_storage._origin != nil}
-  /// Clears the value of `origin`. Subsequent reads from it will return its default value.
-  public mutating func clearOrigin() {_uniqueStorage()._origin = nil}
-
-  /// Whether to remove a site's node without asking the site, which can lose its quorum or the only copy of its files.
-  /// Only with the kind CREDENTIAL. A site's last node is never removed.
-  public var force: Bool {
-    get {_storage._force}
-    set {_uniqueStorage()._force = newValue}
-  }
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
-
-  fileprivate var _storage = _StorageClass.defaultInstance
-}
-
-/// Answers Remove.
-public nonisolated struct Blocktree_V1_RemoveResponse: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// The new item in the trash. Absent if the file was deleted.
-  public var trash: Blocktree_V1_TrashItem {
-    get {_trash ?? Blocktree_V1_TrashItem()}
-    set {_trash = newValue}
-  }
-  /// Returns true if `trash` has been explicitly set.
-  public var hasTrash: Bool {self._trash != nil}
-  /// Clears the value of `trash`. Subsequent reads from it will return its default value.
-  public mutating func clearTrash() {self._trash = nil}
-
-  /// Whether the node has accepted `keys_only`.
-  public var keysOnly: Bool = false
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
-
-  fileprivate var _trash: Blocktree_V1_TrashItem? = nil
-}
-
 /// Asks for other attributes. Absent ones stay.
 public nonisolated struct Blocktree_V1_SetAttributesRequest: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
@@ -3226,16 +2994,6 @@ public nonisolated struct Blocktree_V1_SetAttributesRequest: @unchecked Sendable
   /// Clears the value of `group`. Subsequent reads from it will return its default value.
   public mutating func clearGroup() {_uniqueStorage()._group = nil}
 
-  /// The time of the last read.
-  public var accessedNs: Int64 {
-    get {_storage._accessedNs ?? 0}
-    set {_uniqueStorage()._accessedNs = newValue}
-  }
-  /// Returns true if `accessedNs` has been explicitly set.
-  public var hasAccessedNs: Bool {_storage._accessedNs != nil}
-  /// Clears the value of `accessedNs`. Subsequent reads from it will return its default value.
-  public mutating func clearAccessedNs() {_uniqueStorage()._accessedNs = nil}
-
   /// The modification time.
   public var modifiedNs: Int64 {
     get {_storage._modifiedNs ?? 0}
@@ -3246,7 +3004,28 @@ public nonisolated struct Blocktree_V1_SetAttributesRequest: @unchecked Sendable
   /// Clears the value of `modifiedNs`. Subsequent reads from it will return its default value.
   public mutating func clearModifiedNs() {_uniqueStorage()._modifiedNs = nil}
 
-  /// The new access list, at most 64 entries. Ignored unless `set_access` is true.
+  /// For a directory: the new rule for removed files.
+  public var trash: Blocktree_V1_TrashRule {
+    get {_storage._trash ?? Blocktree_V1_TrashRule()}
+    set {_uniqueStorage()._trash = newValue}
+  }
+  /// Returns true if `trash` has been explicitly set.
+  public var hasTrash: Bool {_storage._trash != nil}
+  /// Clears the value of `trash`. Subsequent reads from it will return its default value.
+  public mutating func clearTrash() {_uniqueStorage()._trash = nil}
+
+  /// --- Advanced ---
+  /// The time of the last read.
+  public var accessedNs: Int64 {
+    get {_storage._accessedNs ?? 0}
+    set {_uniqueStorage()._accessedNs = newValue}
+  }
+  /// Returns true if `accessedNs` has been explicitly set.
+  public var hasAccessedNs: Bool {_storage._accessedNs != nil}
+  /// Clears the value of `accessedNs`. Subsequent reads from it will return its default value.
+  public mutating func clearAccessedNs() {_uniqueStorage()._accessedNs = nil}
+
+  /// The new access list, at most 64 entries. Refused without `set_access`.
   public var access: [Blocktree_V1_AccessEntry] {
     get {_storage._access}
     set {_uniqueStorage()._access = newValue}
@@ -3322,16 +3101,6 @@ public nonisolated struct Blocktree_V1_SetAttributesRequest: @unchecked Sendable
   /// Clears the value of `known`. Subsequent reads from it will return its default value.
   public mutating func clearKnown() {_uniqueStorage()._known = nil}
 
-  /// For a directory: the new rule for removed files.
-  public var trash: Blocktree_V1_TrashRule {
-    get {_storage._trash ?? Blocktree_V1_TrashRule()}
-    set {_uniqueStorage()._trash = newValue}
-  }
-  /// Returns true if `trash` has been explicitly set.
-  public var hasTrash: Bool {_storage._trash != nil}
-  /// Clears the value of `trash`. Subsequent reads from it will return its default value.
-  public mutating func clearTrash() {_uniqueStorage()._trash = nil}
-
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -3374,6 +3143,7 @@ public nonisolated struct Blocktree_V1_ReadExtendedAttributesRequest: Sendable {
   /// Whether to follow a symbolic link at the end of the path.
   public var follow: Bool = false
 
+  /// --- Advanced ---
   /// The address of an open file, instead of a path.
   public var openFile: String = String()
 
@@ -3420,9 +3190,6 @@ public nonisolated struct Blocktree_V1_ChangeExtendedAttributeRequest: Sendable 
   /// Whether to follow a symbolic link at the end of the path.
   public var follow: Bool = false
 
-  /// The address of an open file, instead of a path.
-  public var openFile: String = String()
-
   /// The kind of change.
   public var change: Blocktree_V1_ExtendedAttributeChange = .unspecified
 
@@ -3437,6 +3204,7 @@ public nonisolated struct Blocktree_V1_ChangeExtendedAttributeRequest: Sendable 
   /// Clears the value of `attribute`. Subsequent reads from it will return its default value.
   public mutating func clearAttribute() {self._attribute = nil}
 
+  /// --- Advanced ---
   /// Makes retries safe.
   public var operation: Blocktree_V1_OperationId {
     get {_operation ?? Blocktree_V1_OperationId()}
@@ -3446,6 +3214,9 @@ public nonisolated struct Blocktree_V1_ChangeExtendedAttributeRequest: Sendable 
   public var hasOperation: Bool {self._operation != nil}
   /// Clears the value of `operation`. Subsequent reads from it will return its default value.
   public mutating func clearOperation() {self._operation = nil}
+
+  /// The address of an open file, instead of a path.
+  public var openFile: String = String()
 
   /// The file, or its directory, if the caller has found it before.
   public var known: Blocktree_V1_KnownFile {
@@ -3498,6 +3269,7 @@ public nonisolated struct Blocktree_V1_StatFilesystemRequest: Sendable {
   /// A path that the cluster serves; empty for "/".
   public var path: String = String()
 
+  /// --- Advanced ---
   /// The file, or its directory, if the caller has found it before.
   public var known: Blocktree_V1_KnownFile {
     get {_known ?? Blocktree_V1_KnownFile()}
@@ -3569,91 +3341,6 @@ public nonisolated struct Blocktree_V1_StatFilesystemResponse: Sendable {
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
-}
-
-/// Watches a file or directory.
-public nonisolated struct Blocktree_V1_WatchRequest: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// The path of the file or directory. A symbolic link at the end is followed.
-  public var path: String = String()
-
-  /// For a directory: whether to also watch all directories below it.
-  public var recursive: Bool = false
-
-  /// The position in the last WatchResponse that the caller has handled, to continue an earlier watch. Empty to report
-  /// only changes from now on.
-  public var position: Data = Data()
-
-  /// If set, the call ends after the first message with events other than UNWATCHED, or after this many milliseconds, at
-  /// most 60,000. For programs that cannot keep a call open.
-  public var waitMs: UInt32 = 0
-
-  /// Whether followers accept this call even if the caller sends the metadata `blocktree-leader: only`.
-  public var anyMember: Bool = false
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
-}
-
-/// Changes that Watch reports.
-public nonisolated struct Blocktree_V1_WatchResponse: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// The changes. Empty if only the position has advanced.
-  public var events: [Blocktree_V1_WatchEvent] = []
-
-  /// The caller now knows all changes up to this position. At most 64 bytes. Valid at all nodes that serve the path.
-  public var position: Data = Data()
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
-}
-
-/// A change. One event can stand for several changes of the same file. A caller that continues an earlier watch can get
-/// an event twice.
-public nonisolated struct Blocktree_V1_WatchEvent: Sendable {
-  // SwiftProtobuf.Message conformance is added in an extension below. See the
-  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
-  // methods supported on all messages.
-
-  /// The kind of the change.
-  public var kind: Blocktree_V1_WatchEventKind = .unspecified
-
-  /// The path, which begins with the path of the request.
-  public var path: String = String()
-
-  /// For RENAMED: the former path.
-  public var formerPath: String = String()
-
-  /// The id of the file or directory. Generation 1 and inode 1, which no file has, if a continued watch finds its file
-  /// missing.
-  public var fileID: Blocktree_V1_FileId {
-    get {_fileID ?? Blocktree_V1_FileId()}
-    set {_fileID = newValue}
-  }
-  /// Returns true if `fileID` has been explicitly set.
-  public var hasFileID: Bool {self._fileID != nil}
-  /// Clears the value of `fileID`. Subsequent reads from it will return its default value.
-  public mutating func clearFileID() {self._fileID = nil}
-
-  /// The type of the file or directory.
-  public var type: Blocktree_V1_FileType = .unspecified
-
-  /// The version of the file or directory. 0 if unknown.
-  public var version: UInt64 = 0
-
-  public var unknownFields = SwiftProtobuf.UnknownStorage()
-
-  public init() {}
-
-  fileprivate var _fileID: Blocktree_V1_FileId? = nil
 }
 
 /// Asks for a new session.
@@ -4176,6 +3863,14 @@ public nonisolated struct Blocktree_V1_AddCredentialRequest: Sendable {
   /// must have issued the certificate and signed the marks. At most 32,768 bytes.
   public var credential: Data = Data()
 
+  /// Whether to refuse a new user the path of a removed one, with FORMER_PRINCIPAL. The new user would inherit the files
+  /// and permissions of the removed one. Also refuses to replace a removed credential that a restore has left behind.
+  public var refusesFormerPath: Bool = false
+
+  /// Whether to fail with ALREADY_EXISTS if anything is at the path, instead of replacing an older credential file.
+  public var mustBeNew: Bool = false
+
+  /// --- Advanced ---
   /// Makes retries safe.
   public var operation: Blocktree_V1_OperationId {
     get {_operation ?? Blocktree_V1_OperationId()}
@@ -4185,13 +3880,6 @@ public nonisolated struct Blocktree_V1_AddCredentialRequest: Sendable {
   public var hasOperation: Bool {self._operation != nil}
   /// Clears the value of `operation`. Subsequent reads from it will return its default value.
   public mutating func clearOperation() {self._operation = nil}
-
-  /// Whether to refuse a new user the path of a removed one, with FORMER_PRINCIPAL. The new user would inherit the files
-  /// and permissions of the removed one. Also refuses to replace a removed credential that a restore has left behind.
-  public var refusesFormerPath: Bool = false
-
-  /// Whether to fail with ALREADY_EXISTS if anything is at the path, instead of replacing an older credential file.
-  public var mustBeNew: Bool = false
 
   /// Recovers the domain's owner: the root key's signature of the SHA-256 of `credential`, with the purpose "owner
   /// recovery". The caller may be anonymous. The credential must be a user's, with new keys, in the root cluster. It
@@ -4228,6 +3916,7 @@ public nonisolated struct Blocktree_V1_AddCredentialResponse: Sendable {
   /// Clears the value of `joinPackage`. Subsequent reads from it will return its default value.
   public mutating func clearJoinPackage() {self._joinPackage = nil}
 
+  /// --- Advanced ---
   /// For a request with `root_signature` and no credential: the path of the root directory's owner.
   public var rootOwner: String = String()
 
@@ -4260,6 +3949,7 @@ public nonisolated struct Blocktree_V1_GrantRequest: Sendable {
   /// Whether to give the principal the key, too. Needs the bit to read in `permission`.
   public var withKey: Bool = false
 
+  /// --- Advanced ---
   /// Makes retries safe.
   public var operation: Blocktree_V1_OperationId {
     get {_operation ?? Blocktree_V1_OperationId()}
@@ -4315,6 +4005,7 @@ public nonisolated struct Blocktree_V1_RevokeRequest: Sendable {
   /// Whether `principal` is a group.
   public var isGroup: Bool = false
 
+  /// --- Advanced ---
   /// Makes retries safe.
   public var operation: Blocktree_V1_OperationId {
     get {_operation ?? Blocktree_V1_OperationId()}
@@ -4375,6 +4066,7 @@ public nonisolated struct Blocktree_V1_RekeyRequest: Sendable {
   /// The path of the file or directory. Symbolic links are followed.
   public var path: String = String()
 
+  /// --- Advanced ---
   /// Makes retries safe.
   public var operation: Blocktree_V1_OperationId {
     get {_operation ?? Blocktree_V1_OperationId()}
@@ -4435,10 +4127,18 @@ public nonisolated struct Blocktree_V1_CutOffRequest: Sendable {
   /// The path of the directory.
   public var path: String = String()
 
-  /// True to make the directory key-isolated. False to store its key in the directory above again; only nodes that have
-  /// the key can do that.
-  public var isCutOff: Bool = false
+  /// Required. True to make the directory key-isolated. False to store its key in the directory above again; only nodes
+  /// that have the key can do that.
+  public var isCutOff: Bool {
+    get {_isCutOff ?? false}
+    set {_isCutOff = newValue}
+  }
+  /// Returns true if `isCutOff` has been explicitly set.
+  public var hasIsCutOff: Bool {self._isCutOff != nil}
+  /// Clears the value of `isCutOff`. Subsequent reads from it will return its default value.
+  public mutating func clearIsCutOff() {self._isCutOff = nil}
 
+  /// --- Advanced ---
   /// Makes retries safe.
   public var operation: Blocktree_V1_OperationId {
     get {_operation ?? Blocktree_V1_OperationId()}
@@ -4453,6 +4153,7 @@ public nonisolated struct Blocktree_V1_CutOffRequest: Sendable {
 
   public init() {}
 
+  fileprivate var _isCutOff: Bool? = nil
   fileprivate var _operation: Blocktree_V1_OperationId? = nil
 }
 
@@ -4500,6 +4201,7 @@ public nonisolated struct Blocktree_V1_ChangeShareRequest: Sendable {
   /// around it, a folder that may contain other users' files becomes an automatic share of its manager instead.
   public var end: Bool = false
 
+  /// --- Advanced ---
   /// Makes retries safe.
   public var operation: Blocktree_V1_OperationId {
     get {_operation ?? Blocktree_V1_OperationId()}
@@ -4996,13 +4698,424 @@ public nonisolated struct Blocktree_V1_SharedFolder: Sendable {
   fileprivate var _info: Blocktree_V1_FileInfo? = nil
 }
 
+/// A file or directory that the caller has found before, or a name in such a directory.
+///
+/// Next to the path of a request, it selects this very file, even if the file or a directory above it was renamed since.
+/// Permissions are checked along its present path. If no path lets the caller know about the file, the answer is the
+/// same as for a removed file.
+///
+/// Leave the request's path empty if it is known to be outdated, or would be too long.
+public nonisolated struct Blocktree_V1_KnownFile: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The id of the file or directory.
+  public var fileID: Blocktree_V1_FileId {
+    get {_fileID ?? Blocktree_V1_FileId()}
+    set {_fileID = newValue}
+  }
+  /// Returns true if `fileID` has been explicitly set.
+  public var hasFileID: Bool {self._fileID != nil}
+  /// Clears the value of `fileID`. Subsequent reads from it will return its default value.
+  public mutating func clearFileID() {self._fileID = nil}
+
+  /// The name in that directory, equal to the last name of the request's path. Empty to select `file_id` itself; a
+  /// symbolic link is then not followed.
+  public var name: String = String()
+
+  /// If the path of the request is empty: the last known path of `file_id`. It helps to find the nodes that serve the
+  /// file.
+  public var path: String = String()
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _fileID: Blocktree_V1_FileId? = nil
+}
+
+/// The facts that decide who can read and write a file, apart from its own FileInfo.
+///
+/// It is complete for the file's owner, the users of its share, the owner of the root directory, and callers that may
+/// see all directories above the file. Other callers learn only about their own access.
+public nonisolated struct Blocktree_V1_AccessContext: @unchecked Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The path without symbolic links. Empty if the caller learns only about its own access.
+  public var path: String {
+    get {_storage._path}
+    set {_uniqueStorage()._path = newValue}
+  }
+
+  /// The owner of the root directory. Empty if `path` is empty.
+  public var rootOwner: String {
+    get {_storage._rootOwner}
+    set {_uniqueStorage()._rootOwner = newValue}
+  }
+
+  /// The callers that reach the file by this path. For a shared folder, only the keys are set.
+  public var audience: Blocktree_V1_Audience {
+    get {_storage._audience ?? Blocktree_V1_Audience()}
+    set {_uniqueStorage()._audience = newValue}
+  }
+  /// Returns true if `audience` has been explicitly set.
+  public var hasAudience: Bool {_storage._audience != nil}
+  /// Clears the value of `audience`. Subsequent reads from it will return its default value.
+  public mutating func clearAudience() {_uniqueStorage()._audience = nil}
+
+  /// The callers that reach the file's names in other directories; at most 16. Only with `caller_may_manage`.
+  public var otherNames: [Blocktree_V1_Audience] {
+    get {_storage._otherNames}
+    set {_uniqueStorage()._otherNames = newValue}
+  }
+
+  /// Whether the file has names in directories that `other_names` does not cover.
+  public var omitsNames: Bool {
+    get {_storage._omitsNames}
+    set {_uniqueStorage()._omitsNames = newValue}
+  }
+
+  /// The key holders that are known to be processes: nodes, or programs that host a service.
+  public var processes: [String] {
+    get {_storage._processes}
+    set {_uniqueStorage()._processes = newValue}
+  }
+
+  /// Whether the caller may write the file, or add names to the directory.
+  public var callerMayWrite: Bool {
+    get {_storage._callerMayWrite}
+    set {_uniqueStorage()._callerMayWrite = newValue}
+  }
+
+  /// Whether the caller has an owner's rights for the file, or owns the root directory.
+  public var callerMayManage: Bool {
+    get {_storage._callerMayManage}
+    set {_uniqueStorage()._callerMayManage = newValue}
+  }
+
+  /// The key holders and the names in the access list that are known to be devices or logins.
+  public var devices: [String] {
+    get {_storage._devices}
+    set {_uniqueStorage()._devices = newValue}
+  }
+
+  /// The trash rule of the nearest directory that has one, beginning with the file itself. Without `kept_seconds` if no
+  /// directory has one. Absent if `path` is empty, or if a rule cannot be read.
+  public var trash: Blocktree_V1_TrashRule {
+    get {_storage._trash ?? Blocktree_V1_TrashRule()}
+    set {_uniqueStorage()._trash = newValue}
+  }
+  /// Returns true if `trash` has been explicitly set.
+  public var hasTrash: Bool {_storage._trash != nil}
+  /// Clears the value of `trash`. Subsequent reads from it will return its default value.
+  public mutating func clearTrash() {_uniqueStorage()._trash = nil}
+
+  /// Only for paths in the trash: the permissions by this path after all rules of the trash; at most 512. Without an
+  /// entry, the innermost listed group counts. The empty path stands for anonymous callers.
+  public var keptAccess: [Blocktree_V1_AccessEntry] {
+    get {_storage._keptAccess}
+    set {_uniqueStorage()._keptAccess = newValue}
+  }
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+/// The callers that reach the files in one directory. A depth is the number of names in a path: 0 for the root.
+public nonisolated struct Blocktree_V1_Audience: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Outside shares: what this directory and all above it allow each principal or group. `permission` is 0 if one is
+  /// closed, 1 if all permissions of the files count, 2 if the directories can only be passed, as in a private domain,
+  /// and 3 above the root directory. Without an entry, the innermost listed group counts; without one, 0. At most 256.
+  public var passage: [Blocktree_V1_AccessEntry] = []
+
+  /// Whether anonymous callers may pass.
+  public var isOpenToAnonymous: Bool = false
+
+  /// The innermost share. If the caller may not see it, it has the manager "/" and no members.
+  public var share: Blocktree_V1_Share {
+    get {_share ?? Blocktree_V1_Share()}
+    set {_share = newValue}
+  }
+  /// Returns true if `share` has been explicitly set.
+  public var hasShare: Bool {self._share != nil}
+  /// Clears the value of `share`. Subsequent reads from it will return its default value.
+  public mutating func clearShare() {self._share = nil}
+
+  /// The depth of the shared folder.
+  public var shareDepth: UInt32 = 0
+
+  /// The keys that open the directory; at most 256.
+  public var keys: [Blocktree_V1_HeldKey] = []
+
+  /// Whether more callers may reach the files than this message shows.
+  public var isPartial: Bool = false
+
+  /// The depth of the files in the directory.
+  public var depth: UInt32 = 0
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _share: Blocktree_V1_Share? = nil
+}
+
+/// A readcap of a directory above a file.
+public nonisolated struct Blocktree_V1_HeldKey: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The path of the holder's credential.
+  public var holder: String = String()
+
+  /// The depth of the directory.
+  public var depth: UInt32 = 0
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
+/// Limits the directories that a node lists ahead of their use. The requested page counts towards each limit, but is
+/// never cut by them. A larger value than the maximum stands for the maximum.
+///
+/// The node prefers directories with few siblings on their way, so it follows narrow chains deeply. It leaves out those
+/// that have changed in the last second, that need several pages, or of which the caller cannot have a lease.
+public nonisolated struct Blocktree_V1_ListingsAhead: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Maximum number of directories, at most 256.
+  public var directoryCount: UInt32 = 0
+
+  /// Maximum number of entries, at most 4,096.
+  public var entryCount: UInt32 = 0
+
+  /// Maximum estimated size in bytes, at most 1 MiB.
+  public var byteCount: UInt32 = 0
+
+  /// The only entry of the requested page to descend into; empty for all.
+  public var toward: String = String()
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
+/// All entries of a directory that was listed ahead.
+public nonisolated struct Blocktree_V1_ListingAhead: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The names that lead from the requested directory to this one.
+  public var names: [String] = []
+
+  /// The entries, as List would give them.
+  public var entries: [Blocktree_V1_DirectoryEntry] = []
+
+  /// The lease of the directory.
+  public var lease: Blocktree_V1_LeaseGrant {
+    get {_lease ?? Blocktree_V1_LeaseGrant()}
+    set {_lease = newValue}
+  }
+  /// Returns true if `lease` has been explicitly set.
+  public var hasLease: Bool {self._lease != nil}
+  /// Clears the value of `lease`. Subsequent reads from it will return its default value.
+  public mutating func clearLease() {self._lease = nil}
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _lease: Blocktree_V1_LeaseGrant? = nil
+}
+
+/// A range of a file, from the offset of a request, that is either all data or all hole.
+public nonisolated struct Blocktree_V1_FileStretch: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Whether the range is a hole, which reads as zeros.
+  public var isHole: Bool = false
+
+  /// The offset after the last byte of the range. At most the size of the file.
+  public var end: UInt64 = 0
+
+  /// Whether the range may continue after `end`, because the node has not looked further.
+  public var mayGoOn: Bool = false
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
+/// The file that a write expects to replace.
+public nonisolated struct Blocktree_V1_ReplacedFile: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The id of the file; absent to accept any existing file.
+  public var fileID: Blocktree_V1_FileId {
+    get {_fileID ?? Blocktree_V1_FileId()}
+    set {_fileID = newValue}
+  }
+  /// Returns true if `fileID` has been explicitly set.
+  public var hasFileID: Bool {self._fileID != nil}
+  /// Clears the value of `fileID`. Subsequent reads from it will return its default value.
+  public mutating func clearFileID() {self._fileID = nil}
+
+  /// The version from FileInfo. The content must not have changed since then. Changed attributes are accepted, because
+  /// the new file keeps them.
+  public var version: UInt64 = 0
+
+  /// Only for COPY, without an id or token: whether the path must be free. If it is not, the error is ALREADY_EXISTS.
+  public var isAbsent: Bool = false
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _fileID: Blocktree_V1_FileId? = nil
+}
+
+/// Marks a request that a mount or a WebDAV server makes for a program that knows nothing of versions, links or the
+/// trash. Such programs often save a file in several requests, and the node uses this message to recognize the save.
+/// Other clients leave it out.
+public nonisolated struct Blocktree_V1_RequestOrigin: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Identifies the program's OS process among those of the caller; 0 if it is unknown. A file that one process removes
+  /// and creates again within a minute keeps its versions and links.
+  public var process: UInt64 = 0
+
+  /// The `FileInfo.content_token` of the removed, replaced or truncated file, if the caller has written all of that
+  /// content itself; otherwise empty. `minimum_age_seconds` then applies only to this content and to empty directories.
+  public var ownContentToken: String = String()
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
+/// A new file that a client has shown to its programs before storing it.
+public nonisolated struct Blocktree_V1_PreparedFile: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// An id from `OpenFileResponse.first_reserved_id`. The file gets another id if the answering node has not reserved
+  /// this one for the caller, if a request has used it before, or if another generation stores the file.
+  public var fileID: Blocktree_V1_FileId {
+    get {_fileID ?? Blocktree_V1_FileId()}
+    set {_fileID = newValue}
+  }
+  /// Returns true if `fileID` has been explicitly set.
+  public var hasFileID: Bool {self._fileID != nil}
+  /// Clears the value of `fileID`. Subsequent reads from it will return its default value.
+  public mutating func clearFileID() {self._fileID = nil}
+
+  /// The path of the group; empty for the group of the directory.
+  public var group: String = String()
+
+  /// The twelve mode bits, instead of those in the request, which must be safe without `group`.
+  public var mode: UInt32 {
+    get {_mode ?? 0}
+    set {_mode = newValue}
+  }
+  /// Returns true if `mode` has been explicitly set.
+  public var hasMode: Bool {self._mode != nil}
+  /// Clears the value of `mode`. Subsequent reads from it will return its default value.
+  public mutating func clearMode() {self._mode = nil}
+
+  /// The time of the last read.
+  public var accessed: Blocktree_V1_FileTime {
+    get {_accessed ?? Blocktree_V1_FileTime()}
+    set {_accessed = newValue}
+  }
+  /// Returns true if `accessed` has been explicitly set.
+  public var hasAccessed: Bool {self._accessed != nil}
+  /// Clears the value of `accessed`. Subsequent reads from it will return its default value.
+  public mutating func clearAccessed() {self._accessed = nil}
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _fileID: Blocktree_V1_FileId? = nil
+  fileprivate var _mode: UInt32? = nil
+  fileprivate var _accessed: Blocktree_V1_FileTime? = nil
+}
+
+/// Attributes to set together with data. Absent ones stay. The caller needs the same permissions as for SetAttributes;
+/// without them, the step writes nothing.
+public nonisolated struct Blocktree_V1_WrittenAttributes: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The twelve mode bits.
+  public var mode: UInt32 {
+    get {_mode ?? 0}
+    set {_mode = newValue}
+  }
+  /// Returns true if `mode` has been explicitly set.
+  public var hasMode: Bool {self._mode != nil}
+  /// Clears the value of `mode`. Subsequent reads from it will return its default value.
+  public mutating func clearMode() {self._mode = nil}
+
+  /// The time of the last read.
+  public var accessed: Blocktree_V1_FileTime {
+    get {_accessed ?? Blocktree_V1_FileTime()}
+    set {_accessed = newValue}
+  }
+  /// Returns true if `accessed` has been explicitly set.
+  public var hasAccessed: Bool {self._accessed != nil}
+  /// Clears the value of `accessed`. Subsequent reads from it will return its default value.
+  public mutating func clearAccessed() {self._accessed = nil}
+
+  /// The modification time, instead of the present time.
+  public var modified: Blocktree_V1_FileTime {
+    get {_modified ?? Blocktree_V1_FileTime()}
+    set {_modified = newValue}
+  }
+  /// Returns true if `modified` has been explicitly set.
+  public var hasModified: Bool {self._modified != nil}
+  /// Clears the value of `modified`. Subsequent reads from it will return its default value.
+  public mutating func clearModified() {self._modified = nil}
+
+  /// Whether to clear the set-id bits, as POSIX requires after a write by an unprivileged program: the set-user-id bit,
+  /// and the set-group-id bit if the group may execute the file. The bits stay if the caller may not set the mode.
+  public var clearsSetID: Bool = false
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+
+  fileprivate var _mode: UInt32? = nil
+  fileprivate var _accessed: Blocktree_V1_FileTime? = nil
+  fileprivate var _modified: Blocktree_V1_FileTime? = nil
+}
+
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
 
 fileprivate nonisolated let _protobuf_package = "blocktree.v1"
-
-nonisolated extension Blocktree_V1_TrashItemKind: SwiftProtobuf._ProtoNameProviding {
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0TRASH_ITEM_KIND_UNSPECIFIED\0\u{1}TRASH_ITEM_KIND_REMOVED\0\u{1}TRASH_ITEM_KIND_VERSION\0")
-}
 
 nonisolated extension Blocktree_V1_WriteMode: SwiftProtobuf._ProtoNameProviding {
   public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0WRITE_MODE_UNSPECIFIED\0\u{1}WRITE_MODE_REPLACE\0\u{1}WRITE_MODE_CREATE\0\u{1}WRITE_MODE_AT_OFFSET\0\u{1}WRITE_MODE_APPEND\0\u{1}WRITE_MODE_COPY\0\u{1}WRITE_MODE_REPLACE_UNCHANGED\0\u{1}WRITE_MODE_ENLARGE\0")
@@ -5012,12 +5125,16 @@ nonisolated extension Blocktree_V1_RemoveKind: SwiftProtobuf._ProtoNameProviding
   public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0REMOVE_KIND_UNSPECIFIED\0\u{1}REMOVE_KIND_FILE\0\u{1}REMOVE_KIND_DIRECTORY\0\u{1}REMOVE_KIND_ANY\0\u{1}REMOVE_KIND_UNCHANGED\0\u{1}REMOVE_KIND_CREDENTIAL\0")
 }
 
-nonisolated extension Blocktree_V1_ExtendedAttributeChange: SwiftProtobuf._ProtoNameProviding {
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0EXTENDED_ATTRIBUTE_CHANGE_UNSPECIFIED\0\u{1}EXTENDED_ATTRIBUTE_CHANGE_SET\0\u{1}EXTENDED_ATTRIBUTE_CHANGE_CREATE\0\u{1}EXTENDED_ATTRIBUTE_CHANGE_REPLACE\0\u{1}EXTENDED_ATTRIBUTE_CHANGE_REMOVE\0")
+nonisolated extension Blocktree_V1_TrashItemKind: SwiftProtobuf._ProtoNameProviding {
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0TRASH_ITEM_KIND_UNSPECIFIED\0\u{1}TRASH_ITEM_KIND_REMOVED\0\u{1}TRASH_ITEM_KIND_VERSION\0")
 }
 
 nonisolated extension Blocktree_V1_WatchEventKind: SwiftProtobuf._ProtoNameProviding {
   public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0WATCH_EVENT_KIND_UNSPECIFIED\0\u{1}WATCH_EVENT_KIND_CREATED\0\u{1}WATCH_EVENT_KIND_CHANGED\0\u{1}WATCH_EVENT_KIND_ATTRIBUTES_CHANGED\0\u{1}WATCH_EVENT_KIND_REMOVED\0\u{1}WATCH_EVENT_KIND_RENAMED\0\u{1}WATCH_EVENT_KIND_NAMES_CHANGED\0\u{1}WATCH_EVENT_KIND_CHANGES_LOST\0\u{1}WATCH_EVENT_KIND_UNWATCHED\0")
+}
+
+nonisolated extension Blocktree_V1_ExtendedAttributeChange: SwiftProtobuf._ProtoNameProviding {
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0EXTENDED_ATTRIBUTE_CHANGE_UNSPECIFIED\0\u{1}EXTENDED_ATTRIBUTE_CHANGE_SET\0\u{1}EXTENDED_ATTRIBUTE_CHANGE_CREATE\0\u{1}EXTENDED_ATTRIBUTE_CHANGE_REPLACE\0\u{1}EXTENDED_ATTRIBUTE_CHANGE_REMOVE\0")
 }
 
 nonisolated extension Blocktree_V1_TaskKind: SwiftProtobuf._ProtoNameProviding {
@@ -5040,24 +5157,128 @@ nonisolated extension Blocktree_V1_FoundEntryKind: SwiftProtobuf._ProtoNameProvi
   public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0FOUND_ENTRY_KIND_UNSPECIFIED\0\u{1}FOUND_ENTRY_KIND_CREDENTIAL\0\u{1}FOUND_ENTRY_KIND_TRASH\0\u{1}FOUND_ENTRY_KIND_CLOSED\0\u{1}FOUND_ENTRY_KIND_DELEGATED\0\u{1}FOUND_ENTRY_KIND_UNREADABLE\0")
 }
 
+nonisolated extension Blocktree_V1_StatRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".StatRequest"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}follow\0\u{3}open_file\0\u{1}known\0\u{1}lease\0\u{3}with_access\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.path) }()
+      case 2: try { try decoder.decodeSingularBoolField(value: &self.follow) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.openFile) }()
+      case 4: try { try decoder.decodeSingularMessageField(value: &self._known) }()
+      case 5: try { try decoder.decodeSingularMessageField(value: &self._lease) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self.withAccess) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.path.isEmpty {
+      try visitor.visitSingularStringField(value: self.path, fieldNumber: 1)
+    }
+    if self.follow != false {
+      try visitor.visitSingularBoolField(value: self.follow, fieldNumber: 2)
+    }
+    if !self.openFile.isEmpty {
+      try visitor.visitSingularStringField(value: self.openFile, fieldNumber: 3)
+    }
+    try { if let v = self._known {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+    } }()
+    try { if let v = self._lease {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
+    } }()
+    if self.withAccess != false {
+      try visitor.visitSingularBoolField(value: self.withAccess, fieldNumber: 6)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_StatRequest, rhs: Blocktree_V1_StatRequest) -> Bool {
+    if lhs.path != rhs.path {return false}
+    if lhs.follow != rhs.follow {return false}
+    if lhs.openFile != rhs.openFile {return false}
+    if lhs._known != rhs._known {return false}
+    if lhs._lease != rhs._lease {return false}
+    if lhs.withAccess != rhs.withAccess {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_StatResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".StatResponse"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}info\0\u{1}lease\0\u{1}access\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._info) }()
+      case 2: try { try decoder.decodeSingularMessageField(value: &self._lease) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._access) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._info {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    try { if let v = self._lease {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+    } }()
+    try { if let v = self._access {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_StatResponse, rhs: Blocktree_V1_StatResponse) -> Bool {
+    if lhs._info != rhs._info {return false}
+    if lhs._lease != rhs._lease {return false}
+    if lhs._access != rhs._access {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
 nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".FileInfo"
   public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}type\0\u{1}size\0\u{1}version\0\u{3}link_count\0\u{1}mode\0\u{1}owner\0\u{1}group\0\u{1}access\0\u{3}modified_ns\0\u{3}changed_ns\0\u{3}accessed_ns\0\u{3}created_ns\0\u{3}stored_bytes\0\u{3}served_by_generation\0\u{3}is_stale\0\u{3}key_epoch\0\u{1}readcaps\0\u{3}is_cut_off\0\u{1}modified\0\u{1}accessed\0\u{1}unix\0\u{3}directory_count\0\u{1}trash\0\u{3}hole_bytes\0\u{1}share\0\u{3}share_permission\0\u{3}content_token\0")
 
   fileprivate class _StorageClass {
-    var _fileID: Blocktree_V1_FileId? = nil
     var _type: Blocktree_V1_FileType = .unspecified
     var _size: UInt64 = 0
-    var _version: UInt64 = 0
-    var _linkCount: UInt32 = 0
+    var _modifiedNs: Int64 = 0
+    var _createdNs: Int64 = 0
+    var _contentToken: String = String()
     var _mode: UInt32 = 0
     var _owner: String = String()
     var _group: String = String()
+    var _fileID: Blocktree_V1_FileId? = nil
+    var _version: UInt64 = 0
+    var _linkCount: UInt32 = 0
     var _access: [Blocktree_V1_AccessEntry] = []
-    var _modifiedNs: Int64 = 0
     var _changedNs: Int64 = 0
     var _accessedNs: Int64 = 0
-    var _createdNs: Int64 = 0
     var _storedBytes: UInt64 = 0
     var _servedByGeneration: UInt64 = 0
     var _isStale: Bool = false
@@ -5072,7 +5293,6 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
     var _holeBytes: UInt64 = 0
     var _share: Blocktree_V1_Share? = nil
     var _sharePermission: UInt32? = nil
-    var _contentToken: String = String()
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -5083,19 +5303,20 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
     private init() {}
 
     init(copying source: _StorageClass) {
-      _fileID = source._fileID
       _type = source._type
       _size = source._size
-      _version = source._version
-      _linkCount = source._linkCount
+      _modifiedNs = source._modifiedNs
+      _createdNs = source._createdNs
+      _contentToken = source._contentToken
       _mode = source._mode
       _owner = source._owner
       _group = source._group
+      _fileID = source._fileID
+      _version = source._version
+      _linkCount = source._linkCount
       _access = source._access
-      _modifiedNs = source._modifiedNs
       _changedNs = source._changedNs
       _accessedNs = source._accessedNs
-      _createdNs = source._createdNs
       _storedBytes = source._storedBytes
       _servedByGeneration = source._servedByGeneration
       _isStale = source._isStale
@@ -5110,7 +5331,6 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
       _holeBytes = source._holeBytes
       _share = source._share
       _sharePermission = source._sharePermission
-      _contentToken = source._contentToken
     }
   }
 
@@ -5262,19 +5482,20 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
       let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
         let _storage = _args.0
         let rhs_storage = _args.1
-        if _storage._fileID != rhs_storage._fileID {return false}
         if _storage._type != rhs_storage._type {return false}
         if _storage._size != rhs_storage._size {return false}
-        if _storage._version != rhs_storage._version {return false}
-        if _storage._linkCount != rhs_storage._linkCount {return false}
+        if _storage._modifiedNs != rhs_storage._modifiedNs {return false}
+        if _storage._createdNs != rhs_storage._createdNs {return false}
+        if _storage._contentToken != rhs_storage._contentToken {return false}
         if _storage._mode != rhs_storage._mode {return false}
         if _storage._owner != rhs_storage._owner {return false}
         if _storage._group != rhs_storage._group {return false}
+        if _storage._fileID != rhs_storage._fileID {return false}
+        if _storage._version != rhs_storage._version {return false}
+        if _storage._linkCount != rhs_storage._linkCount {return false}
         if _storage._access != rhs_storage._access {return false}
-        if _storage._modifiedNs != rhs_storage._modifiedNs {return false}
         if _storage._changedNs != rhs_storage._changedNs {return false}
         if _storage._accessedNs != rhs_storage._accessedNs {return false}
-        if _storage._createdNs != rhs_storage._createdNs {return false}
         if _storage._storedBytes != rhs_storage._storedBytes {return false}
         if _storage._servedByGeneration != rhs_storage._servedByGeneration {return false}
         if _storage._isStale != rhs_storage._isStale {return false}
@@ -5289,397 +5510,10 @@ nonisolated extension Blocktree_V1_FileInfo: SwiftProtobuf.Message, SwiftProtobu
         if _storage._holeBytes != rhs_storage._holeBytes {return false}
         if _storage._share != rhs_storage._share {return false}
         if _storage._sharePermission != rhs_storage._sharePermission {return false}
-        if _storage._contentToken != rhs_storage._contentToken {return false}
         return true
       }
       if !storagesAreEqual {return false}
     }
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Blocktree_V1_KnownFile: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".KnownFile"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}name\0\u{1}path\0")
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularMessageField(value: &self._fileID) }()
-      case 2: try { try decoder.decodeSingularStringField(value: &self.name) }()
-      case 3: try { try decoder.decodeSingularStringField(value: &self.path) }()
-      default: break
-      }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._fileID {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-    } }()
-    if !self.name.isEmpty {
-      try visitor.visitSingularStringField(value: self.name, fieldNumber: 2)
-    }
-    if !self.path.isEmpty {
-      try visitor.visitSingularStringField(value: self.path, fieldNumber: 3)
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_KnownFile, rhs: Blocktree_V1_KnownFile) -> Bool {
-    if lhs._fileID != rhs._fileID {return false}
-    if lhs.name != rhs.name {return false}
-    if lhs.path != rhs.path {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Blocktree_V1_StatRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".StatRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}follow\0\u{3}open_file\0\u{1}known\0\u{1}lease\0\u{3}with_access\0")
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularStringField(value: &self.path) }()
-      case 2: try { try decoder.decodeSingularBoolField(value: &self.follow) }()
-      case 3: try { try decoder.decodeSingularStringField(value: &self.openFile) }()
-      case 4: try { try decoder.decodeSingularMessageField(value: &self._known) }()
-      case 5: try { try decoder.decodeSingularMessageField(value: &self._lease) }()
-      case 6: try { try decoder.decodeSingularBoolField(value: &self.withAccess) }()
-      default: break
-      }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    if !self.path.isEmpty {
-      try visitor.visitSingularStringField(value: self.path, fieldNumber: 1)
-    }
-    if self.follow != false {
-      try visitor.visitSingularBoolField(value: self.follow, fieldNumber: 2)
-    }
-    if !self.openFile.isEmpty {
-      try visitor.visitSingularStringField(value: self.openFile, fieldNumber: 3)
-    }
-    try { if let v = self._known {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
-    } }()
-    try { if let v = self._lease {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
-    } }()
-    if self.withAccess != false {
-      try visitor.visitSingularBoolField(value: self.withAccess, fieldNumber: 6)
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_StatRequest, rhs: Blocktree_V1_StatRequest) -> Bool {
-    if lhs.path != rhs.path {return false}
-    if lhs.follow != rhs.follow {return false}
-    if lhs.openFile != rhs.openFile {return false}
-    if lhs._known != rhs._known {return false}
-    if lhs._lease != rhs._lease {return false}
-    if lhs.withAccess != rhs.withAccess {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Blocktree_V1_StatResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".StatResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}info\0\u{1}lease\0\u{1}access\0")
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularMessageField(value: &self._info) }()
-      case 2: try { try decoder.decodeSingularMessageField(value: &self._lease) }()
-      case 3: try { try decoder.decodeSingularMessageField(value: &self._access) }()
-      default: break
-      }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._info {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-    } }()
-    try { if let v = self._lease {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
-    } }()
-    try { if let v = self._access {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
-    } }()
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_StatResponse, rhs: Blocktree_V1_StatResponse) -> Bool {
-    if lhs._info != rhs._info {return false}
-    if lhs._lease != rhs._lease {return false}
-    if lhs._access != rhs._access {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Blocktree_V1_AccessContext: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".AccessContext"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{3}root_owner\0\u{1}audience\0\u{3}other_names\0\u{3}omits_names\0\u{1}processes\0\u{3}caller_may_write\0\u{3}caller_may_manage\0\u{1}devices\0\u{1}trash\0\u{3}kept_access\0")
-
-  fileprivate class _StorageClass {
-    var _path: String = String()
-    var _rootOwner: String = String()
-    var _audience: Blocktree_V1_Audience? = nil
-    var _otherNames: [Blocktree_V1_Audience] = []
-    var _omitsNames: Bool = false
-    var _processes: [String] = []
-    var _callerMayWrite: Bool = false
-    var _callerMayManage: Bool = false
-    var _devices: [String] = []
-    var _trash: Blocktree_V1_TrashRule? = nil
-    var _keptAccess: [Blocktree_V1_AccessEntry] = []
-
-      // This property is used as the initial default value for new instances of the type.
-      // The type itself is protecting the reference to its storage via CoW semantics.
-      // This will force a copy to be made of this reference when the first mutation occurs;
-      // hence, it is safe to mark this as `nonisolated(unsafe)`.
-      static nonisolated(unsafe) let defaultInstance = _StorageClass()
-
-    private init() {}
-
-    init(copying source: _StorageClass) {
-      _path = source._path
-      _rootOwner = source._rootOwner
-      _audience = source._audience
-      _otherNames = source._otherNames
-      _omitsNames = source._omitsNames
-      _processes = source._processes
-      _callerMayWrite = source._callerMayWrite
-      _callerMayManage = source._callerMayManage
-      _devices = source._devices
-      _trash = source._trash
-      _keptAccess = source._keptAccess
-    }
-  }
-
-  fileprivate mutating func _uniqueStorage() -> _StorageClass {
-    if !isKnownUniquelyReferenced(&_storage) {
-      _storage = _StorageClass(copying: _storage)
-    }
-    return _storage
-  }
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    _ = _uniqueStorage()
-    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
-      while let fieldNumber = try decoder.nextFieldNumber() {
-        // The use of inline closures is to circumvent an issue where the compiler
-        // allocates stack space for every case branch when no optimizations are
-        // enabled. https://github.com/apple/swift-protobuf/issues/1034
-        switch fieldNumber {
-        case 1: try { try decoder.decodeSingularStringField(value: &_storage._path) }()
-        case 2: try { try decoder.decodeSingularStringField(value: &_storage._rootOwner) }()
-        case 3: try { try decoder.decodeSingularMessageField(value: &_storage._audience) }()
-        case 4: try { try decoder.decodeRepeatedMessageField(value: &_storage._otherNames) }()
-        case 5: try { try decoder.decodeSingularBoolField(value: &_storage._omitsNames) }()
-        case 6: try { try decoder.decodeRepeatedStringField(value: &_storage._processes) }()
-        case 7: try { try decoder.decodeSingularBoolField(value: &_storage._callerMayWrite) }()
-        case 8: try { try decoder.decodeSingularBoolField(value: &_storage._callerMayManage) }()
-        case 9: try { try decoder.decodeRepeatedStringField(value: &_storage._devices) }()
-        case 10: try { try decoder.decodeSingularMessageField(value: &_storage._trash) }()
-        case 11: try { try decoder.decodeRepeatedMessageField(value: &_storage._keptAccess) }()
-        default: break
-        }
-      }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every if/case branch local when no optimizations
-      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-      // https://github.com/apple/swift-protobuf/issues/1182
-      if !_storage._path.isEmpty {
-        try visitor.visitSingularStringField(value: _storage._path, fieldNumber: 1)
-      }
-      if !_storage._rootOwner.isEmpty {
-        try visitor.visitSingularStringField(value: _storage._rootOwner, fieldNumber: 2)
-      }
-      try { if let v = _storage._audience {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
-      } }()
-      if !_storage._otherNames.isEmpty {
-        try visitor.visitRepeatedMessageField(value: _storage._otherNames, fieldNumber: 4)
-      }
-      if _storage._omitsNames != false {
-        try visitor.visitSingularBoolField(value: _storage._omitsNames, fieldNumber: 5)
-      }
-      if !_storage._processes.isEmpty {
-        try visitor.visitRepeatedStringField(value: _storage._processes, fieldNumber: 6)
-      }
-      if _storage._callerMayWrite != false {
-        try visitor.visitSingularBoolField(value: _storage._callerMayWrite, fieldNumber: 7)
-      }
-      if _storage._callerMayManage != false {
-        try visitor.visitSingularBoolField(value: _storage._callerMayManage, fieldNumber: 8)
-      }
-      if !_storage._devices.isEmpty {
-        try visitor.visitRepeatedStringField(value: _storage._devices, fieldNumber: 9)
-      }
-      try { if let v = _storage._trash {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 10)
-      } }()
-      if !_storage._keptAccess.isEmpty {
-        try visitor.visitRepeatedMessageField(value: _storage._keptAccess, fieldNumber: 11)
-      }
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_AccessContext, rhs: Blocktree_V1_AccessContext) -> Bool {
-    if lhs._storage !== rhs._storage {
-      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
-        let _storage = _args.0
-        let rhs_storage = _args.1
-        if _storage._path != rhs_storage._path {return false}
-        if _storage._rootOwner != rhs_storage._rootOwner {return false}
-        if _storage._audience != rhs_storage._audience {return false}
-        if _storage._otherNames != rhs_storage._otherNames {return false}
-        if _storage._omitsNames != rhs_storage._omitsNames {return false}
-        if _storage._processes != rhs_storage._processes {return false}
-        if _storage._callerMayWrite != rhs_storage._callerMayWrite {return false}
-        if _storage._callerMayManage != rhs_storage._callerMayManage {return false}
-        if _storage._devices != rhs_storage._devices {return false}
-        if _storage._trash != rhs_storage._trash {return false}
-        if _storage._keptAccess != rhs_storage._keptAccess {return false}
-        return true
-      }
-      if !storagesAreEqual {return false}
-    }
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Blocktree_V1_Audience: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".Audience"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}passage\0\u{3}is_open_to_anonymous\0\u{1}share\0\u{3}share_depth\0\u{1}keys\0\u{3}is_partial\0\u{1}depth\0")
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeRepeatedMessageField(value: &self.passage) }()
-      case 2: try { try decoder.decodeSingularBoolField(value: &self.isOpenToAnonymous) }()
-      case 3: try { try decoder.decodeSingularMessageField(value: &self._share) }()
-      case 4: try { try decoder.decodeSingularUInt32Field(value: &self.shareDepth) }()
-      case 5: try { try decoder.decodeRepeatedMessageField(value: &self.keys) }()
-      case 6: try { try decoder.decodeSingularBoolField(value: &self.isPartial) }()
-      case 7: try { try decoder.decodeSingularUInt32Field(value: &self.depth) }()
-      default: break
-      }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    if !self.passage.isEmpty {
-      try visitor.visitRepeatedMessageField(value: self.passage, fieldNumber: 1)
-    }
-    if self.isOpenToAnonymous != false {
-      try visitor.visitSingularBoolField(value: self.isOpenToAnonymous, fieldNumber: 2)
-    }
-    try { if let v = self._share {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
-    } }()
-    if self.shareDepth != 0 {
-      try visitor.visitSingularUInt32Field(value: self.shareDepth, fieldNumber: 4)
-    }
-    if !self.keys.isEmpty {
-      try visitor.visitRepeatedMessageField(value: self.keys, fieldNumber: 5)
-    }
-    if self.isPartial != false {
-      try visitor.visitSingularBoolField(value: self.isPartial, fieldNumber: 6)
-    }
-    if self.depth != 0 {
-      try visitor.visitSingularUInt32Field(value: self.depth, fieldNumber: 7)
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_Audience, rhs: Blocktree_V1_Audience) -> Bool {
-    if lhs.passage != rhs.passage {return false}
-    if lhs.isOpenToAnonymous != rhs.isOpenToAnonymous {return false}
-    if lhs._share != rhs._share {return false}
-    if lhs.shareDepth != rhs.shareDepth {return false}
-    if lhs.keys != rhs.keys {return false}
-    if lhs.isPartial != rhs.isPartial {return false}
-    if lhs.depth != rhs.depth {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Blocktree_V1_HeldKey: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".HeldKey"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}holder\0\u{1}depth\0")
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularStringField(value: &self.holder) }()
-      case 2: try { try decoder.decodeSingularUInt32Field(value: &self.depth) }()
-      default: break
-      }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    if !self.holder.isEmpty {
-      try visitor.visitSingularStringField(value: self.holder, fieldNumber: 1)
-    }
-    if self.depth != 0 {
-      try visitor.visitSingularUInt32Field(value: self.depth, fieldNumber: 2)
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_HeldKey, rhs: Blocktree_V1_HeldKey) -> Bool {
-    if lhs.holder != rhs.holder {return false}
-    if lhs.depth != rhs.depth {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -5745,99 +5579,10 @@ nonisolated extension Blocktree_V1_ListRequest: SwiftProtobuf.Message, SwiftProt
     if lhs.cursor != rhs.cursor {return false}
     if lhs.pageSize != rhs.pageSize {return false}
     if lhs.withInfo != rhs.withInfo {return false}
-    if lhs._known != rhs._known {return false}
     if lhs.trash != rhs.trash {return false}
+    if lhs._known != rhs._known {return false}
     if lhs._lease != rhs._lease {return false}
     if lhs._ahead != rhs._ahead {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Blocktree_V1_ListingsAhead: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".ListingsAhead"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}directory_count\0\u{3}entry_count\0\u{3}byte_count\0\u{1}toward\0")
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularUInt32Field(value: &self.directoryCount) }()
-      case 2: try { try decoder.decodeSingularUInt32Field(value: &self.entryCount) }()
-      case 3: try { try decoder.decodeSingularUInt32Field(value: &self.byteCount) }()
-      case 4: try { try decoder.decodeSingularStringField(value: &self.toward) }()
-      default: break
-      }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    if self.directoryCount != 0 {
-      try visitor.visitSingularUInt32Field(value: self.directoryCount, fieldNumber: 1)
-    }
-    if self.entryCount != 0 {
-      try visitor.visitSingularUInt32Field(value: self.entryCount, fieldNumber: 2)
-    }
-    if self.byteCount != 0 {
-      try visitor.visitSingularUInt32Field(value: self.byteCount, fieldNumber: 3)
-    }
-    if !self.toward.isEmpty {
-      try visitor.visitSingularStringField(value: self.toward, fieldNumber: 4)
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_ListingsAhead, rhs: Blocktree_V1_ListingsAhead) -> Bool {
-    if lhs.directoryCount != rhs.directoryCount {return false}
-    if lhs.entryCount != rhs.entryCount {return false}
-    if lhs.byteCount != rhs.byteCount {return false}
-    if lhs.toward != rhs.toward {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Blocktree_V1_ListingAhead: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".ListingAhead"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}names\0\u{1}entries\0\u{1}lease\0")
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeRepeatedStringField(value: &self.names) }()
-      case 2: try { try decoder.decodeRepeatedMessageField(value: &self.entries) }()
-      case 3: try { try decoder.decodeSingularMessageField(value: &self._lease) }()
-      default: break
-      }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    if !self.names.isEmpty {
-      try visitor.visitRepeatedStringField(value: self.names, fieldNumber: 1)
-    }
-    if !self.entries.isEmpty {
-      try visitor.visitRepeatedMessageField(value: self.entries, fieldNumber: 2)
-    }
-    try { if let v = self._lease {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
-    } }()
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_ListingAhead, rhs: Blocktree_V1_ListingAhead) -> Bool {
-    if lhs.names != rhs.names {return false}
-    if lhs.entries != rhs.entries {return false}
-    if lhs._lease != rhs._lease {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -5894,9 +5639,9 @@ nonisolated extension Blocktree_V1_ListResponse: SwiftProtobuf.Message, SwiftPro
     if lhs.entries != rhs.entries {return false}
     if lhs.nextCursor != rhs.nextCursor {return false}
     if lhs.isStale != rhs.isStale {return false}
+    if lhs.isFiltered != rhs.isFiltered {return false}
     if lhs._lease != rhs._lease {return false}
     if lhs.ahead != rhs.ahead {return false}
-    if lhs.isFiltered != rhs.isFiltered {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -5955,9 +5700,9 @@ nonisolated extension Blocktree_V1_DirectoryEntry: SwiftProtobuf.Message, SwiftP
 
   public static func ==(lhs: Blocktree_V1_DirectoryEntry, rhs: Blocktree_V1_DirectoryEntry) -> Bool {
     if lhs.name != rhs.name {return false}
-    if lhs._fileID != rhs._fileID {return false}
     if lhs.type != rhs.type {return false}
     if lhs._info != rhs._info {return false}
+    if lhs._fileID != rhs._fileID {return false}
     if lhs.isDamaged != rhs.isDamaged {return false}
     if lhs._trash != rhs._trash {return false}
     if lhs.isWithheld != rhs.isWithheld {return false}
@@ -5966,9 +5711,9 @@ nonisolated extension Blocktree_V1_DirectoryEntry: SwiftProtobuf.Message, SwiftP
   }
 }
 
-nonisolated extension Blocktree_V1_TrashItem: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".TrashItem"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{3}original_name\0\u{3}removed_ns\0\u{3}kept_until_ns\0\u{1}kind\0\u{3}version_of\0\u{3}is_changed\0")
+nonisolated extension Blocktree_V1_ReadRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".ReadRequest"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}offset\0\u{1}length\0\u{3}open_file\0\u{3}known_version\0\u{1}known\0\u{3}finds_holes\0\u{3}leased_log_index\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -5976,51 +5721,425 @@ nonisolated extension Blocktree_V1_TrashItem: SwiftProtobuf.Message, SwiftProtob
       // allocates stack space for every case branch when no optimizations are
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
-      case 1: try { try decoder.decodeSingularStringField(value: &self.name) }()
-      case 2: try { try decoder.decodeSingularStringField(value: &self.originalName) }()
-      case 3: try { try decoder.decodeSingularInt64Field(value: &self.removedNs) }()
-      case 4: try { try decoder.decodeSingularInt64Field(value: &self.keptUntilNs) }()
-      case 5: try { try decoder.decodeSingularEnumField(value: &self.kind) }()
-      case 6: try { try decoder.decodeSingularStringField(value: &self.versionOf) }()
-      case 7: try { try decoder.decodeSingularBoolField(value: &self.isChanged) }()
+      case 1: try { try decoder.decodeSingularStringField(value: &self.path) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.offset) }()
+      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.length) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.openFile) }()
+      case 5: try { try decoder.decodeSingularUInt64Field(value: &self.knownVersion) }()
+      case 6: try { try decoder.decodeSingularMessageField(value: &self._known) }()
+      case 7: try { try decoder.decodeSingularBoolField(value: &self.findsHoles) }()
+      case 8: try { try decoder.decodeSingularUInt64Field(value: &self.leasedLogIndex) }()
       default: break
       }
     }
   }
 
   public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    if !self.name.isEmpty {
-      try visitor.visitSingularStringField(value: self.name, fieldNumber: 1)
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.path.isEmpty {
+      try visitor.visitSingularStringField(value: self.path, fieldNumber: 1)
     }
-    if !self.originalName.isEmpty {
-      try visitor.visitSingularStringField(value: self.originalName, fieldNumber: 2)
+    if self.offset != 0 {
+      try visitor.visitSingularUInt64Field(value: self.offset, fieldNumber: 2)
     }
-    if self.removedNs != 0 {
-      try visitor.visitSingularInt64Field(value: self.removedNs, fieldNumber: 3)
+    if self.length != 0 {
+      try visitor.visitSingularUInt64Field(value: self.length, fieldNumber: 3)
     }
-    if self.keptUntilNs != 0 {
-      try visitor.visitSingularInt64Field(value: self.keptUntilNs, fieldNumber: 4)
+    if !self.openFile.isEmpty {
+      try visitor.visitSingularStringField(value: self.openFile, fieldNumber: 4)
     }
-    if self.kind != .unspecified {
-      try visitor.visitSingularEnumField(value: self.kind, fieldNumber: 5)
+    if self.knownVersion != 0 {
+      try visitor.visitSingularUInt64Field(value: self.knownVersion, fieldNumber: 5)
     }
-    if !self.versionOf.isEmpty {
-      try visitor.visitSingularStringField(value: self.versionOf, fieldNumber: 6)
+    try { if let v = self._known {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
+    } }()
+    if self.findsHoles != false {
+      try visitor.visitSingularBoolField(value: self.findsHoles, fieldNumber: 7)
     }
-    if self.isChanged != false {
-      try visitor.visitSingularBoolField(value: self.isChanged, fieldNumber: 7)
+    if self.leasedLogIndex != 0 {
+      try visitor.visitSingularUInt64Field(value: self.leasedLogIndex, fieldNumber: 8)
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
-  public static func ==(lhs: Blocktree_V1_TrashItem, rhs: Blocktree_V1_TrashItem) -> Bool {
-    if lhs.name != rhs.name {return false}
-    if lhs.originalName != rhs.originalName {return false}
-    if lhs.removedNs != rhs.removedNs {return false}
-    if lhs.keptUntilNs != rhs.keptUntilNs {return false}
-    if lhs.kind != rhs.kind {return false}
-    if lhs.versionOf != rhs.versionOf {return false}
-    if lhs.isChanged != rhs.isChanged {return false}
+  public static func ==(lhs: Blocktree_V1_ReadRequest, rhs: Blocktree_V1_ReadRequest) -> Bool {
+    if lhs.path != rhs.path {return false}
+    if lhs.offset != rhs.offset {return false}
+    if lhs.length != rhs.length {return false}
+    if lhs.openFile != rhs.openFile {return false}
+    if lhs.knownVersion != rhs.knownVersion {return false}
+    if lhs._known != rhs._known {return false}
+    if lhs.findsHoles != rhs.findsHoles {return false}
+    if lhs.leasedLogIndex != rhs.leasedLogIndex {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_ReadResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".ReadResponse"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}info\0\u{1}data\0\u{1}stretch\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._info) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self.data) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._stretch) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._info {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    if !self.data.isEmpty {
+      try visitor.visitSingularBytesField(value: self.data, fieldNumber: 2)
+    }
+    try { if let v = self._stretch {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_ReadResponse, rhs: Blocktree_V1_ReadResponse) -> Bool {
+    if lhs._info != rhs._info {return false}
+    if lhs.data != rhs.data {return false}
+    if lhs._stretch != rhs._stretch {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_WriteRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".WriteRequest"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}data\0\u{1}zeros\0\u{3}total_byte_count\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._header) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self._data) }()
+      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.zeros) }()
+      case 4: try { try decoder.decodeSingularUInt64Field(value: &self._totalByteCount) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._header {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    try { if let v = self._data {
+      try visitor.visitSingularBytesField(value: v, fieldNumber: 2)
+    } }()
+    if self.zeros != 0 {
+      try visitor.visitSingularUInt64Field(value: self.zeros, fieldNumber: 3)
+    }
+    try { if let v = self._totalByteCount {
+      try visitor.visitSingularUInt64Field(value: v, fieldNumber: 4)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_WriteRequest, rhs: Blocktree_V1_WriteRequest) -> Bool {
+    if lhs._header != rhs._header {return false}
+    if lhs._data != rhs._data {return false}
+    if lhs._totalByteCount != rhs._totalByteCount {return false}
+    if lhs.zeros != rhs.zeros {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".WriteHeader"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{3}write_mode\0\u{1}offset\0\u{1}mode\0\u{1}operation\0\u{3}modified_ns\0\u{3}open_file\0\u{1}modified\0\u{3}takes_name\0\u{3}exact_mode\0\u{1}unix\0\u{1}permanent\0\u{2}\u{1c}attributes\0\u{1}follows\0\u{3}step_byte_count\0\u{1}known\0\u{1}replaced\0\u{3}replaced_to_trash\0\u{3}kept_seconds\0\u{3}is_first_attempt\0\u{3}announced_byte_count\0\u{3}ends_explicitly\0\u{3}replaced_token\0\u{2}\u{a}prepared\0\u{1}origin\0")
+
+  fileprivate class _StorageClass {
+    var _path: String = String()
+    var _writeMode: Blocktree_V1_WriteMode = .unspecified
+    var _replacedToken: String = String()
+    var _offset: UInt64 = 0
+    var _mode: UInt32 = 0
+    var _modifiedNs: Int64 = 0
+    var _permanent: Bool = false
+    var _operation: Blocktree_V1_OperationId? = nil
+    var _openFile: String = String()
+    var _exactMode: UInt32? = nil
+    var _known: Blocktree_V1_KnownFile? = nil
+    var _isFirstAttempt: Bool = false
+    var _announcedByteCount: UInt64? = nil
+    var _replaced: Blocktree_V1_ReplacedFile? = nil
+    var _modified: Blocktree_V1_FileTime? = nil
+    var _takesName: Bool = false
+    var _unix: Blocktree_V1_UnixAttributes? = nil
+    var _attributes: Blocktree_V1_WrittenAttributes? = nil
+    var _follows: Blocktree_V1_OperationId? = nil
+    var _stepByteCount: UInt32 = 0
+    var _keptSeconds: UInt32 = 0
+    var _prepared: Blocktree_V1_PreparedFile? = nil
+    var _origin: Blocktree_V1_RequestOrigin? = nil
+    var _endsExplicitly: Bool = false
+    var _replacedToTrash: Bool = false
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _path = source._path
+      _writeMode = source._writeMode
+      _replacedToken = source._replacedToken
+      _offset = source._offset
+      _mode = source._mode
+      _modifiedNs = source._modifiedNs
+      _permanent = source._permanent
+      _operation = source._operation
+      _openFile = source._openFile
+      _exactMode = source._exactMode
+      _known = source._known
+      _isFirstAttempt = source._isFirstAttempt
+      _announcedByteCount = source._announcedByteCount
+      _replaced = source._replaced
+      _modified = source._modified
+      _takesName = source._takesName
+      _unix = source._unix
+      _attributes = source._attributes
+      _follows = source._follows
+      _stepByteCount = source._stepByteCount
+      _keptSeconds = source._keptSeconds
+      _prepared = source._prepared
+      _origin = source._origin
+      _endsExplicitly = source._endsExplicitly
+      _replacedToTrash = source._replacedToTrash
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularStringField(value: &_storage._path) }()
+        case 2: try { try decoder.decodeSingularEnumField(value: &_storage._writeMode) }()
+        case 3: try { try decoder.decodeSingularUInt64Field(value: &_storage._offset) }()
+        case 4: try { try decoder.decodeSingularUInt32Field(value: &_storage._mode) }()
+        case 5: try { try decoder.decodeSingularMessageField(value: &_storage._operation) }()
+        case 6: try { try decoder.decodeSingularInt64Field(value: &_storage._modifiedNs) }()
+        case 7: try { try decoder.decodeSingularStringField(value: &_storage._openFile) }()
+        case 8: try { try decoder.decodeSingularMessageField(value: &_storage._modified) }()
+        case 9: try { try decoder.decodeSingularBoolField(value: &_storage._takesName) }()
+        case 10: try { try decoder.decodeSingularUInt32Field(value: &_storage._exactMode) }()
+        case 11: try { try decoder.decodeSingularMessageField(value: &_storage._unix) }()
+        case 12: try { try decoder.decodeSingularBoolField(value: &_storage._permanent) }()
+        case 40: try { try decoder.decodeSingularMessageField(value: &_storage._attributes) }()
+        case 41: try { try decoder.decodeSingularMessageField(value: &_storage._follows) }()
+        case 42: try { try decoder.decodeSingularUInt32Field(value: &_storage._stepByteCount) }()
+        case 43: try { try decoder.decodeSingularMessageField(value: &_storage._known) }()
+        case 44: try { try decoder.decodeSingularMessageField(value: &_storage._replaced) }()
+        case 45: try { try decoder.decodeSingularBoolField(value: &_storage._replacedToTrash) }()
+        case 46: try { try decoder.decodeSingularUInt32Field(value: &_storage._keptSeconds) }()
+        case 47: try { try decoder.decodeSingularBoolField(value: &_storage._isFirstAttempt) }()
+        case 48: try { try decoder.decodeSingularUInt64Field(value: &_storage._announcedByteCount) }()
+        case 49: try { try decoder.decodeSingularBoolField(value: &_storage._endsExplicitly) }()
+        case 50: try { try decoder.decodeSingularStringField(value: &_storage._replacedToken) }()
+        case 60: try { try decoder.decodeSingularMessageField(value: &_storage._prepared) }()
+        case 61: try { try decoder.decodeSingularMessageField(value: &_storage._origin) }()
+        default: break
+        }
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      if !_storage._path.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._path, fieldNumber: 1)
+      }
+      if _storage._writeMode != .unspecified {
+        try visitor.visitSingularEnumField(value: _storage._writeMode, fieldNumber: 2)
+      }
+      if _storage._offset != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._offset, fieldNumber: 3)
+      }
+      if _storage._mode != 0 {
+        try visitor.visitSingularUInt32Field(value: _storage._mode, fieldNumber: 4)
+      }
+      try { if let v = _storage._operation {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
+      } }()
+      if _storage._modifiedNs != 0 {
+        try visitor.visitSingularInt64Field(value: _storage._modifiedNs, fieldNumber: 6)
+      }
+      if !_storage._openFile.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._openFile, fieldNumber: 7)
+      }
+      try { if let v = _storage._modified {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
+      } }()
+      if _storage._takesName != false {
+        try visitor.visitSingularBoolField(value: _storage._takesName, fieldNumber: 9)
+      }
+      try { if let v = _storage._exactMode {
+        try visitor.visitSingularUInt32Field(value: v, fieldNumber: 10)
+      } }()
+      try { if let v = _storage._unix {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 11)
+      } }()
+      if _storage._permanent != false {
+        try visitor.visitSingularBoolField(value: _storage._permanent, fieldNumber: 12)
+      }
+      try { if let v = _storage._attributes {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 40)
+      } }()
+      try { if let v = _storage._follows {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 41)
+      } }()
+      if _storage._stepByteCount != 0 {
+        try visitor.visitSingularUInt32Field(value: _storage._stepByteCount, fieldNumber: 42)
+      }
+      try { if let v = _storage._known {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 43)
+      } }()
+      try { if let v = _storage._replaced {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 44)
+      } }()
+      if _storage._replacedToTrash != false {
+        try visitor.visitSingularBoolField(value: _storage._replacedToTrash, fieldNumber: 45)
+      }
+      if _storage._keptSeconds != 0 {
+        try visitor.visitSingularUInt32Field(value: _storage._keptSeconds, fieldNumber: 46)
+      }
+      if _storage._isFirstAttempt != false {
+        try visitor.visitSingularBoolField(value: _storage._isFirstAttempt, fieldNumber: 47)
+      }
+      try { if let v = _storage._announcedByteCount {
+        try visitor.visitSingularUInt64Field(value: v, fieldNumber: 48)
+      } }()
+      if _storage._endsExplicitly != false {
+        try visitor.visitSingularBoolField(value: _storage._endsExplicitly, fieldNumber: 49)
+      }
+      if !_storage._replacedToken.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._replacedToken, fieldNumber: 50)
+      }
+      try { if let v = _storage._prepared {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 60)
+      } }()
+      try { if let v = _storage._origin {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 61)
+      } }()
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_WriteHeader, rhs: Blocktree_V1_WriteHeader) -> Bool {
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._path != rhs_storage._path {return false}
+        if _storage._writeMode != rhs_storage._writeMode {return false}
+        if _storage._replacedToken != rhs_storage._replacedToken {return false}
+        if _storage._offset != rhs_storage._offset {return false}
+        if _storage._mode != rhs_storage._mode {return false}
+        if _storage._modifiedNs != rhs_storage._modifiedNs {return false}
+        if _storage._permanent != rhs_storage._permanent {return false}
+        if _storage._operation != rhs_storage._operation {return false}
+        if _storage._openFile != rhs_storage._openFile {return false}
+        if _storage._exactMode != rhs_storage._exactMode {return false}
+        if _storage._known != rhs_storage._known {return false}
+        if _storage._isFirstAttempt != rhs_storage._isFirstAttempt {return false}
+        if _storage._announcedByteCount != rhs_storage._announcedByteCount {return false}
+        if _storage._replaced != rhs_storage._replaced {return false}
+        if _storage._modified != rhs_storage._modified {return false}
+        if _storage._takesName != rhs_storage._takesName {return false}
+        if _storage._unix != rhs_storage._unix {return false}
+        if _storage._attributes != rhs_storage._attributes {return false}
+        if _storage._follows != rhs_storage._follows {return false}
+        if _storage._stepByteCount != rhs_storage._stepByteCount {return false}
+        if _storage._keptSeconds != rhs_storage._keptSeconds {return false}
+        if _storage._prepared != rhs_storage._prepared {return false}
+        if _storage._origin != rhs_storage._origin {return false}
+        if _storage._endsExplicitly != rhs_storage._endsExplicitly {return false}
+        if _storage._replacedToTrash != rhs_storage._replacedToTrash {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_WriteResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".WriteResponse"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}info\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._info) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._info {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_WriteResponse, rhs: Blocktree_V1_WriteResponse) -> Bool {
+    if lhs._info != rhs._info {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -6167,6 +6286,677 @@ nonisolated extension Blocktree_V1_MakeDirectoryResponse: SwiftProtobuf.Message,
 
   public static func ==(lhs: Blocktree_V1_MakeDirectoryResponse, rhs: Blocktree_V1_MakeDirectoryResponse) -> Bool {
     if lhs._info != rhs._info {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_RenameRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".RenameRequest"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}from\0\u{1}to\0\u{3}no_replace\0\u{1}operation\0\u{3}accepts_more_readers\0\u{1}exchange\0\u{3}known_from\0\u{3}known_to\0\u{3}inherits_access\0\u{3}keeps_mode\0\u{3}replaced_to_trash\0\u{3}replaces_contents\0\u{3}kept_seconds\0\u{3}minimum_age_seconds\0\u{1}origin\0\u{1}permanent\0")
+
+  fileprivate class _StorageClass {
+    var _from: String = String()
+    var _to: String = String()
+    var _noReplace: Bool = false
+    var _exchange: Bool = false
+    var _permanent: Bool = false
+    var _operation: Blocktree_V1_OperationId? = nil
+    var _acceptsMoreReaders: Bool = false
+    var _knownFrom: Blocktree_V1_KnownFile? = nil
+    var _knownTo: Blocktree_V1_KnownFile? = nil
+    var _inheritsAccess: Bool = false
+    var _keepsMode: Bool = false
+    var _replacesContents: Bool = false
+    var _keptSeconds: UInt32 = 0
+    var _minimumAgeSeconds: UInt32 = 0
+    var _origin: Blocktree_V1_RequestOrigin? = nil
+    var _replacedToTrash: Bool = false
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _from = source._from
+      _to = source._to
+      _noReplace = source._noReplace
+      _exchange = source._exchange
+      _permanent = source._permanent
+      _operation = source._operation
+      _acceptsMoreReaders = source._acceptsMoreReaders
+      _knownFrom = source._knownFrom
+      _knownTo = source._knownTo
+      _inheritsAccess = source._inheritsAccess
+      _keepsMode = source._keepsMode
+      _replacesContents = source._replacesContents
+      _keptSeconds = source._keptSeconds
+      _minimumAgeSeconds = source._minimumAgeSeconds
+      _origin = source._origin
+      _replacedToTrash = source._replacedToTrash
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularStringField(value: &_storage._from) }()
+        case 2: try { try decoder.decodeSingularStringField(value: &_storage._to) }()
+        case 3: try { try decoder.decodeSingularBoolField(value: &_storage._noReplace) }()
+        case 4: try { try decoder.decodeSingularMessageField(value: &_storage._operation) }()
+        case 5: try { try decoder.decodeSingularBoolField(value: &_storage._acceptsMoreReaders) }()
+        case 6: try { try decoder.decodeSingularBoolField(value: &_storage._exchange) }()
+        case 7: try { try decoder.decodeSingularMessageField(value: &_storage._knownFrom) }()
+        case 8: try { try decoder.decodeSingularMessageField(value: &_storage._knownTo) }()
+        case 9: try { try decoder.decodeSingularBoolField(value: &_storage._inheritsAccess) }()
+        case 10: try { try decoder.decodeSingularBoolField(value: &_storage._keepsMode) }()
+        case 11: try { try decoder.decodeSingularBoolField(value: &_storage._replacedToTrash) }()
+        case 12: try { try decoder.decodeSingularBoolField(value: &_storage._replacesContents) }()
+        case 13: try { try decoder.decodeSingularUInt32Field(value: &_storage._keptSeconds) }()
+        case 14: try { try decoder.decodeSingularUInt32Field(value: &_storage._minimumAgeSeconds) }()
+        case 15: try { try decoder.decodeSingularMessageField(value: &_storage._origin) }()
+        case 16: try { try decoder.decodeSingularBoolField(value: &_storage._permanent) }()
+        default: break
+        }
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      if !_storage._from.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._from, fieldNumber: 1)
+      }
+      if !_storage._to.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._to, fieldNumber: 2)
+      }
+      if _storage._noReplace != false {
+        try visitor.visitSingularBoolField(value: _storage._noReplace, fieldNumber: 3)
+      }
+      try { if let v = _storage._operation {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+      } }()
+      if _storage._acceptsMoreReaders != false {
+        try visitor.visitSingularBoolField(value: _storage._acceptsMoreReaders, fieldNumber: 5)
+      }
+      if _storage._exchange != false {
+        try visitor.visitSingularBoolField(value: _storage._exchange, fieldNumber: 6)
+      }
+      try { if let v = _storage._knownFrom {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
+      } }()
+      try { if let v = _storage._knownTo {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
+      } }()
+      if _storage._inheritsAccess != false {
+        try visitor.visitSingularBoolField(value: _storage._inheritsAccess, fieldNumber: 9)
+      }
+      if _storage._keepsMode != false {
+        try visitor.visitSingularBoolField(value: _storage._keepsMode, fieldNumber: 10)
+      }
+      if _storage._replacedToTrash != false {
+        try visitor.visitSingularBoolField(value: _storage._replacedToTrash, fieldNumber: 11)
+      }
+      if _storage._replacesContents != false {
+        try visitor.visitSingularBoolField(value: _storage._replacesContents, fieldNumber: 12)
+      }
+      if _storage._keptSeconds != 0 {
+        try visitor.visitSingularUInt32Field(value: _storage._keptSeconds, fieldNumber: 13)
+      }
+      if _storage._minimumAgeSeconds != 0 {
+        try visitor.visitSingularUInt32Field(value: _storage._minimumAgeSeconds, fieldNumber: 14)
+      }
+      try { if let v = _storage._origin {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 15)
+      } }()
+      if _storage._permanent != false {
+        try visitor.visitSingularBoolField(value: _storage._permanent, fieldNumber: 16)
+      }
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_RenameRequest, rhs: Blocktree_V1_RenameRequest) -> Bool {
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._from != rhs_storage._from {return false}
+        if _storage._to != rhs_storage._to {return false}
+        if _storage._noReplace != rhs_storage._noReplace {return false}
+        if _storage._exchange != rhs_storage._exchange {return false}
+        if _storage._permanent != rhs_storage._permanent {return false}
+        if _storage._operation != rhs_storage._operation {return false}
+        if _storage._acceptsMoreReaders != rhs_storage._acceptsMoreReaders {return false}
+        if _storage._knownFrom != rhs_storage._knownFrom {return false}
+        if _storage._knownTo != rhs_storage._knownTo {return false}
+        if _storage._inheritsAccess != rhs_storage._inheritsAccess {return false}
+        if _storage._keepsMode != rhs_storage._keepsMode {return false}
+        if _storage._replacesContents != rhs_storage._replacesContents {return false}
+        if _storage._keptSeconds != rhs_storage._keptSeconds {return false}
+        if _storage._minimumAgeSeconds != rhs_storage._minimumAgeSeconds {return false}
+        if _storage._origin != rhs_storage._origin {return false}
+        if _storage._replacedToTrash != rhs_storage._replacedToTrash {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_RenameResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".RenameResponse"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}info\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._info) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._info {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_RenameResponse, rhs: Blocktree_V1_RenameResponse) -> Bool {
+    if lhs._info != rhs._info {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_RemoveRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".RemoveRequest"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}kind\0\u{1}operation\0\u{1}known\0\u{3}to_trash\0\u{3}with_contents\0\u{3}kept_seconds\0\u{1}expected\0\u{3}minimum_age_seconds\0\u{3}with_versions\0\u{3}prefers_trash\0\u{3}keys_only\0\u{1}origin\0\u{1}force\0\u{1}permanent\0\u{3}leaves_versions\0")
+
+  fileprivate class _StorageClass {
+    var _path: String = String()
+    var _kind: Blocktree_V1_RemoveKind = .unspecified
+    var _expected: Blocktree_V1_RemovedFile? = nil
+    var _withContents: Bool = false
+    var _permanent: Bool = false
+    var _operation: Blocktree_V1_OperationId? = nil
+    var _known: Blocktree_V1_KnownFile? = nil
+    var _toTrash: Bool = false
+    var _keptSeconds: UInt32 = 0
+    var _minimumAgeSeconds: UInt32 = 0
+    var _keysOnly: Bool = false
+    var _origin: Blocktree_V1_RequestOrigin? = nil
+    var _force: Bool = false
+    var _leavesVersions: Bool = false
+    var _withVersions: Bool = false
+    var _prefersTrash: Bool = false
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _path = source._path
+      _kind = source._kind
+      _expected = source._expected
+      _withContents = source._withContents
+      _permanent = source._permanent
+      _operation = source._operation
+      _known = source._known
+      _toTrash = source._toTrash
+      _keptSeconds = source._keptSeconds
+      _minimumAgeSeconds = source._minimumAgeSeconds
+      _keysOnly = source._keysOnly
+      _origin = source._origin
+      _force = source._force
+      _leavesVersions = source._leavesVersions
+      _withVersions = source._withVersions
+      _prefersTrash = source._prefersTrash
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularStringField(value: &_storage._path) }()
+        case 2: try { try decoder.decodeSingularEnumField(value: &_storage._kind) }()
+        case 3: try { try decoder.decodeSingularMessageField(value: &_storage._operation) }()
+        case 4: try { try decoder.decodeSingularMessageField(value: &_storage._known) }()
+        case 5: try { try decoder.decodeSingularBoolField(value: &_storage._toTrash) }()
+        case 6: try { try decoder.decodeSingularBoolField(value: &_storage._withContents) }()
+        case 7: try { try decoder.decodeSingularUInt32Field(value: &_storage._keptSeconds) }()
+        case 8: try { try decoder.decodeSingularMessageField(value: &_storage._expected) }()
+        case 9: try { try decoder.decodeSingularUInt32Field(value: &_storage._minimumAgeSeconds) }()
+        case 10: try { try decoder.decodeSingularBoolField(value: &_storage._withVersions) }()
+        case 11: try { try decoder.decodeSingularBoolField(value: &_storage._prefersTrash) }()
+        case 12: try { try decoder.decodeSingularBoolField(value: &_storage._keysOnly) }()
+        case 13: try { try decoder.decodeSingularMessageField(value: &_storage._origin) }()
+        case 14: try { try decoder.decodeSingularBoolField(value: &_storage._force) }()
+        case 15: try { try decoder.decodeSingularBoolField(value: &_storage._permanent) }()
+        case 16: try { try decoder.decodeSingularBoolField(value: &_storage._leavesVersions) }()
+        default: break
+        }
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      if !_storage._path.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._path, fieldNumber: 1)
+      }
+      if _storage._kind != .unspecified {
+        try visitor.visitSingularEnumField(value: _storage._kind, fieldNumber: 2)
+      }
+      try { if let v = _storage._operation {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+      } }()
+      try { if let v = _storage._known {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+      } }()
+      if _storage._toTrash != false {
+        try visitor.visitSingularBoolField(value: _storage._toTrash, fieldNumber: 5)
+      }
+      if _storage._withContents != false {
+        try visitor.visitSingularBoolField(value: _storage._withContents, fieldNumber: 6)
+      }
+      if _storage._keptSeconds != 0 {
+        try visitor.visitSingularUInt32Field(value: _storage._keptSeconds, fieldNumber: 7)
+      }
+      try { if let v = _storage._expected {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
+      } }()
+      if _storage._minimumAgeSeconds != 0 {
+        try visitor.visitSingularUInt32Field(value: _storage._minimumAgeSeconds, fieldNumber: 9)
+      }
+      if _storage._withVersions != false {
+        try visitor.visitSingularBoolField(value: _storage._withVersions, fieldNumber: 10)
+      }
+      if _storage._prefersTrash != false {
+        try visitor.visitSingularBoolField(value: _storage._prefersTrash, fieldNumber: 11)
+      }
+      if _storage._keysOnly != false {
+        try visitor.visitSingularBoolField(value: _storage._keysOnly, fieldNumber: 12)
+      }
+      try { if let v = _storage._origin {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 13)
+      } }()
+      if _storage._force != false {
+        try visitor.visitSingularBoolField(value: _storage._force, fieldNumber: 14)
+      }
+      if _storage._permanent != false {
+        try visitor.visitSingularBoolField(value: _storage._permanent, fieldNumber: 15)
+      }
+      if _storage._leavesVersions != false {
+        try visitor.visitSingularBoolField(value: _storage._leavesVersions, fieldNumber: 16)
+      }
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_RemoveRequest, rhs: Blocktree_V1_RemoveRequest) -> Bool {
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._path != rhs_storage._path {return false}
+        if _storage._kind != rhs_storage._kind {return false}
+        if _storage._expected != rhs_storage._expected {return false}
+        if _storage._withContents != rhs_storage._withContents {return false}
+        if _storage._permanent != rhs_storage._permanent {return false}
+        if _storage._operation != rhs_storage._operation {return false}
+        if _storage._known != rhs_storage._known {return false}
+        if _storage._toTrash != rhs_storage._toTrash {return false}
+        if _storage._keptSeconds != rhs_storage._keptSeconds {return false}
+        if _storage._minimumAgeSeconds != rhs_storage._minimumAgeSeconds {return false}
+        if _storage._keysOnly != rhs_storage._keysOnly {return false}
+        if _storage._origin != rhs_storage._origin {return false}
+        if _storage._force != rhs_storage._force {return false}
+        if _storage._leavesVersions != rhs_storage._leavesVersions {return false}
+        if _storage._withVersions != rhs_storage._withVersions {return false}
+        if _storage._prefersTrash != rhs_storage._prefersTrash {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_RemovedFile: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".RemovedFile"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}version\0\u{3}content_token\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._fileID) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.version) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.contentToken) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._fileID {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    if self.version != 0 {
+      try visitor.visitSingularUInt64Field(value: self.version, fieldNumber: 2)
+    }
+    if !self.contentToken.isEmpty {
+      try visitor.visitSingularStringField(value: self.contentToken, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_RemovedFile, rhs: Blocktree_V1_RemovedFile) -> Bool {
+    if lhs.contentToken != rhs.contentToken {return false}
+    if lhs._fileID != rhs._fileID {return false}
+    if lhs.version != rhs.version {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_RemoveResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".RemoveResponse"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}trash\0\u{3}keys_only\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._trash) }()
+      case 2: try { try decoder.decodeSingularBoolField(value: &self.keysOnly) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._trash {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    if self.keysOnly != false {
+      try visitor.visitSingularBoolField(value: self.keysOnly, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_RemoveResponse, rhs: Blocktree_V1_RemoveResponse) -> Bool {
+    if lhs._trash != rhs._trash {return false}
+    if lhs.keysOnly != rhs.keysOnly {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_TrashItem: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".TrashItem"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{3}original_name\0\u{3}removed_ns\0\u{3}kept_until_ns\0\u{1}kind\0\u{3}version_of\0\u{3}is_changed\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.originalName) }()
+      case 3: try { try decoder.decodeSingularInt64Field(value: &self.removedNs) }()
+      case 4: try { try decoder.decodeSingularInt64Field(value: &self.keptUntilNs) }()
+      case 5: try { try decoder.decodeSingularEnumField(value: &self.kind) }()
+      case 6: try { try decoder.decodeSingularStringField(value: &self.versionOf) }()
+      case 7: try { try decoder.decodeSingularBoolField(value: &self.isChanged) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 1)
+    }
+    if !self.originalName.isEmpty {
+      try visitor.visitSingularStringField(value: self.originalName, fieldNumber: 2)
+    }
+    if self.removedNs != 0 {
+      try visitor.visitSingularInt64Field(value: self.removedNs, fieldNumber: 3)
+    }
+    if self.keptUntilNs != 0 {
+      try visitor.visitSingularInt64Field(value: self.keptUntilNs, fieldNumber: 4)
+    }
+    if self.kind != .unspecified {
+      try visitor.visitSingularEnumField(value: self.kind, fieldNumber: 5)
+    }
+    if !self.versionOf.isEmpty {
+      try visitor.visitSingularStringField(value: self.versionOf, fieldNumber: 6)
+    }
+    if self.isChanged != false {
+      try visitor.visitSingularBoolField(value: self.isChanged, fieldNumber: 7)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_TrashItem, rhs: Blocktree_V1_TrashItem) -> Bool {
+    if lhs.name != rhs.name {return false}
+    if lhs.originalName != rhs.originalName {return false}
+    if lhs.removedNs != rhs.removedNs {return false}
+    if lhs.keptUntilNs != rhs.keptUntilNs {return false}
+    if lhs.kind != rhs.kind {return false}
+    if lhs.versionOf != rhs.versionOf {return false}
+    if lhs.isChanged != rhs.isChanged {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_WatchRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".WatchRequest"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}recursive\0\u{1}position\0\u{3}wait_ms\0\u{3}any_member\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.path) }()
+      case 2: try { try decoder.decodeSingularBoolField(value: &self.recursive) }()
+      case 3: try { try decoder.decodeSingularBytesField(value: &self.position) }()
+      case 4: try { try decoder.decodeSingularUInt32Field(value: &self.waitMs) }()
+      case 5: try { try decoder.decodeSingularBoolField(value: &self.anyMember) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.path.isEmpty {
+      try visitor.visitSingularStringField(value: self.path, fieldNumber: 1)
+    }
+    if self.recursive != false {
+      try visitor.visitSingularBoolField(value: self.recursive, fieldNumber: 2)
+    }
+    if !self.position.isEmpty {
+      try visitor.visitSingularBytesField(value: self.position, fieldNumber: 3)
+    }
+    if self.waitMs != 0 {
+      try visitor.visitSingularUInt32Field(value: self.waitMs, fieldNumber: 4)
+    }
+    if self.anyMember != false {
+      try visitor.visitSingularBoolField(value: self.anyMember, fieldNumber: 5)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_WatchRequest, rhs: Blocktree_V1_WatchRequest) -> Bool {
+    if lhs.path != rhs.path {return false}
+    if lhs.recursive != rhs.recursive {return false}
+    if lhs.position != rhs.position {return false}
+    if lhs.waitMs != rhs.waitMs {return false}
+    if lhs.anyMember != rhs.anyMember {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_WatchResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".WatchResponse"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}events\0\u{1}position\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedMessageField(value: &self.events) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self.position) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.events.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.events, fieldNumber: 1)
+    }
+    if !self.position.isEmpty {
+      try visitor.visitSingularBytesField(value: self.position, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_WatchResponse, rhs: Blocktree_V1_WatchResponse) -> Bool {
+    if lhs.events != rhs.events {return false}
+    if lhs.position != rhs.position {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_WatchEvent: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".WatchEvent"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}kind\0\u{1}path\0\u{3}former_path\0\u{3}file_id\0\u{1}type\0\u{1}version\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularEnumField(value: &self.kind) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.path) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.formerPath) }()
+      case 4: try { try decoder.decodeSingularMessageField(value: &self._fileID) }()
+      case 5: try { try decoder.decodeSingularEnumField(value: &self.type) }()
+      case 6: try { try decoder.decodeSingularUInt64Field(value: &self.version) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if self.kind != .unspecified {
+      try visitor.visitSingularEnumField(value: self.kind, fieldNumber: 1)
+    }
+    if !self.path.isEmpty {
+      try visitor.visitSingularStringField(value: self.path, fieldNumber: 2)
+    }
+    if !self.formerPath.isEmpty {
+      try visitor.visitSingularStringField(value: self.formerPath, fieldNumber: 3)
+    }
+    try { if let v = self._fileID {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+    } }()
+    if self.type != .unspecified {
+      try visitor.visitSingularEnumField(value: self.type, fieldNumber: 5)
+    }
+    if self.version != 0 {
+      try visitor.visitSingularUInt64Field(value: self.version, fieldNumber: 6)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_WatchEvent, rhs: Blocktree_V1_WatchEvent) -> Bool {
+    if lhs.kind != rhs.kind {return false}
+    if lhs.path != rhs.path {return false}
+    if lhs.formerPath != rhs.formerPath {return false}
+    if lhs.type != rhs.type {return false}
+    if lhs._fileID != rhs._fileID {return false}
+    if lhs.version != rhs.version {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -6422,650 +7212,6 @@ nonisolated extension Blocktree_V1_MakeLinkResponse: SwiftProtobuf.Message, Swif
   }
 }
 
-nonisolated extension Blocktree_V1_ReadRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".ReadRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}offset\0\u{1}length\0\u{3}open_file\0\u{3}known_version\0\u{1}known\0\u{3}finds_holes\0\u{3}leased_log_index\0")
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularStringField(value: &self.path) }()
-      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.offset) }()
-      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.length) }()
-      case 4: try { try decoder.decodeSingularStringField(value: &self.openFile) }()
-      case 5: try { try decoder.decodeSingularUInt64Field(value: &self.knownVersion) }()
-      case 6: try { try decoder.decodeSingularMessageField(value: &self._known) }()
-      case 7: try { try decoder.decodeSingularBoolField(value: &self.findsHoles) }()
-      case 8: try { try decoder.decodeSingularUInt64Field(value: &self.leasedLogIndex) }()
-      default: break
-      }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    if !self.path.isEmpty {
-      try visitor.visitSingularStringField(value: self.path, fieldNumber: 1)
-    }
-    if self.offset != 0 {
-      try visitor.visitSingularUInt64Field(value: self.offset, fieldNumber: 2)
-    }
-    if self.length != 0 {
-      try visitor.visitSingularUInt64Field(value: self.length, fieldNumber: 3)
-    }
-    if !self.openFile.isEmpty {
-      try visitor.visitSingularStringField(value: self.openFile, fieldNumber: 4)
-    }
-    if self.knownVersion != 0 {
-      try visitor.visitSingularUInt64Field(value: self.knownVersion, fieldNumber: 5)
-    }
-    try { if let v = self._known {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
-    } }()
-    if self.findsHoles != false {
-      try visitor.visitSingularBoolField(value: self.findsHoles, fieldNumber: 7)
-    }
-    if self.leasedLogIndex != 0 {
-      try visitor.visitSingularUInt64Field(value: self.leasedLogIndex, fieldNumber: 8)
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_ReadRequest, rhs: Blocktree_V1_ReadRequest) -> Bool {
-    if lhs.path != rhs.path {return false}
-    if lhs.offset != rhs.offset {return false}
-    if lhs.length != rhs.length {return false}
-    if lhs.openFile != rhs.openFile {return false}
-    if lhs.knownVersion != rhs.knownVersion {return false}
-    if lhs._known != rhs._known {return false}
-    if lhs.findsHoles != rhs.findsHoles {return false}
-    if lhs.leasedLogIndex != rhs.leasedLogIndex {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Blocktree_V1_ReadResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".ReadResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}info\0\u{1}data\0\u{1}stretch\0")
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularMessageField(value: &self._info) }()
-      case 2: try { try decoder.decodeSingularBytesField(value: &self.data) }()
-      case 3: try { try decoder.decodeSingularMessageField(value: &self._stretch) }()
-      default: break
-      }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._info {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-    } }()
-    if !self.data.isEmpty {
-      try visitor.visitSingularBytesField(value: self.data, fieldNumber: 2)
-    }
-    try { if let v = self._stretch {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
-    } }()
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_ReadResponse, rhs: Blocktree_V1_ReadResponse) -> Bool {
-    if lhs._info != rhs._info {return false}
-    if lhs.data != rhs.data {return false}
-    if lhs._stretch != rhs._stretch {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Blocktree_V1_FileStretch: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".FileStretch"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}is_hole\0\u{1}end\0\u{3}may_go_on\0")
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularBoolField(value: &self.isHole) }()
-      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.end) }()
-      case 3: try { try decoder.decodeSingularBoolField(value: &self.mayGoOn) }()
-      default: break
-      }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    if self.isHole != false {
-      try visitor.visitSingularBoolField(value: self.isHole, fieldNumber: 1)
-    }
-    if self.end != 0 {
-      try visitor.visitSingularUInt64Field(value: self.end, fieldNumber: 2)
-    }
-    if self.mayGoOn != false {
-      try visitor.visitSingularBoolField(value: self.mayGoOn, fieldNumber: 3)
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_FileStretch, rhs: Blocktree_V1_FileStretch) -> Bool {
-    if lhs.isHole != rhs.isHole {return false}
-    if lhs.end != rhs.end {return false}
-    if lhs.mayGoOn != rhs.mayGoOn {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Blocktree_V1_ReplacedFile: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".ReplacedFile"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}version\0\u{3}is_absent\0")
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularMessageField(value: &self._fileID) }()
-      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.version) }()
-      case 3: try { try decoder.decodeSingularBoolField(value: &self.isAbsent) }()
-      default: break
-      }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._fileID {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-    } }()
-    if self.version != 0 {
-      try visitor.visitSingularUInt64Field(value: self.version, fieldNumber: 2)
-    }
-    if self.isAbsent != false {
-      try visitor.visitSingularBoolField(value: self.isAbsent, fieldNumber: 3)
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_ReplacedFile, rhs: Blocktree_V1_ReplacedFile) -> Bool {
-    if lhs._fileID != rhs._fileID {return false}
-    if lhs.version != rhs.version {return false}
-    if lhs.isAbsent != rhs.isAbsent {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Blocktree_V1_WriteRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".WriteRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}data\0\u{1}zeros\0\u{3}total_byte_count\0")
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularMessageField(value: &self._header) }()
-      case 2: try { try decoder.decodeSingularBytesField(value: &self.data) }()
-      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.zeros) }()
-      case 4: try { try decoder.decodeSingularUInt64Field(value: &self._totalByteCount) }()
-      default: break
-      }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._header {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-    } }()
-    if !self.data.isEmpty {
-      try visitor.visitSingularBytesField(value: self.data, fieldNumber: 2)
-    }
-    if self.zeros != 0 {
-      try visitor.visitSingularUInt64Field(value: self.zeros, fieldNumber: 3)
-    }
-    try { if let v = self._totalByteCount {
-      try visitor.visitSingularUInt64Field(value: v, fieldNumber: 4)
-    } }()
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_WriteRequest, rhs: Blocktree_V1_WriteRequest) -> Bool {
-    if lhs._header != rhs._header {return false}
-    if lhs.data != rhs.data {return false}
-    if lhs.zeros != rhs.zeros {return false}
-    if lhs._totalByteCount != rhs._totalByteCount {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Blocktree_V1_WriteHeader: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".WriteHeader"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{3}write_mode\0\u{1}offset\0\u{1}mode\0\u{1}operation\0\u{3}modified_ns\0\u{3}open_file\0\u{1}modified\0\u{3}takes_name\0\u{3}exact_mode\0\u{1}unix\0\u{2}\u{1d}attributes\0\u{1}follows\0\u{3}step_byte_count\0\u{1}known\0\u{1}replaced\0\u{3}replaced_to_trash\0\u{3}kept_seconds\0\u{3}is_first_attempt\0\u{3}announced_byte_count\0\u{3}ends_explicitly\0\u{3}replaced_token\0\u{2}\u{a}prepared\0\u{1}origin\0")
-
-  fileprivate class _StorageClass {
-    var _path: String = String()
-    var _writeMode: Blocktree_V1_WriteMode = .unspecified
-    var _offset: UInt64 = 0
-    var _mode: UInt32 = 0
-    var _operation: Blocktree_V1_OperationId? = nil
-    var _modifiedNs: Int64 = 0
-    var _openFile: String = String()
-    var _modified: Blocktree_V1_FileTime? = nil
-    var _takesName: Bool = false
-    var _exactMode: UInt32? = nil
-    var _unix: Blocktree_V1_UnixAttributes? = nil
-    var _attributes: Blocktree_V1_WrittenAttributes? = nil
-    var _follows: Blocktree_V1_OperationId? = nil
-    var _stepByteCount: UInt32 = 0
-    var _known: Blocktree_V1_KnownFile? = nil
-    var _replaced: Blocktree_V1_ReplacedFile? = nil
-    var _replacedToTrash: Bool = false
-    var _keptSeconds: UInt32 = 0
-    var _isFirstAttempt: Bool = false
-    var _announcedByteCount: UInt64? = nil
-    var _endsExplicitly: Bool = false
-    var _replacedToken: String = String()
-    var _prepared: Blocktree_V1_PreparedFile? = nil
-    var _origin: Blocktree_V1_RequestOrigin? = nil
-
-      // This property is used as the initial default value for new instances of the type.
-      // The type itself is protecting the reference to its storage via CoW semantics.
-      // This will force a copy to be made of this reference when the first mutation occurs;
-      // hence, it is safe to mark this as `nonisolated(unsafe)`.
-      static nonisolated(unsafe) let defaultInstance = _StorageClass()
-
-    private init() {}
-
-    init(copying source: _StorageClass) {
-      _path = source._path
-      _writeMode = source._writeMode
-      _offset = source._offset
-      _mode = source._mode
-      _operation = source._operation
-      _modifiedNs = source._modifiedNs
-      _openFile = source._openFile
-      _modified = source._modified
-      _takesName = source._takesName
-      _exactMode = source._exactMode
-      _unix = source._unix
-      _attributes = source._attributes
-      _follows = source._follows
-      _stepByteCount = source._stepByteCount
-      _known = source._known
-      _replaced = source._replaced
-      _replacedToTrash = source._replacedToTrash
-      _keptSeconds = source._keptSeconds
-      _isFirstAttempt = source._isFirstAttempt
-      _announcedByteCount = source._announcedByteCount
-      _endsExplicitly = source._endsExplicitly
-      _replacedToken = source._replacedToken
-      _prepared = source._prepared
-      _origin = source._origin
-    }
-  }
-
-  fileprivate mutating func _uniqueStorage() -> _StorageClass {
-    if !isKnownUniquelyReferenced(&_storage) {
-      _storage = _StorageClass(copying: _storage)
-    }
-    return _storage
-  }
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    _ = _uniqueStorage()
-    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
-      while let fieldNumber = try decoder.nextFieldNumber() {
-        // The use of inline closures is to circumvent an issue where the compiler
-        // allocates stack space for every case branch when no optimizations are
-        // enabled. https://github.com/apple/swift-protobuf/issues/1034
-        switch fieldNumber {
-        case 1: try { try decoder.decodeSingularStringField(value: &_storage._path) }()
-        case 2: try { try decoder.decodeSingularEnumField(value: &_storage._writeMode) }()
-        case 3: try { try decoder.decodeSingularUInt64Field(value: &_storage._offset) }()
-        case 4: try { try decoder.decodeSingularUInt32Field(value: &_storage._mode) }()
-        case 5: try { try decoder.decodeSingularMessageField(value: &_storage._operation) }()
-        case 6: try { try decoder.decodeSingularInt64Field(value: &_storage._modifiedNs) }()
-        case 7: try { try decoder.decodeSingularStringField(value: &_storage._openFile) }()
-        case 8: try { try decoder.decodeSingularMessageField(value: &_storage._modified) }()
-        case 9: try { try decoder.decodeSingularBoolField(value: &_storage._takesName) }()
-        case 10: try { try decoder.decodeSingularUInt32Field(value: &_storage._exactMode) }()
-        case 11: try { try decoder.decodeSingularMessageField(value: &_storage._unix) }()
-        case 40: try { try decoder.decodeSingularMessageField(value: &_storage._attributes) }()
-        case 41: try { try decoder.decodeSingularMessageField(value: &_storage._follows) }()
-        case 42: try { try decoder.decodeSingularUInt32Field(value: &_storage._stepByteCount) }()
-        case 43: try { try decoder.decodeSingularMessageField(value: &_storage._known) }()
-        case 44: try { try decoder.decodeSingularMessageField(value: &_storage._replaced) }()
-        case 45: try { try decoder.decodeSingularBoolField(value: &_storage._replacedToTrash) }()
-        case 46: try { try decoder.decodeSingularUInt32Field(value: &_storage._keptSeconds) }()
-        case 47: try { try decoder.decodeSingularBoolField(value: &_storage._isFirstAttempt) }()
-        case 48: try { try decoder.decodeSingularUInt64Field(value: &_storage._announcedByteCount) }()
-        case 49: try { try decoder.decodeSingularBoolField(value: &_storage._endsExplicitly) }()
-        case 50: try { try decoder.decodeSingularStringField(value: &_storage._replacedToken) }()
-        case 60: try { try decoder.decodeSingularMessageField(value: &_storage._prepared) }()
-        case 61: try { try decoder.decodeSingularMessageField(value: &_storage._origin) }()
-        default: break
-        }
-      }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every if/case branch local when no optimizations
-      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-      // https://github.com/apple/swift-protobuf/issues/1182
-      if !_storage._path.isEmpty {
-        try visitor.visitSingularStringField(value: _storage._path, fieldNumber: 1)
-      }
-      if _storage._writeMode != .unspecified {
-        try visitor.visitSingularEnumField(value: _storage._writeMode, fieldNumber: 2)
-      }
-      if _storage._offset != 0 {
-        try visitor.visitSingularUInt64Field(value: _storage._offset, fieldNumber: 3)
-      }
-      if _storage._mode != 0 {
-        try visitor.visitSingularUInt32Field(value: _storage._mode, fieldNumber: 4)
-      }
-      try { if let v = _storage._operation {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
-      } }()
-      if _storage._modifiedNs != 0 {
-        try visitor.visitSingularInt64Field(value: _storage._modifiedNs, fieldNumber: 6)
-      }
-      if !_storage._openFile.isEmpty {
-        try visitor.visitSingularStringField(value: _storage._openFile, fieldNumber: 7)
-      }
-      try { if let v = _storage._modified {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
-      } }()
-      if _storage._takesName != false {
-        try visitor.visitSingularBoolField(value: _storage._takesName, fieldNumber: 9)
-      }
-      try { if let v = _storage._exactMode {
-        try visitor.visitSingularUInt32Field(value: v, fieldNumber: 10)
-      } }()
-      try { if let v = _storage._unix {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 11)
-      } }()
-      try { if let v = _storage._attributes {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 40)
-      } }()
-      try { if let v = _storage._follows {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 41)
-      } }()
-      if _storage._stepByteCount != 0 {
-        try visitor.visitSingularUInt32Field(value: _storage._stepByteCount, fieldNumber: 42)
-      }
-      try { if let v = _storage._known {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 43)
-      } }()
-      try { if let v = _storage._replaced {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 44)
-      } }()
-      if _storage._replacedToTrash != false {
-        try visitor.visitSingularBoolField(value: _storage._replacedToTrash, fieldNumber: 45)
-      }
-      if _storage._keptSeconds != 0 {
-        try visitor.visitSingularUInt32Field(value: _storage._keptSeconds, fieldNumber: 46)
-      }
-      if _storage._isFirstAttempt != false {
-        try visitor.visitSingularBoolField(value: _storage._isFirstAttempt, fieldNumber: 47)
-      }
-      try { if let v = _storage._announcedByteCount {
-        try visitor.visitSingularUInt64Field(value: v, fieldNumber: 48)
-      } }()
-      if _storage._endsExplicitly != false {
-        try visitor.visitSingularBoolField(value: _storage._endsExplicitly, fieldNumber: 49)
-      }
-      if !_storage._replacedToken.isEmpty {
-        try visitor.visitSingularStringField(value: _storage._replacedToken, fieldNumber: 50)
-      }
-      try { if let v = _storage._prepared {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 60)
-      } }()
-      try { if let v = _storage._origin {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 61)
-      } }()
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_WriteHeader, rhs: Blocktree_V1_WriteHeader) -> Bool {
-    if lhs._storage !== rhs._storage {
-      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
-        let _storage = _args.0
-        let rhs_storage = _args.1
-        if _storage._path != rhs_storage._path {return false}
-        if _storage._writeMode != rhs_storage._writeMode {return false}
-        if _storage._offset != rhs_storage._offset {return false}
-        if _storage._mode != rhs_storage._mode {return false}
-        if _storage._operation != rhs_storage._operation {return false}
-        if _storage._modifiedNs != rhs_storage._modifiedNs {return false}
-        if _storage._openFile != rhs_storage._openFile {return false}
-        if _storage._modified != rhs_storage._modified {return false}
-        if _storage._takesName != rhs_storage._takesName {return false}
-        if _storage._exactMode != rhs_storage._exactMode {return false}
-        if _storage._unix != rhs_storage._unix {return false}
-        if _storage._attributes != rhs_storage._attributes {return false}
-        if _storage._follows != rhs_storage._follows {return false}
-        if _storage._stepByteCount != rhs_storage._stepByteCount {return false}
-        if _storage._known != rhs_storage._known {return false}
-        if _storage._replaced != rhs_storage._replaced {return false}
-        if _storage._replacedToTrash != rhs_storage._replacedToTrash {return false}
-        if _storage._keptSeconds != rhs_storage._keptSeconds {return false}
-        if _storage._isFirstAttempt != rhs_storage._isFirstAttempt {return false}
-        if _storage._announcedByteCount != rhs_storage._announcedByteCount {return false}
-        if _storage._endsExplicitly != rhs_storage._endsExplicitly {return false}
-        if _storage._replacedToken != rhs_storage._replacedToken {return false}
-        if _storage._prepared != rhs_storage._prepared {return false}
-        if _storage._origin != rhs_storage._origin {return false}
-        return true
-      }
-      if !storagesAreEqual {return false}
-    }
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Blocktree_V1_RequestOrigin: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".RequestOrigin"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}process\0\u{3}own_content_token\0")
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularFixed64Field(value: &self.process) }()
-      case 2: try { try decoder.decodeSingularStringField(value: &self.ownContentToken) }()
-      default: break
-      }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    if self.process != 0 {
-      try visitor.visitSingularFixed64Field(value: self.process, fieldNumber: 1)
-    }
-    if !self.ownContentToken.isEmpty {
-      try visitor.visitSingularStringField(value: self.ownContentToken, fieldNumber: 2)
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_RequestOrigin, rhs: Blocktree_V1_RequestOrigin) -> Bool {
-    if lhs.process != rhs.process {return false}
-    if lhs.ownContentToken != rhs.ownContentToken {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Blocktree_V1_PreparedFile: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".PreparedFile"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}group\0\u{1}mode\0\u{1}accessed\0")
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularMessageField(value: &self._fileID) }()
-      case 2: try { try decoder.decodeSingularStringField(value: &self.group) }()
-      case 3: try { try decoder.decodeSingularUInt32Field(value: &self._mode) }()
-      case 4: try { try decoder.decodeSingularMessageField(value: &self._accessed) }()
-      default: break
-      }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._fileID {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-    } }()
-    if !self.group.isEmpty {
-      try visitor.visitSingularStringField(value: self.group, fieldNumber: 2)
-    }
-    try { if let v = self._mode {
-      try visitor.visitSingularUInt32Field(value: v, fieldNumber: 3)
-    } }()
-    try { if let v = self._accessed {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
-    } }()
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_PreparedFile, rhs: Blocktree_V1_PreparedFile) -> Bool {
-    if lhs._fileID != rhs._fileID {return false}
-    if lhs.group != rhs.group {return false}
-    if lhs._mode != rhs._mode {return false}
-    if lhs._accessed != rhs._accessed {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Blocktree_V1_WrittenAttributes: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".WrittenAttributes"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}mode\0\u{1}accessed\0\u{1}modified\0\u{3}clears_set_id\0")
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularUInt32Field(value: &self._mode) }()
-      case 2: try { try decoder.decodeSingularMessageField(value: &self._accessed) }()
-      case 3: try { try decoder.decodeSingularMessageField(value: &self._modified) }()
-      case 4: try { try decoder.decodeSingularBoolField(value: &self.clearsSetID) }()
-      default: break
-      }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._mode {
-      try visitor.visitSingularUInt32Field(value: v, fieldNumber: 1)
-    } }()
-    try { if let v = self._accessed {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
-    } }()
-    try { if let v = self._modified {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
-    } }()
-    if self.clearsSetID != false {
-      try visitor.visitSingularBoolField(value: self.clearsSetID, fieldNumber: 4)
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_WrittenAttributes, rhs: Blocktree_V1_WrittenAttributes) -> Bool {
-    if lhs._mode != rhs._mode {return false}
-    if lhs._accessed != rhs._accessed {return false}
-    if lhs._modified != rhs._modified {return false}
-    if lhs.clearsSetID != rhs.clearsSetID {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Blocktree_V1_WriteResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".WriteResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}info\0")
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularMessageField(value: &self._info) }()
-      default: break
-      }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._info {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-    } }()
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_WriteResponse, rhs: Blocktree_V1_WriteResponse) -> Bool {
-    if lhs._info != rhs._info {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
 nonisolated extension Blocktree_V1_UploadRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".UploadRequest"
   public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}header\0\u{1}data\0\u{1}zeros\0\u{3}total_byte_count\0\u{3}resume_token\0")
@@ -7112,9 +7258,9 @@ nonisolated extension Blocktree_V1_UploadRequest: SwiftProtobuf.Message, SwiftPr
   public static func ==(lhs: Blocktree_V1_UploadRequest, rhs: Blocktree_V1_UploadRequest) -> Bool {
     if lhs._header != rhs._header {return false}
     if lhs.data != rhs.data {return false}
-    if lhs.zeros != rhs.zeros {return false}
     if lhs._totalByteCount != rhs._totalByteCount {return false}
     if lhs.resumeToken != rhs.resumeToken {return false}
+    if lhs.zeros != rhs.zeros {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -7308,68 +7454,132 @@ nonisolated extension Blocktree_V1_CopyResponse: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Blocktree_V1_TruncateRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".TruncateRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}size\0\u{1}operation\0\u{3}open_file\0\u{1}known\0\u{3}to_trash\0\u{3}minimum_age_seconds\0\u{1}origin\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}size\0\u{1}operation\0\u{3}open_file\0\u{1}known\0\u{3}to_trash\0\u{3}minimum_age_seconds\0\u{1}origin\0\u{1}permanent\0\u{3}is_first_attempt\0")
+
+  fileprivate class _StorageClass {
+    var _path: String = String()
+    var _size: UInt64 = 0
+    var _permanent: Bool = false
+    var _operation: Blocktree_V1_OperationId? = nil
+    var _openFile: String = String()
+    var _known: Blocktree_V1_KnownFile? = nil
+    var _minimumAgeSeconds: UInt32 = 0
+    var _origin: Blocktree_V1_RequestOrigin? = nil
+    var _isFirstAttempt: Bool = false
+    var _toTrash: Bool = false
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _path = source._path
+      _size = source._size
+      _permanent = source._permanent
+      _operation = source._operation
+      _openFile = source._openFile
+      _known = source._known
+      _minimumAgeSeconds = source._minimumAgeSeconds
+      _origin = source._origin
+      _isFirstAttempt = source._isFirstAttempt
+      _toTrash = source._toTrash
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularStringField(value: &self.path) }()
-      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.size) }()
-      case 3: try { try decoder.decodeSingularMessageField(value: &self._operation) }()
-      case 4: try { try decoder.decodeSingularStringField(value: &self.openFile) }()
-      case 5: try { try decoder.decodeSingularMessageField(value: &self._known) }()
-      case 6: try { try decoder.decodeSingularBoolField(value: &self.toTrash) }()
-      case 7: try { try decoder.decodeSingularUInt32Field(value: &self.minimumAgeSeconds) }()
-      case 8: try { try decoder.decodeSingularMessageField(value: &self._origin) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularStringField(value: &_storage._path) }()
+        case 2: try { try decoder.decodeSingularUInt64Field(value: &_storage._size) }()
+        case 3: try { try decoder.decodeSingularMessageField(value: &_storage._operation) }()
+        case 4: try { try decoder.decodeSingularStringField(value: &_storage._openFile) }()
+        case 5: try { try decoder.decodeSingularMessageField(value: &_storage._known) }()
+        case 6: try { try decoder.decodeSingularBoolField(value: &_storage._toTrash) }()
+        case 7: try { try decoder.decodeSingularUInt32Field(value: &_storage._minimumAgeSeconds) }()
+        case 8: try { try decoder.decodeSingularMessageField(value: &_storage._origin) }()
+        case 9: try { try decoder.decodeSingularBoolField(value: &_storage._permanent) }()
+        case 10: try { try decoder.decodeSingularBoolField(value: &_storage._isFirstAttempt) }()
+        default: break
+        }
       }
     }
   }
 
   public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    if !self.path.isEmpty {
-      try visitor.visitSingularStringField(value: self.path, fieldNumber: 1)
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      if !_storage._path.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._path, fieldNumber: 1)
+      }
+      if _storage._size != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._size, fieldNumber: 2)
+      }
+      try { if let v = _storage._operation {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+      } }()
+      if !_storage._openFile.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._openFile, fieldNumber: 4)
+      }
+      try { if let v = _storage._known {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
+      } }()
+      if _storage._toTrash != false {
+        try visitor.visitSingularBoolField(value: _storage._toTrash, fieldNumber: 6)
+      }
+      if _storage._minimumAgeSeconds != 0 {
+        try visitor.visitSingularUInt32Field(value: _storage._minimumAgeSeconds, fieldNumber: 7)
+      }
+      try { if let v = _storage._origin {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
+      } }()
+      if _storage._permanent != false {
+        try visitor.visitSingularBoolField(value: _storage._permanent, fieldNumber: 9)
+      }
+      if _storage._isFirstAttempt != false {
+        try visitor.visitSingularBoolField(value: _storage._isFirstAttempt, fieldNumber: 10)
+      }
     }
-    if self.size != 0 {
-      try visitor.visitSingularUInt64Field(value: self.size, fieldNumber: 2)
-    }
-    try { if let v = self._operation {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
-    } }()
-    if !self.openFile.isEmpty {
-      try visitor.visitSingularStringField(value: self.openFile, fieldNumber: 4)
-    }
-    try { if let v = self._known {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
-    } }()
-    if self.toTrash != false {
-      try visitor.visitSingularBoolField(value: self.toTrash, fieldNumber: 6)
-    }
-    if self.minimumAgeSeconds != 0 {
-      try visitor.visitSingularUInt32Field(value: self.minimumAgeSeconds, fieldNumber: 7)
-    }
-    try { if let v = self._origin {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
-    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_TruncateRequest, rhs: Blocktree_V1_TruncateRequest) -> Bool {
-    if lhs.path != rhs.path {return false}
-    if lhs.size != rhs.size {return false}
-    if lhs._operation != rhs._operation {return false}
-    if lhs.openFile != rhs.openFile {return false}
-    if lhs._known != rhs._known {return false}
-    if lhs.toTrash != rhs.toTrash {return false}
-    if lhs.minimumAgeSeconds != rhs.minimumAgeSeconds {return false}
-    if lhs._origin != rhs._origin {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._path != rhs_storage._path {return false}
+        if _storage._size != rhs_storage._size {return false}
+        if _storage._permanent != rhs_storage._permanent {return false}
+        if _storage._operation != rhs_storage._operation {return false}
+        if _storage._openFile != rhs_storage._openFile {return false}
+        if _storage._known != rhs_storage._known {return false}
+        if _storage._minimumAgeSeconds != rhs_storage._minimumAgeSeconds {return false}
+        if _storage._origin != rhs_storage._origin {return false}
+        if _storage._isFirstAttempt != rhs_storage._isFirstAttempt {return false}
+        if _storage._toTrash != rhs_storage._toTrash {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -7417,9 +7627,9 @@ nonisolated extension Blocktree_V1_OpenFileRequest: SwiftProtobuf.Message, Swift
     var _path: String = String()
     var _writes: Bool = false
     var _creates: Bool = false
+    var _exclusive: Bool = false
     var _mode: UInt32 = 0
     var _owner: String = String()
-    var _exclusive: Bool = false
     var _exactMode: UInt32? = nil
     var _operation: Blocktree_V1_OperationId? = nil
     var _unix: Blocktree_V1_UnixAttributes? = nil
@@ -7440,9 +7650,9 @@ nonisolated extension Blocktree_V1_OpenFileRequest: SwiftProtobuf.Message, Swift
       _path = source._path
       _writes = source._writes
       _creates = source._creates
+      _exclusive = source._exclusive
       _mode = source._mode
       _owner = source._owner
-      _exclusive = source._exclusive
       _exactMode = source._exactMode
       _operation = source._operation
       _unix = source._unix
@@ -7544,9 +7754,9 @@ nonisolated extension Blocktree_V1_OpenFileRequest: SwiftProtobuf.Message, Swift
         if _storage._path != rhs_storage._path {return false}
         if _storage._writes != rhs_storage._writes {return false}
         if _storage._creates != rhs_storage._creates {return false}
+        if _storage._exclusive != rhs_storage._exclusive {return false}
         if _storage._mode != rhs_storage._mode {return false}
         if _storage._owner != rhs_storage._owner {return false}
-        if _storage._exclusive != rhs_storage._exclusive {return false}
         if _storage._exactMode != rhs_storage._exactMode {return false}
         if _storage._operation != rhs_storage._operation {return false}
         if _storage._unix != rhs_storage._unix {return false}
@@ -7970,452 +8180,6 @@ nonisolated extension Blocktree_V1_CloseFilesResponse: SwiftProtobuf.Message, Sw
   }
 }
 
-nonisolated extension Blocktree_V1_RenameRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".RenameRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}from\0\u{1}to\0\u{3}no_replace\0\u{1}operation\0\u{3}accepts_more_readers\0\u{1}exchange\0\u{3}known_from\0\u{3}known_to\0\u{3}inherits_access\0\u{3}keeps_mode\0\u{3}replaced_to_trash\0\u{3}replaces_contents\0\u{3}kept_seconds\0\u{3}minimum_age_seconds\0\u{1}origin\0")
-
-  fileprivate class _StorageClass {
-    var _from: String = String()
-    var _to: String = String()
-    var _noReplace: Bool = false
-    var _operation: Blocktree_V1_OperationId? = nil
-    var _acceptsMoreReaders: Bool = false
-    var _exchange: Bool = false
-    var _knownFrom: Blocktree_V1_KnownFile? = nil
-    var _knownTo: Blocktree_V1_KnownFile? = nil
-    var _inheritsAccess: Bool = false
-    var _keepsMode: Bool = false
-    var _replacedToTrash: Bool = false
-    var _replacesContents: Bool = false
-    var _keptSeconds: UInt32 = 0
-    var _minimumAgeSeconds: UInt32 = 0
-    var _origin: Blocktree_V1_RequestOrigin? = nil
-
-      // This property is used as the initial default value for new instances of the type.
-      // The type itself is protecting the reference to its storage via CoW semantics.
-      // This will force a copy to be made of this reference when the first mutation occurs;
-      // hence, it is safe to mark this as `nonisolated(unsafe)`.
-      static nonisolated(unsafe) let defaultInstance = _StorageClass()
-
-    private init() {}
-
-    init(copying source: _StorageClass) {
-      _from = source._from
-      _to = source._to
-      _noReplace = source._noReplace
-      _operation = source._operation
-      _acceptsMoreReaders = source._acceptsMoreReaders
-      _exchange = source._exchange
-      _knownFrom = source._knownFrom
-      _knownTo = source._knownTo
-      _inheritsAccess = source._inheritsAccess
-      _keepsMode = source._keepsMode
-      _replacedToTrash = source._replacedToTrash
-      _replacesContents = source._replacesContents
-      _keptSeconds = source._keptSeconds
-      _minimumAgeSeconds = source._minimumAgeSeconds
-      _origin = source._origin
-    }
-  }
-
-  fileprivate mutating func _uniqueStorage() -> _StorageClass {
-    if !isKnownUniquelyReferenced(&_storage) {
-      _storage = _StorageClass(copying: _storage)
-    }
-    return _storage
-  }
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    _ = _uniqueStorage()
-    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
-      while let fieldNumber = try decoder.nextFieldNumber() {
-        // The use of inline closures is to circumvent an issue where the compiler
-        // allocates stack space for every case branch when no optimizations are
-        // enabled. https://github.com/apple/swift-protobuf/issues/1034
-        switch fieldNumber {
-        case 1: try { try decoder.decodeSingularStringField(value: &_storage._from) }()
-        case 2: try { try decoder.decodeSingularStringField(value: &_storage._to) }()
-        case 3: try { try decoder.decodeSingularBoolField(value: &_storage._noReplace) }()
-        case 4: try { try decoder.decodeSingularMessageField(value: &_storage._operation) }()
-        case 5: try { try decoder.decodeSingularBoolField(value: &_storage._acceptsMoreReaders) }()
-        case 6: try { try decoder.decodeSingularBoolField(value: &_storage._exchange) }()
-        case 7: try { try decoder.decodeSingularMessageField(value: &_storage._knownFrom) }()
-        case 8: try { try decoder.decodeSingularMessageField(value: &_storage._knownTo) }()
-        case 9: try { try decoder.decodeSingularBoolField(value: &_storage._inheritsAccess) }()
-        case 10: try { try decoder.decodeSingularBoolField(value: &_storage._keepsMode) }()
-        case 11: try { try decoder.decodeSingularBoolField(value: &_storage._replacedToTrash) }()
-        case 12: try { try decoder.decodeSingularBoolField(value: &_storage._replacesContents) }()
-        case 13: try { try decoder.decodeSingularUInt32Field(value: &_storage._keptSeconds) }()
-        case 14: try { try decoder.decodeSingularUInt32Field(value: &_storage._minimumAgeSeconds) }()
-        case 15: try { try decoder.decodeSingularMessageField(value: &_storage._origin) }()
-        default: break
-        }
-      }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every if/case branch local when no optimizations
-      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-      // https://github.com/apple/swift-protobuf/issues/1182
-      if !_storage._from.isEmpty {
-        try visitor.visitSingularStringField(value: _storage._from, fieldNumber: 1)
-      }
-      if !_storage._to.isEmpty {
-        try visitor.visitSingularStringField(value: _storage._to, fieldNumber: 2)
-      }
-      if _storage._noReplace != false {
-        try visitor.visitSingularBoolField(value: _storage._noReplace, fieldNumber: 3)
-      }
-      try { if let v = _storage._operation {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
-      } }()
-      if _storage._acceptsMoreReaders != false {
-        try visitor.visitSingularBoolField(value: _storage._acceptsMoreReaders, fieldNumber: 5)
-      }
-      if _storage._exchange != false {
-        try visitor.visitSingularBoolField(value: _storage._exchange, fieldNumber: 6)
-      }
-      try { if let v = _storage._knownFrom {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
-      } }()
-      try { if let v = _storage._knownTo {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
-      } }()
-      if _storage._inheritsAccess != false {
-        try visitor.visitSingularBoolField(value: _storage._inheritsAccess, fieldNumber: 9)
-      }
-      if _storage._keepsMode != false {
-        try visitor.visitSingularBoolField(value: _storage._keepsMode, fieldNumber: 10)
-      }
-      if _storage._replacedToTrash != false {
-        try visitor.visitSingularBoolField(value: _storage._replacedToTrash, fieldNumber: 11)
-      }
-      if _storage._replacesContents != false {
-        try visitor.visitSingularBoolField(value: _storage._replacesContents, fieldNumber: 12)
-      }
-      if _storage._keptSeconds != 0 {
-        try visitor.visitSingularUInt32Field(value: _storage._keptSeconds, fieldNumber: 13)
-      }
-      if _storage._minimumAgeSeconds != 0 {
-        try visitor.visitSingularUInt32Field(value: _storage._minimumAgeSeconds, fieldNumber: 14)
-      }
-      try { if let v = _storage._origin {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 15)
-      } }()
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_RenameRequest, rhs: Blocktree_V1_RenameRequest) -> Bool {
-    if lhs._storage !== rhs._storage {
-      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
-        let _storage = _args.0
-        let rhs_storage = _args.1
-        if _storage._from != rhs_storage._from {return false}
-        if _storage._to != rhs_storage._to {return false}
-        if _storage._noReplace != rhs_storage._noReplace {return false}
-        if _storage._operation != rhs_storage._operation {return false}
-        if _storage._acceptsMoreReaders != rhs_storage._acceptsMoreReaders {return false}
-        if _storage._exchange != rhs_storage._exchange {return false}
-        if _storage._knownFrom != rhs_storage._knownFrom {return false}
-        if _storage._knownTo != rhs_storage._knownTo {return false}
-        if _storage._inheritsAccess != rhs_storage._inheritsAccess {return false}
-        if _storage._keepsMode != rhs_storage._keepsMode {return false}
-        if _storage._replacedToTrash != rhs_storage._replacedToTrash {return false}
-        if _storage._replacesContents != rhs_storage._replacesContents {return false}
-        if _storage._keptSeconds != rhs_storage._keptSeconds {return false}
-        if _storage._minimumAgeSeconds != rhs_storage._minimumAgeSeconds {return false}
-        if _storage._origin != rhs_storage._origin {return false}
-        return true
-      }
-      if !storagesAreEqual {return false}
-    }
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Blocktree_V1_RenameResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".RenameResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}info\0")
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularMessageField(value: &self._info) }()
-      default: break
-      }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._info {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-    } }()
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_RenameResponse, rhs: Blocktree_V1_RenameResponse) -> Bool {
-    if lhs._info != rhs._info {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Blocktree_V1_RemovedFile: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".RemovedFile"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}version\0\u{3}content_token\0")
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularMessageField(value: &self._fileID) }()
-      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.version) }()
-      case 3: try { try decoder.decodeSingularStringField(value: &self.contentToken) }()
-      default: break
-      }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._fileID {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-    } }()
-    if self.version != 0 {
-      try visitor.visitSingularUInt64Field(value: self.version, fieldNumber: 2)
-    }
-    if !self.contentToken.isEmpty {
-      try visitor.visitSingularStringField(value: self.contentToken, fieldNumber: 3)
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_RemovedFile, rhs: Blocktree_V1_RemovedFile) -> Bool {
-    if lhs._fileID != rhs._fileID {return false}
-    if lhs.version != rhs.version {return false}
-    if lhs.contentToken != rhs.contentToken {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Blocktree_V1_RemoveRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".RemoveRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}kind\0\u{1}operation\0\u{1}known\0\u{3}to_trash\0\u{3}with_contents\0\u{3}kept_seconds\0\u{1}expected\0\u{3}minimum_age_seconds\0\u{3}with_versions\0\u{3}prefers_trash\0\u{3}keys_only\0\u{1}origin\0\u{1}force\0")
-
-  fileprivate class _StorageClass {
-    var _path: String = String()
-    var _kind: Blocktree_V1_RemoveKind = .unspecified
-    var _operation: Blocktree_V1_OperationId? = nil
-    var _known: Blocktree_V1_KnownFile? = nil
-    var _toTrash: Bool = false
-    var _withContents: Bool = false
-    var _keptSeconds: UInt32 = 0
-    var _expected: Blocktree_V1_RemovedFile? = nil
-    var _minimumAgeSeconds: UInt32 = 0
-    var _withVersions: Bool = false
-    var _prefersTrash: Bool = false
-    var _keysOnly: Bool = false
-    var _origin: Blocktree_V1_RequestOrigin? = nil
-    var _force: Bool = false
-
-      // This property is used as the initial default value for new instances of the type.
-      // The type itself is protecting the reference to its storage via CoW semantics.
-      // This will force a copy to be made of this reference when the first mutation occurs;
-      // hence, it is safe to mark this as `nonisolated(unsafe)`.
-      static nonisolated(unsafe) let defaultInstance = _StorageClass()
-
-    private init() {}
-
-    init(copying source: _StorageClass) {
-      _path = source._path
-      _kind = source._kind
-      _operation = source._operation
-      _known = source._known
-      _toTrash = source._toTrash
-      _withContents = source._withContents
-      _keptSeconds = source._keptSeconds
-      _expected = source._expected
-      _minimumAgeSeconds = source._minimumAgeSeconds
-      _withVersions = source._withVersions
-      _prefersTrash = source._prefersTrash
-      _keysOnly = source._keysOnly
-      _origin = source._origin
-      _force = source._force
-    }
-  }
-
-  fileprivate mutating func _uniqueStorage() -> _StorageClass {
-    if !isKnownUniquelyReferenced(&_storage) {
-      _storage = _StorageClass(copying: _storage)
-    }
-    return _storage
-  }
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    _ = _uniqueStorage()
-    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
-      while let fieldNumber = try decoder.nextFieldNumber() {
-        // The use of inline closures is to circumvent an issue where the compiler
-        // allocates stack space for every case branch when no optimizations are
-        // enabled. https://github.com/apple/swift-protobuf/issues/1034
-        switch fieldNumber {
-        case 1: try { try decoder.decodeSingularStringField(value: &_storage._path) }()
-        case 2: try { try decoder.decodeSingularEnumField(value: &_storage._kind) }()
-        case 3: try { try decoder.decodeSingularMessageField(value: &_storage._operation) }()
-        case 4: try { try decoder.decodeSingularMessageField(value: &_storage._known) }()
-        case 5: try { try decoder.decodeSingularBoolField(value: &_storage._toTrash) }()
-        case 6: try { try decoder.decodeSingularBoolField(value: &_storage._withContents) }()
-        case 7: try { try decoder.decodeSingularUInt32Field(value: &_storage._keptSeconds) }()
-        case 8: try { try decoder.decodeSingularMessageField(value: &_storage._expected) }()
-        case 9: try { try decoder.decodeSingularUInt32Field(value: &_storage._minimumAgeSeconds) }()
-        case 10: try { try decoder.decodeSingularBoolField(value: &_storage._withVersions) }()
-        case 11: try { try decoder.decodeSingularBoolField(value: &_storage._prefersTrash) }()
-        case 12: try { try decoder.decodeSingularBoolField(value: &_storage._keysOnly) }()
-        case 13: try { try decoder.decodeSingularMessageField(value: &_storage._origin) }()
-        case 14: try { try decoder.decodeSingularBoolField(value: &_storage._force) }()
-        default: break
-        }
-      }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every if/case branch local when no optimizations
-      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-      // https://github.com/apple/swift-protobuf/issues/1182
-      if !_storage._path.isEmpty {
-        try visitor.visitSingularStringField(value: _storage._path, fieldNumber: 1)
-      }
-      if _storage._kind != .unspecified {
-        try visitor.visitSingularEnumField(value: _storage._kind, fieldNumber: 2)
-      }
-      try { if let v = _storage._operation {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
-      } }()
-      try { if let v = _storage._known {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
-      } }()
-      if _storage._toTrash != false {
-        try visitor.visitSingularBoolField(value: _storage._toTrash, fieldNumber: 5)
-      }
-      if _storage._withContents != false {
-        try visitor.visitSingularBoolField(value: _storage._withContents, fieldNumber: 6)
-      }
-      if _storage._keptSeconds != 0 {
-        try visitor.visitSingularUInt32Field(value: _storage._keptSeconds, fieldNumber: 7)
-      }
-      try { if let v = _storage._expected {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
-      } }()
-      if _storage._minimumAgeSeconds != 0 {
-        try visitor.visitSingularUInt32Field(value: _storage._minimumAgeSeconds, fieldNumber: 9)
-      }
-      if _storage._withVersions != false {
-        try visitor.visitSingularBoolField(value: _storage._withVersions, fieldNumber: 10)
-      }
-      if _storage._prefersTrash != false {
-        try visitor.visitSingularBoolField(value: _storage._prefersTrash, fieldNumber: 11)
-      }
-      if _storage._keysOnly != false {
-        try visitor.visitSingularBoolField(value: _storage._keysOnly, fieldNumber: 12)
-      }
-      try { if let v = _storage._origin {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 13)
-      } }()
-      if _storage._force != false {
-        try visitor.visitSingularBoolField(value: _storage._force, fieldNumber: 14)
-      }
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_RemoveRequest, rhs: Blocktree_V1_RemoveRequest) -> Bool {
-    if lhs._storage !== rhs._storage {
-      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
-        let _storage = _args.0
-        let rhs_storage = _args.1
-        if _storage._path != rhs_storage._path {return false}
-        if _storage._kind != rhs_storage._kind {return false}
-        if _storage._operation != rhs_storage._operation {return false}
-        if _storage._known != rhs_storage._known {return false}
-        if _storage._toTrash != rhs_storage._toTrash {return false}
-        if _storage._withContents != rhs_storage._withContents {return false}
-        if _storage._keptSeconds != rhs_storage._keptSeconds {return false}
-        if _storage._expected != rhs_storage._expected {return false}
-        if _storage._minimumAgeSeconds != rhs_storage._minimumAgeSeconds {return false}
-        if _storage._withVersions != rhs_storage._withVersions {return false}
-        if _storage._prefersTrash != rhs_storage._prefersTrash {return false}
-        if _storage._keysOnly != rhs_storage._keysOnly {return false}
-        if _storage._origin != rhs_storage._origin {return false}
-        if _storage._force != rhs_storage._force {return false}
-        return true
-      }
-      if !storagesAreEqual {return false}
-    }
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Blocktree_V1_RemoveResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".RemoveResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}trash\0\u{3}keys_only\0")
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularMessageField(value: &self._trash) }()
-      case 2: try { try decoder.decodeSingularBoolField(value: &self.keysOnly) }()
-      default: break
-      }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._trash {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-    } }()
-    if self.keysOnly != false {
-      try visitor.visitSingularBoolField(value: self.keysOnly, fieldNumber: 2)
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_RemoveResponse, rhs: Blocktree_V1_RemoveResponse) -> Bool {
-    if lhs._trash != rhs._trash {return false}
-    if lhs.keysOnly != rhs.keysOnly {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
 nonisolated extension Blocktree_V1_SetAttributesRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".SetAttributesRequest"
   public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}follow\0\u{1}mode\0\u{1}owner\0\u{1}group\0\u{3}accessed_ns\0\u{3}modified_ns\0\u{1}access\0\u{3}set_access\0\u{1}operation\0\u{1}accessed\0\u{1}modified\0\u{3}open_file\0\u{1}unix\0\u{3}clears_set_id\0\u{1}known\0\u{1}trash\0")
@@ -8426,8 +8190,9 @@ nonisolated extension Blocktree_V1_SetAttributesRequest: SwiftProtobuf.Message, 
     var _mode: UInt32? = nil
     var _owner: String? = nil
     var _group: String? = nil
-    var _accessedNs: Int64? = nil
     var _modifiedNs: Int64? = nil
+    var _trash: Blocktree_V1_TrashRule? = nil
+    var _accessedNs: Int64? = nil
     var _access: [Blocktree_V1_AccessEntry] = []
     var _setAccess: Bool = false
     var _operation: Blocktree_V1_OperationId? = nil
@@ -8437,7 +8202,6 @@ nonisolated extension Blocktree_V1_SetAttributesRequest: SwiftProtobuf.Message, 
     var _unix: Blocktree_V1_UnixAttributes? = nil
     var _clearsSetID: Bool = false
     var _known: Blocktree_V1_KnownFile? = nil
-    var _trash: Blocktree_V1_TrashRule? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -8453,8 +8217,9 @@ nonisolated extension Blocktree_V1_SetAttributesRequest: SwiftProtobuf.Message, 
       _mode = source._mode
       _owner = source._owner
       _group = source._group
-      _accessedNs = source._accessedNs
       _modifiedNs = source._modifiedNs
+      _trash = source._trash
+      _accessedNs = source._accessedNs
       _access = source._access
       _setAccess = source._setAccess
       _operation = source._operation
@@ -8464,7 +8229,6 @@ nonisolated extension Blocktree_V1_SetAttributesRequest: SwiftProtobuf.Message, 
       _unix = source._unix
       _clearsSetID = source._clearsSetID
       _known = source._known
-      _trash = source._trash
     }
   }
 
@@ -8577,8 +8341,9 @@ nonisolated extension Blocktree_V1_SetAttributesRequest: SwiftProtobuf.Message, 
         if _storage._mode != rhs_storage._mode {return false}
         if _storage._owner != rhs_storage._owner {return false}
         if _storage._group != rhs_storage._group {return false}
-        if _storage._accessedNs != rhs_storage._accessedNs {return false}
         if _storage._modifiedNs != rhs_storage._modifiedNs {return false}
+        if _storage._trash != rhs_storage._trash {return false}
+        if _storage._accessedNs != rhs_storage._accessedNs {return false}
         if _storage._access != rhs_storage._access {return false}
         if _storage._setAccess != rhs_storage._setAccess {return false}
         if _storage._operation != rhs_storage._operation {return false}
@@ -8588,7 +8353,6 @@ nonisolated extension Blocktree_V1_SetAttributesRequest: SwiftProtobuf.Message, 
         if _storage._unix != rhs_storage._unix {return false}
         if _storage._clearsSetID != rhs_storage._clearsSetID {return false}
         if _storage._known != rhs_storage._known {return false}
-        if _storage._trash != rhs_storage._trash {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -8765,10 +8529,10 @@ nonisolated extension Blocktree_V1_ChangeExtendedAttributeRequest: SwiftProtobuf
   public static func ==(lhs: Blocktree_V1_ChangeExtendedAttributeRequest, rhs: Blocktree_V1_ChangeExtendedAttributeRequest) -> Bool {
     if lhs.path != rhs.path {return false}
     if lhs.follow != rhs.follow {return false}
-    if lhs.openFile != rhs.openFile {return false}
     if lhs.change != rhs.change {return false}
     if lhs._attribute != rhs._attribute {return false}
     if lhs._operation != rhs._operation {return false}
+    if lhs.openFile != rhs.openFile {return false}
     if lhs._known != rhs._known {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
@@ -8938,150 +8702,6 @@ nonisolated extension Blocktree_V1_StatFilesystemResponse: SwiftProtobuf.Message
     if lhs.earlyDeletedItems != rhs.earlyDeletedItems {return false}
     if lhs.lastEarlyDeletionNs != rhs.lastEarlyDeletionNs {return false}
     if lhs.limitsUnknown != rhs.limitsUnknown {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Blocktree_V1_WatchRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".WatchRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}recursive\0\u{1}position\0\u{3}wait_ms\0\u{3}any_member\0")
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularStringField(value: &self.path) }()
-      case 2: try { try decoder.decodeSingularBoolField(value: &self.recursive) }()
-      case 3: try { try decoder.decodeSingularBytesField(value: &self.position) }()
-      case 4: try { try decoder.decodeSingularUInt32Field(value: &self.waitMs) }()
-      case 5: try { try decoder.decodeSingularBoolField(value: &self.anyMember) }()
-      default: break
-      }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    if !self.path.isEmpty {
-      try visitor.visitSingularStringField(value: self.path, fieldNumber: 1)
-    }
-    if self.recursive != false {
-      try visitor.visitSingularBoolField(value: self.recursive, fieldNumber: 2)
-    }
-    if !self.position.isEmpty {
-      try visitor.visitSingularBytesField(value: self.position, fieldNumber: 3)
-    }
-    if self.waitMs != 0 {
-      try visitor.visitSingularUInt32Field(value: self.waitMs, fieldNumber: 4)
-    }
-    if self.anyMember != false {
-      try visitor.visitSingularBoolField(value: self.anyMember, fieldNumber: 5)
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_WatchRequest, rhs: Blocktree_V1_WatchRequest) -> Bool {
-    if lhs.path != rhs.path {return false}
-    if lhs.recursive != rhs.recursive {return false}
-    if lhs.position != rhs.position {return false}
-    if lhs.waitMs != rhs.waitMs {return false}
-    if lhs.anyMember != rhs.anyMember {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Blocktree_V1_WatchResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".WatchResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}events\0\u{1}position\0")
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeRepeatedMessageField(value: &self.events) }()
-      case 2: try { try decoder.decodeSingularBytesField(value: &self.position) }()
-      default: break
-      }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    if !self.events.isEmpty {
-      try visitor.visitRepeatedMessageField(value: self.events, fieldNumber: 1)
-    }
-    if !self.position.isEmpty {
-      try visitor.visitSingularBytesField(value: self.position, fieldNumber: 2)
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_WatchResponse, rhs: Blocktree_V1_WatchResponse) -> Bool {
-    if lhs.events != rhs.events {return false}
-    if lhs.position != rhs.position {return false}
-    if lhs.unknownFields != rhs.unknownFields {return false}
-    return true
-  }
-}
-
-nonisolated extension Blocktree_V1_WatchEvent: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
-  public static let protoMessageName: String = _protobuf_package + ".WatchEvent"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}kind\0\u{1}path\0\u{3}former_path\0\u{3}file_id\0\u{1}type\0\u{1}version\0")
-
-  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularEnumField(value: &self.kind) }()
-      case 2: try { try decoder.decodeSingularStringField(value: &self.path) }()
-      case 3: try { try decoder.decodeSingularStringField(value: &self.formerPath) }()
-      case 4: try { try decoder.decodeSingularMessageField(value: &self._fileID) }()
-      case 5: try { try decoder.decodeSingularEnumField(value: &self.type) }()
-      case 6: try { try decoder.decodeSingularUInt64Field(value: &self.version) }()
-      default: break
-      }
-    }
-  }
-
-  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    if self.kind != .unspecified {
-      try visitor.visitSingularEnumField(value: self.kind, fieldNumber: 1)
-    }
-    if !self.path.isEmpty {
-      try visitor.visitSingularStringField(value: self.path, fieldNumber: 2)
-    }
-    if !self.formerPath.isEmpty {
-      try visitor.visitSingularStringField(value: self.formerPath, fieldNumber: 3)
-    }
-    try { if let v = self._fileID {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
-    } }()
-    if self.type != .unspecified {
-      try visitor.visitSingularEnumField(value: self.type, fieldNumber: 5)
-    }
-    if self.version != 0 {
-      try visitor.visitSingularUInt64Field(value: self.version, fieldNumber: 6)
-    }
-    try unknownFields.traverse(visitor: &visitor)
-  }
-
-  public static func ==(lhs: Blocktree_V1_WatchEvent, rhs: Blocktree_V1_WatchEvent) -> Bool {
-    if lhs.kind != rhs.kind {return false}
-    if lhs.path != rhs.path {return false}
-    if lhs.formerPath != rhs.formerPath {return false}
-    if lhs._fileID != rhs._fileID {return false}
-    if lhs.type != rhs.type {return false}
-    if lhs.version != rhs.version {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -9989,9 +9609,9 @@ nonisolated extension Blocktree_V1_AddCredentialRequest: SwiftProtobuf.Message, 
 
   public static func ==(lhs: Blocktree_V1_AddCredentialRequest, rhs: Blocktree_V1_AddCredentialRequest) -> Bool {
     if lhs.credential != rhs.credential {return false}
-    if lhs._operation != rhs._operation {return false}
     if lhs.refusesFormerPath != rhs.refusesFormerPath {return false}
     if lhs.mustBeNew != rhs.mustBeNew {return false}
+    if lhs._operation != rhs._operation {return false}
     if lhs.rootSignature != rhs.rootSignature {return false}
     if lhs.renewsCaller != rhs.renewsCaller {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
@@ -10308,7 +9928,7 @@ nonisolated extension Blocktree_V1_CutOffRequest: SwiftProtobuf.Message, SwiftPr
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularStringField(value: &self.path) }()
-      case 2: try { try decoder.decodeSingularBoolField(value: &self.isCutOff) }()
+      case 2: try { try decoder.decodeSingularBoolField(value: &self._isCutOff) }()
       case 3: try { try decoder.decodeSingularMessageField(value: &self._operation) }()
       default: break
       }
@@ -10323,9 +9943,9 @@ nonisolated extension Blocktree_V1_CutOffRequest: SwiftProtobuf.Message, SwiftPr
     if !self.path.isEmpty {
       try visitor.visitSingularStringField(value: self.path, fieldNumber: 1)
     }
-    if self.isCutOff != false {
-      try visitor.visitSingularBoolField(value: self.isCutOff, fieldNumber: 2)
-    }
+    try { if let v = self._isCutOff {
+      try visitor.visitSingularBoolField(value: v, fieldNumber: 2)
+    } }()
     try { if let v = self._operation {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
     } }()
@@ -10334,7 +9954,7 @@ nonisolated extension Blocktree_V1_CutOffRequest: SwiftProtobuf.Message, SwiftPr
 
   public static func ==(lhs: Blocktree_V1_CutOffRequest, rhs: Blocktree_V1_CutOffRequest) -> Bool {
     if lhs.path != rhs.path {return false}
-    if lhs.isCutOff != rhs.isCutOff {return false}
+    if lhs._isCutOff != rhs._isCutOff {return false}
     if lhs._operation != rhs._operation {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
@@ -11205,6 +10825,595 @@ nonisolated extension Blocktree_V1_SharedFolder: SwiftProtobuf.Message, SwiftPro
   public static func ==(lhs: Blocktree_V1_SharedFolder, rhs: Blocktree_V1_SharedFolder) -> Bool {
     if lhs.path != rhs.path {return false}
     if lhs._info != rhs._info {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_KnownFile: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".KnownFile"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}name\0\u{1}path\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._fileID) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.path) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._fileID {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 2)
+    }
+    if !self.path.isEmpty {
+      try visitor.visitSingularStringField(value: self.path, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_KnownFile, rhs: Blocktree_V1_KnownFile) -> Bool {
+    if lhs._fileID != rhs._fileID {return false}
+    if lhs.name != rhs.name {return false}
+    if lhs.path != rhs.path {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_AccessContext: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".AccessContext"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{3}root_owner\0\u{1}audience\0\u{3}other_names\0\u{3}omits_names\0\u{1}processes\0\u{3}caller_may_write\0\u{3}caller_may_manage\0\u{1}devices\0\u{1}trash\0\u{3}kept_access\0")
+
+  fileprivate class _StorageClass {
+    var _path: String = String()
+    var _rootOwner: String = String()
+    var _audience: Blocktree_V1_Audience? = nil
+    var _otherNames: [Blocktree_V1_Audience] = []
+    var _omitsNames: Bool = false
+    var _processes: [String] = []
+    var _callerMayWrite: Bool = false
+    var _callerMayManage: Bool = false
+    var _devices: [String] = []
+    var _trash: Blocktree_V1_TrashRule? = nil
+    var _keptAccess: [Blocktree_V1_AccessEntry] = []
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _path = source._path
+      _rootOwner = source._rootOwner
+      _audience = source._audience
+      _otherNames = source._otherNames
+      _omitsNames = source._omitsNames
+      _processes = source._processes
+      _callerMayWrite = source._callerMayWrite
+      _callerMayManage = source._callerMayManage
+      _devices = source._devices
+      _trash = source._trash
+      _keptAccess = source._keptAccess
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularStringField(value: &_storage._path) }()
+        case 2: try { try decoder.decodeSingularStringField(value: &_storage._rootOwner) }()
+        case 3: try { try decoder.decodeSingularMessageField(value: &_storage._audience) }()
+        case 4: try { try decoder.decodeRepeatedMessageField(value: &_storage._otherNames) }()
+        case 5: try { try decoder.decodeSingularBoolField(value: &_storage._omitsNames) }()
+        case 6: try { try decoder.decodeRepeatedStringField(value: &_storage._processes) }()
+        case 7: try { try decoder.decodeSingularBoolField(value: &_storage._callerMayWrite) }()
+        case 8: try { try decoder.decodeSingularBoolField(value: &_storage._callerMayManage) }()
+        case 9: try { try decoder.decodeRepeatedStringField(value: &_storage._devices) }()
+        case 10: try { try decoder.decodeSingularMessageField(value: &_storage._trash) }()
+        case 11: try { try decoder.decodeRepeatedMessageField(value: &_storage._keptAccess) }()
+        default: break
+        }
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      if !_storage._path.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._path, fieldNumber: 1)
+      }
+      if !_storage._rootOwner.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._rootOwner, fieldNumber: 2)
+      }
+      try { if let v = _storage._audience {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+      } }()
+      if !_storage._otherNames.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._otherNames, fieldNumber: 4)
+      }
+      if _storage._omitsNames != false {
+        try visitor.visitSingularBoolField(value: _storage._omitsNames, fieldNumber: 5)
+      }
+      if !_storage._processes.isEmpty {
+        try visitor.visitRepeatedStringField(value: _storage._processes, fieldNumber: 6)
+      }
+      if _storage._callerMayWrite != false {
+        try visitor.visitSingularBoolField(value: _storage._callerMayWrite, fieldNumber: 7)
+      }
+      if _storage._callerMayManage != false {
+        try visitor.visitSingularBoolField(value: _storage._callerMayManage, fieldNumber: 8)
+      }
+      if !_storage._devices.isEmpty {
+        try visitor.visitRepeatedStringField(value: _storage._devices, fieldNumber: 9)
+      }
+      try { if let v = _storage._trash {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 10)
+      } }()
+      if !_storage._keptAccess.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._keptAccess, fieldNumber: 11)
+      }
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_AccessContext, rhs: Blocktree_V1_AccessContext) -> Bool {
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._path != rhs_storage._path {return false}
+        if _storage._rootOwner != rhs_storage._rootOwner {return false}
+        if _storage._audience != rhs_storage._audience {return false}
+        if _storage._otherNames != rhs_storage._otherNames {return false}
+        if _storage._omitsNames != rhs_storage._omitsNames {return false}
+        if _storage._processes != rhs_storage._processes {return false}
+        if _storage._callerMayWrite != rhs_storage._callerMayWrite {return false}
+        if _storage._callerMayManage != rhs_storage._callerMayManage {return false}
+        if _storage._devices != rhs_storage._devices {return false}
+        if _storage._trash != rhs_storage._trash {return false}
+        if _storage._keptAccess != rhs_storage._keptAccess {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_Audience: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".Audience"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}passage\0\u{3}is_open_to_anonymous\0\u{1}share\0\u{3}share_depth\0\u{1}keys\0\u{3}is_partial\0\u{1}depth\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedMessageField(value: &self.passage) }()
+      case 2: try { try decoder.decodeSingularBoolField(value: &self.isOpenToAnonymous) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._share) }()
+      case 4: try { try decoder.decodeSingularUInt32Field(value: &self.shareDepth) }()
+      case 5: try { try decoder.decodeRepeatedMessageField(value: &self.keys) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self.isPartial) }()
+      case 7: try { try decoder.decodeSingularUInt32Field(value: &self.depth) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.passage.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.passage, fieldNumber: 1)
+    }
+    if self.isOpenToAnonymous != false {
+      try visitor.visitSingularBoolField(value: self.isOpenToAnonymous, fieldNumber: 2)
+    }
+    try { if let v = self._share {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
+    if self.shareDepth != 0 {
+      try visitor.visitSingularUInt32Field(value: self.shareDepth, fieldNumber: 4)
+    }
+    if !self.keys.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.keys, fieldNumber: 5)
+    }
+    if self.isPartial != false {
+      try visitor.visitSingularBoolField(value: self.isPartial, fieldNumber: 6)
+    }
+    if self.depth != 0 {
+      try visitor.visitSingularUInt32Field(value: self.depth, fieldNumber: 7)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_Audience, rhs: Blocktree_V1_Audience) -> Bool {
+    if lhs.passage != rhs.passage {return false}
+    if lhs.isOpenToAnonymous != rhs.isOpenToAnonymous {return false}
+    if lhs._share != rhs._share {return false}
+    if lhs.shareDepth != rhs.shareDepth {return false}
+    if lhs.keys != rhs.keys {return false}
+    if lhs.isPartial != rhs.isPartial {return false}
+    if lhs.depth != rhs.depth {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_HeldKey: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".HeldKey"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}holder\0\u{1}depth\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.holder) }()
+      case 2: try { try decoder.decodeSingularUInt32Field(value: &self.depth) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.holder.isEmpty {
+      try visitor.visitSingularStringField(value: self.holder, fieldNumber: 1)
+    }
+    if self.depth != 0 {
+      try visitor.visitSingularUInt32Field(value: self.depth, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_HeldKey, rhs: Blocktree_V1_HeldKey) -> Bool {
+    if lhs.holder != rhs.holder {return false}
+    if lhs.depth != rhs.depth {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_ListingsAhead: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".ListingsAhead"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}directory_count\0\u{3}entry_count\0\u{3}byte_count\0\u{1}toward\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt32Field(value: &self.directoryCount) }()
+      case 2: try { try decoder.decodeSingularUInt32Field(value: &self.entryCount) }()
+      case 3: try { try decoder.decodeSingularUInt32Field(value: &self.byteCount) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.toward) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.directoryCount != 0 {
+      try visitor.visitSingularUInt32Field(value: self.directoryCount, fieldNumber: 1)
+    }
+    if self.entryCount != 0 {
+      try visitor.visitSingularUInt32Field(value: self.entryCount, fieldNumber: 2)
+    }
+    if self.byteCount != 0 {
+      try visitor.visitSingularUInt32Field(value: self.byteCount, fieldNumber: 3)
+    }
+    if !self.toward.isEmpty {
+      try visitor.visitSingularStringField(value: self.toward, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_ListingsAhead, rhs: Blocktree_V1_ListingsAhead) -> Bool {
+    if lhs.directoryCount != rhs.directoryCount {return false}
+    if lhs.entryCount != rhs.entryCount {return false}
+    if lhs.byteCount != rhs.byteCount {return false}
+    if lhs.toward != rhs.toward {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_ListingAhead: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".ListingAhead"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}names\0\u{1}entries\0\u{1}lease\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedStringField(value: &self.names) }()
+      case 2: try { try decoder.decodeRepeatedMessageField(value: &self.entries) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._lease) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.names.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.names, fieldNumber: 1)
+    }
+    if !self.entries.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.entries, fieldNumber: 2)
+    }
+    try { if let v = self._lease {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_ListingAhead, rhs: Blocktree_V1_ListingAhead) -> Bool {
+    if lhs.names != rhs.names {return false}
+    if lhs.entries != rhs.entries {return false}
+    if lhs._lease != rhs._lease {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_FileStretch: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".FileStretch"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}is_hole\0\u{1}end\0\u{3}may_go_on\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBoolField(value: &self.isHole) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.end) }()
+      case 3: try { try decoder.decodeSingularBoolField(value: &self.mayGoOn) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.isHole != false {
+      try visitor.visitSingularBoolField(value: self.isHole, fieldNumber: 1)
+    }
+    if self.end != 0 {
+      try visitor.visitSingularUInt64Field(value: self.end, fieldNumber: 2)
+    }
+    if self.mayGoOn != false {
+      try visitor.visitSingularBoolField(value: self.mayGoOn, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_FileStretch, rhs: Blocktree_V1_FileStretch) -> Bool {
+    if lhs.isHole != rhs.isHole {return false}
+    if lhs.end != rhs.end {return false}
+    if lhs.mayGoOn != rhs.mayGoOn {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_ReplacedFile: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".ReplacedFile"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}version\0\u{3}is_absent\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._fileID) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.version) }()
+      case 3: try { try decoder.decodeSingularBoolField(value: &self.isAbsent) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._fileID {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    if self.version != 0 {
+      try visitor.visitSingularUInt64Field(value: self.version, fieldNumber: 2)
+    }
+    if self.isAbsent != false {
+      try visitor.visitSingularBoolField(value: self.isAbsent, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_ReplacedFile, rhs: Blocktree_V1_ReplacedFile) -> Bool {
+    if lhs._fileID != rhs._fileID {return false}
+    if lhs.version != rhs.version {return false}
+    if lhs.isAbsent != rhs.isAbsent {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_RequestOrigin: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".RequestOrigin"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}process\0\u{3}own_content_token\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularFixed64Field(value: &self.process) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.ownContentToken) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.process != 0 {
+      try visitor.visitSingularFixed64Field(value: self.process, fieldNumber: 1)
+    }
+    if !self.ownContentToken.isEmpty {
+      try visitor.visitSingularStringField(value: self.ownContentToken, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_RequestOrigin, rhs: Blocktree_V1_RequestOrigin) -> Bool {
+    if lhs.process != rhs.process {return false}
+    if lhs.ownContentToken != rhs.ownContentToken {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_PreparedFile: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".PreparedFile"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}file_id\0\u{1}group\0\u{1}mode\0\u{1}accessed\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._fileID) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.group) }()
+      case 3: try { try decoder.decodeSingularUInt32Field(value: &self._mode) }()
+      case 4: try { try decoder.decodeSingularMessageField(value: &self._accessed) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._fileID {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    if !self.group.isEmpty {
+      try visitor.visitSingularStringField(value: self.group, fieldNumber: 2)
+    }
+    try { if let v = self._mode {
+      try visitor.visitSingularUInt32Field(value: v, fieldNumber: 3)
+    } }()
+    try { if let v = self._accessed {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_PreparedFile, rhs: Blocktree_V1_PreparedFile) -> Bool {
+    if lhs._fileID != rhs._fileID {return false}
+    if lhs.group != rhs.group {return false}
+    if lhs._mode != rhs._mode {return false}
+    if lhs._accessed != rhs._accessed {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_WrittenAttributes: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".WrittenAttributes"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}mode\0\u{1}accessed\0\u{1}modified\0\u{3}clears_set_id\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt32Field(value: &self._mode) }()
+      case 2: try { try decoder.decodeSingularMessageField(value: &self._accessed) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._modified) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.clearsSetID) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._mode {
+      try visitor.visitSingularUInt32Field(value: v, fieldNumber: 1)
+    } }()
+    try { if let v = self._accessed {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+    } }()
+    try { if let v = self._modified {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
+    if self.clearsSetID != false {
+      try visitor.visitSingularBoolField(value: self.clearsSetID, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_WrittenAttributes, rhs: Blocktree_V1_WrittenAttributes) -> Bool {
+    if lhs._mode != rhs._mode {return false}
+    if lhs._accessed != rhs._accessed {return false}
+    if lhs._modified != rhs._modified {return false}
+    if lhs.clearsSetID != rhs.clearsSetID {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -226,7 +226,8 @@ extension Blocktree_V1_RelayService {
         /// > messages without a reply can wait for the programs to receive them. Results are those of Call and Send, in the
         /// > order in which they are available. Messages to one program are delivered in order. They are never forwarded.
         /// > 
-        /// > Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+        /// > Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE. An unknown field in a message fails
+        /// > only that message.
         /// > 
         /// > For applications; changes state. Local endpoint: one node.
         ///
@@ -435,7 +436,8 @@ extension Blocktree_V1_RelayService {
         /// > messages without a reply can wait for the programs to receive them. Results are those of Call and Send, in the
         /// > order in which they are available. Messages to one program are delivered in order. They are never forwarded.
         /// > 
-        /// > Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+        /// > Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE. An unknown field in a message fails
+        /// > only that message.
         /// > 
         /// > For applications; changes state. Local endpoint: one node.
         ///
@@ -642,7 +644,8 @@ extension Blocktree_V1_RelayService {
         /// > messages without a reply can wait for the programs to receive them. Results are those of Call and Send, in the
         /// > order in which they are available. Messages to one program are delivered in order. They are never forwarded.
         /// > 
-        /// > Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+        /// > Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE. An unknown field in a message fails
+        /// > only that message.
         /// > 
         /// > For applications; changes state. Local endpoint: one node.
         ///
@@ -1111,7 +1114,8 @@ extension Blocktree_V1_RelayService {
         /// > messages without a reply can wait for the programs to receive them. Results are those of Call and Send, in the
         /// > order in which they are available. Messages to one program are delivered in order. They are never forwarded.
         /// > 
-        /// > Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+        /// > Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE. An unknown field in a message fails
+        /// > only that message.
         /// > 
         /// > For applications; changes state. Local endpoint: one node.
         ///
@@ -1385,7 +1389,8 @@ extension Blocktree_V1_RelayService {
         /// > messages without a reply can wait for the programs to receive them. Results are those of Call and Send, in the
         /// > order in which they are available. Messages to one program are delivered in order. They are never forwarded.
         /// > 
-        /// > Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+        /// > Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE. An unknown field in a message fails
+        /// > only that message.
         /// > 
         /// > For applications; changes state. Local endpoint: one node.
         ///
@@ -1674,7 +1679,8 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > messages without a reply can wait for the programs to receive them. Results are those of Call and Send, in the
     /// > order in which they are available. Messages to one program are delivered in order. They are never forwarded.
     /// > 
-    /// > Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+    /// > Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE. An unknown field in a message fails
+    /// > only that message.
     /// > 
     /// > For applications; changes state. Local endpoint: one node.
     ///
@@ -1945,7 +1951,8 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > messages without a reply can wait for the programs to receive them. Results are those of Call and Send, in the
     /// > order in which they are available. Messages to one program are delivered in order. They are never forwarded.
     /// > 
-    /// > Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+    /// > Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE. An unknown field in a message fails
+    /// > only that message.
     /// > 
     /// > For applications; changes state. Local endpoint: one node.
     ///

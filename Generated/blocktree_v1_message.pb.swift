@@ -131,8 +131,8 @@ public nonisolated struct Blocktree_V1_CallRequest: Sendable {
   /// Clears the value of `payload`. Subsequent reads from it will return its default value.
   public mutating func clearPayload() {self._payload = nil}
 
-  /// How long to wait for the reply, in milliseconds, at most 600,000; 0 for 10 seconds. The program is told the
-  /// remaining time.
+  /// How long to wait for the reply, in milliseconds, at most 600,000. 0 for the call's gRPC deadline, or 10 seconds
+  /// if it has none. The program is told the remaining time.
   public var timeoutMs: UInt32 = 0
 
   /// The address of one program, instead of scope and service. Together with both, the program gets the message as one
@@ -307,7 +307,7 @@ public nonisolated struct Blocktree_V1_OutgoingMessage: Sendable {
   /// Clears the value of `payload`. Subsequent reads from it will return its default value.
   public mutating func clearPayload() {self._payload = nil}
 
-  /// As in CallRequest or SendRequest.
+  /// As in CallRequest or SendRequest. The gRPC deadline is that of the stream.
   public var timeoutMs: UInt32 = 0
 
   /// Whether the sender wants a reply, as with Call.

@@ -26,7 +26,8 @@ type Reason int32
 const (
 	// Not set.
 	Reason_REASON_UNSPECIFIED Reason = 0
-	// INVALID_ARGUMENT: a field of the request is malformed. Metadata: "field".
+	// INVALID_ARGUMENT: a field of the request is missing or malformed, or is unknown in a call for applications that
+	// changes state. Metadata: "field"; for an unknown field, its message and number, such as "WriteHeader.99".
 	Reason_REASON_INVALID_REQUEST Reason = 1
 	// INVALID_ARGUMENT: a path breaks the rules for paths. Metadata: "rule".
 	Reason_REASON_INVALID_PATH Reason = 2
@@ -219,7 +220,7 @@ const (
 	Reason_REASON_FILE_CHANGED Reason = 68
 	// FAILED_PRECONDITION: another request was applied with this operation id. This one was not applied. See OperationId.
 	Reason_REASON_OPERATION_REUSED Reason = 70
-	// INVALID_ARGUMENT: a write ended without `total_byte_count`, or had another size. See `WriteHeader.ends_explicitly`.
+	// INVALID_ARGUMENT: a write ended without `total_byte_count`, or had another size. See WriteRequest.
 	Reason_REASON_UPLOAD_INCOMPLETE Reason = 71
 	// UNAVAILABLE: no running server is exposed under this name at the answering node, or the scope has no nodes. Also if
 	// all servers refused the call, or the node cannot confirm the caller or find the scope at present. No server has

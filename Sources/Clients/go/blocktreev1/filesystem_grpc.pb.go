@@ -24,20 +24,66 @@ type FilesystemServiceClient interface {
 	// Lists a directory, one page at a time. Needs permission to read the directory. Entries that exist the whole time
 	// are listed exactly once, even if others are added or removed meanwhile.
 	//
-	// In a private domain, a user only passes the directories above the first one that she owns, or that names her by a
-	// share, a grant, a key, or a group other than `/`. If the mode lets her read such a directory, she gets a filtered
-	// listing: credentials, sites, entries that name her, and directories that lead to a credential, a site or one of her
-	// shares. A directory that is closed to her is listed only if it leads to one of her shares. A
-	// filtered listing has no lease.
+	// In a private domain, the directories above a user's own folders show her only some entries; see
+	// `ListResponse.is_filtered`.
 	//
 	// For applications; only reads. Local endpoint: routed.
 	List(ctx context.Context, in *ListRequest, opts ...grpc.CallOption) (*ListResponse, error)
+	// Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
+	// version, even if the file changes meanwhile.
+	//
+	// Errors: IS_DIRECTORY; WRONG_TYPE; VERSION_GONE if the node does not store the file, and the file changes during a
+	// read of more than 1 MiB. Read it again then.
+	//
+	// For applications; only reads. Local endpoint: routed.
+	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (FilesystemService_ReadClient, error)
+	// Writes a file. Needs permission to write the file, or to write the directory if the file is new.
+	//
+	// For up to 1 MiB, send one message with the header and the data. For more, send the header alone, then the data, and
+	// `total_byte_count` in the last message. If a stream ends without it, the old file stays.
+	//
+	// Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE.
+	//
+	// For applications; changes state. Local endpoint: routed.
+	Write(ctx context.Context, opts ...grpc.CallOption) (FilesystemService_WriteClient, error)
 	// Creates a directory. Needs permission to write the parent directory.
 	//
 	// Errors: ALREADY_EXISTS.
 	//
 	// For applications; changes state. Local endpoint: routed.
 	MakeDirectory(ctx context.Context, in *MakeDirectoryRequest, opts ...grpc.CallOption) (*MakeDirectoryResponse, error)
+	// Renames or moves a file or directory atomically, and replaces an existing file or empty directory of the new name.
+	// Needs permission to write both parent directories. In a directory with the sticky bit, the caller must own the file
+	// or the directory.
+	//
+	// Errors: ALREADY_EXISTS; IS_DIRECTORY; NOT_EMPTY; CROSS_GENERATION; MORE_READERS; LOOP for a directory that would be
+	// moved into itself; WRONG_TYPE for credential files and directories that contain one.
+	//
+	// For applications; changes state. Local endpoint: routed.
+	Rename(ctx context.Context, in *RenameRequest, opts ...grpc.CallOption) (*RenameResponse, error)
+	// Removes a file, symbolic link or empty directory. It goes to the trash, unless the request is `permanent`, no trash
+	// rule applies, or the trash has no space for it. Needs permission to write the parent directory; if that has the
+	// sticky bit, the caller must own the file or the directory.
+	//
+	// Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; WRONG_TYPE for a user or node, whose removal needs
+	// REMOVE_KIND_CREDENTIAL.
+	//
+	// For applications; changes state. Local endpoint: routed.
+	Remove(ctx context.Context, in *RemoveRequest, opts ...grpc.CallOption) (*RemoveResponse, error)
+	// Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The first message
+	// arrives when the watch has begun: all later changes are reported. After a lost connection, send the last `position`
+	// to continue, at any node that serves the path.
+	//
+	// The caller must be permitted to list the directory, or to call Stat for the file. If a watched directory is removed
+	// or renamed, the call ends without an error. A watch of a file continues, and reports when a file gets this path
+	// again. docs/services-reference.md#the-watch-call has the rules for rare cases.
+	//
+	// Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the node already watches too many for
+	// other calls. PERMISSION_DENIED for anonymous callers.
+	//
+	// For applications; only reads. Local endpoint: routed.
+	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (FilesystemService_WatchClient, error)
+	// --- Advanced ---
 	// Creates a symbolic link. Needs permission to write the parent directory.
 	//
 	// Errors: ALREADY_EXISTS.
@@ -58,22 +104,6 @@ type FilesystemServiceClient interface {
 	//
 	// For applications; changes state. Local endpoint: routed.
 	MakeLink(ctx context.Context, in *MakeLinkRequest, opts ...grpc.CallOption) (*MakeLinkResponse, error)
-	// Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
-	// version, even if the file changes meanwhile.
-	//
-	// Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the node does not
-	// store the file, and the file changes during a read of more than 1 MiB. Read it again then.
-	//
-	// For applications; only reads. Local endpoint: routed.
-	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (FilesystemService_ReadClient, error)
-	// Writes a file. The first message has the header, and can have data; the other messages have no header. Needs
-	// permission to write the file, or to write the directory if the file is new.
-	//
-	// Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE; for an open file
-	// NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
-	//
-	// For applications; changes state. Local endpoint: routed.
-	Write(ctx context.Context, opts ...grpc.CallOption) (FilesystemService_WriteClient, error)
 	// Writes a whole file as Write does, and keeps the stored pieces if the call breaks. A new call continues with the
 	// last `resume_token`, at any node of the cluster. The client must read responses while it sends.
 	//
@@ -110,32 +140,14 @@ type FilesystemServiceClient interface {
 	Copy(ctx context.Context, in *CopyRequest, opts ...grpc.CallOption) (FilesystemService_CopyClient, error)
 	// Sets the size of a file, in one atomic step. Added bytes read as zeros. Needs permission to write the file.
 	//
+	// Emptying a file keeps its content as a version. Above 16 MiB, that works only by path, for a file with one name
+	// that is neither open nor locked; the name then belongs to a new file, as after Write. A request whose `known` has
+	// the file's own id never gets a new file.
+	//
 	// Errors: IS_DIRECTORY; WRONG_TYPE; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR and FENCED.
 	//
 	// For applications; changes state. Local endpoint: routed.
 	Truncate(ctx context.Context, in *TruncateRequest, opts ...grpc.CallOption) (*TruncateResponse, error)
-	// Renames or moves a file or directory atomically, and replaces an existing file or empty directory of the new name.
-	// Needs permission to write both parent directories. In a directory with the sticky bit, the caller must own the file
-	// or the directory.
-	//
-	// Errors: ALREADY_EXISTS; IS_DIRECTORY; NOT_EMPTY; CROSS_GENERATION; MORE_READERS; LOOP for a directory that would be
-	// moved into itself; WRONG_TYPE for credential files and directories that contain one.
-	//
-	// For applications; changes state. Local endpoint: routed.
-	Rename(ctx context.Context, in *RenameRequest, opts ...grpc.CallOption) (*RenameResponse, error)
-	// Removes the name of a file, symbolic link or empty directory. A file is deleted with its last name. Needs
-	// permission to write the parent directory; if that has the sticky bit, the caller must own the file or the
-	// directory.
-	//
-	// Only the kind CREDENTIAL removes a user, device, login or node. Users can always remove their own devices. A node
-	// that stores a site's data first leaves the site's cluster, unless `force` is set.
-	//
-	// Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; WRONG_TYPE for a credential file with another kind,
-	// and for another file with the kind CREDENTIAL. For credential files also LAST_OWNER, LAST_PROCESS, PROCESS_NEEDED,
-	// DELEGATED and SITE_UNCONFIRMED.
-	//
-	// For applications; changes state. Local endpoint: routed.
-	Remove(ctx context.Context, in *RemoveRequest, opts ...grpc.CallOption) (*RemoveResponse, error)
 	// Opens a file at the answering node. Stat, Read, Write, Truncate, SetAttributes and the calls for locks and extended
 	// attributes accept its address instead of a path. They then mean this very file, even after it was renamed or has
 	// lost its last name.
@@ -202,31 +214,6 @@ type FilesystemServiceClient interface {
 	//
 	// For applications; only reads. Local endpoint: routed.
 	StatFilesystem(ctx context.Context, in *StatFilesystemRequest, opts ...grpc.CallOption) (*StatFilesystemResponse, error)
-	// Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The node sends
-	// the first message when the watch has begun: all later changes are reported. Each message has a position. After a
-	// lost connection, the caller can continue at any node that serves the path: it sends the last position that it got.
-	//
-	// The caller must be permitted to list the directory, or to call Stat for the file. The node checks this again for
-	// each change. It does not report changes in subdirectories that the caller may not list. If the caller loses the
-	// permission for the path itself, the call ends with PERMISSION_DENIED. If a watched directory is removed or renamed,
-	// the call ends without an error. A watch of a file continues, and reports when a file gets this path again.
-	//
-	// Where List is filtered, a watch reports only the names that List shows. A name that becomes visible or hidden is
-	// CREATED or REMOVED, some seconds later. If the visible names there differ when the caller continues, the watch
-	// reports CHANGES_LOST.
-	//
-	// A position also records what the path led to. If it leads elsewhere when the caller continues, the watch of a file
-	// reports CHANGED, REMOVED or CREATED. If the path led or leads to a directory, the watch reports CHANGES_LOST. A
-	// missing directory is NOT_FOUND, and so is a missing file without a position.
-	//
-	// Every member of a cluster accepts this call. The leader reports changes some milliseconds earlier than the others.
-	// A gateway answers NOT_LEADER, and names a member to call instead.
-	//
-	// Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the node already watches too many for
-	// other calls. PERMISSION_DENIED for anonymous callers.
-	//
-	// For applications; only reads. Local endpoint: routed.
-	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (FilesystemService_WatchClient, error)
 	// Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
 	// directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
 	// confirmed a recall, or until the lease has expired. So answers from the cache are current; docs/reads.md lists the
@@ -267,7 +254,7 @@ type FilesystemServiceClient interface {
 	// Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
 	// order in which operations finish. At most 256 operations and 4 MiB are in flight; the node reads further ones when
 	// earlier ones are answered. Only the leader of the cluster performs changes here: other nodes answer them with
-	// NOT_LEADER.
+	// NOT_LEADER. An unknown field fails only its operation, and is ignored in operations that only read.
 	//
 	// For applications; changes state. Local endpoint: one node.
 	Session(ctx context.Context, opts ...grpc.CallOption) (FilesystemService_SessionClient, error)
@@ -374,42 +361,6 @@ func (c *filesystemServiceClient) List(ctx context.Context, in *ListRequest, opt
 	return out, nil
 }
 
-func (c *filesystemServiceClient) MakeDirectory(ctx context.Context, in *MakeDirectoryRequest, opts ...grpc.CallOption) (*MakeDirectoryResponse, error) {
-	out := new(MakeDirectoryResponse)
-	err := c.cc.Invoke(ctx, "/blocktree.v1.FilesystemService/MakeDirectory", in, out, opts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *filesystemServiceClient) MakeSymbolicLink(ctx context.Context, in *MakeSymbolicLinkRequest, opts ...grpc.CallOption) (*MakeSymbolicLinkResponse, error) {
-	out := new(MakeSymbolicLinkResponse)
-	err := c.cc.Invoke(ctx, "/blocktree.v1.FilesystemService/MakeSymbolicLink", in, out, opts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *filesystemServiceClient) ReadSymbolicLink(ctx context.Context, in *ReadSymbolicLinkRequest, opts ...grpc.CallOption) (*ReadSymbolicLinkResponse, error) {
-	out := new(ReadSymbolicLinkResponse)
-	err := c.cc.Invoke(ctx, "/blocktree.v1.FilesystemService/ReadSymbolicLink", in, out, opts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *filesystemServiceClient) MakeLink(ctx context.Context, in *MakeLinkRequest, opts ...grpc.CallOption) (*MakeLinkResponse, error) {
-	out := new(MakeLinkResponse)
-	err := c.cc.Invoke(ctx, "/blocktree.v1.FilesystemService/MakeLink", in, out, opts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
 func (c *filesystemServiceClient) Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (FilesystemService_ReadClient, error) {
 	stream, err := c.cc.NewStream(ctx, &_FilesystemService_serviceDesc.Streams[0], "/blocktree.v1.FilesystemService/Read", opts...)
 	if err != nil {
@@ -476,8 +427,94 @@ func (x *filesystemServiceWriteClient) CloseAndRecv() (*WriteResponse, error) {
 	return m, nil
 }
 
+func (c *filesystemServiceClient) MakeDirectory(ctx context.Context, in *MakeDirectoryRequest, opts ...grpc.CallOption) (*MakeDirectoryResponse, error) {
+	out := new(MakeDirectoryResponse)
+	err := c.cc.Invoke(ctx, "/blocktree.v1.FilesystemService/MakeDirectory", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *filesystemServiceClient) Rename(ctx context.Context, in *RenameRequest, opts ...grpc.CallOption) (*RenameResponse, error) {
+	out := new(RenameResponse)
+	err := c.cc.Invoke(ctx, "/blocktree.v1.FilesystemService/Rename", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *filesystemServiceClient) Remove(ctx context.Context, in *RemoveRequest, opts ...grpc.CallOption) (*RemoveResponse, error) {
+	out := new(RemoveResponse)
+	err := c.cc.Invoke(ctx, "/blocktree.v1.FilesystemService/Remove", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *filesystemServiceClient) Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (FilesystemService_WatchClient, error) {
+	stream, err := c.cc.NewStream(ctx, &_FilesystemService_serviceDesc.Streams[2], "/blocktree.v1.FilesystemService/Watch", opts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &filesystemServiceWatchClient{stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+type FilesystemService_WatchClient interface {
+	Recv() (*WatchResponse, error)
+	grpc.ClientStream
+}
+
+type filesystemServiceWatchClient struct {
+	grpc.ClientStream
+}
+
+func (x *filesystemServiceWatchClient) Recv() (*WatchResponse, error) {
+	m := new(WatchResponse)
+	if err := x.ClientStream.RecvMsg(m); err != nil {
+		return nil, err
+	}
+	return m, nil
+}
+
+func (c *filesystemServiceClient) MakeSymbolicLink(ctx context.Context, in *MakeSymbolicLinkRequest, opts ...grpc.CallOption) (*MakeSymbolicLinkResponse, error) {
+	out := new(MakeSymbolicLinkResponse)
+	err := c.cc.Invoke(ctx, "/blocktree.v1.FilesystemService/MakeSymbolicLink", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *filesystemServiceClient) ReadSymbolicLink(ctx context.Context, in *ReadSymbolicLinkRequest, opts ...grpc.CallOption) (*ReadSymbolicLinkResponse, error) {
+	out := new(ReadSymbolicLinkResponse)
+	err := c.cc.Invoke(ctx, "/blocktree.v1.FilesystemService/ReadSymbolicLink", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *filesystemServiceClient) MakeLink(ctx context.Context, in *MakeLinkRequest, opts ...grpc.CallOption) (*MakeLinkResponse, error) {
+	out := new(MakeLinkResponse)
+	err := c.cc.Invoke(ctx, "/blocktree.v1.FilesystemService/MakeLink", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *filesystemServiceClient) Upload(ctx context.Context, opts ...grpc.CallOption) (FilesystemService_UploadClient, error) {
-	stream, err := c.cc.NewStream(ctx, &_FilesystemService_serviceDesc.Streams[2], "/blocktree.v1.FilesystemService/Upload", opts...)
+	stream, err := c.cc.NewStream(ctx, &_FilesystemService_serviceDesc.Streams[3], "/blocktree.v1.FilesystemService/Upload", opts...)
 	if err != nil {
 		return nil, err
 	}
@@ -517,7 +554,7 @@ func (c *filesystemServiceClient) CancelUpload(ctx context.Context, in *CancelUp
 }
 
 func (c *filesystemServiceClient) Copy(ctx context.Context, in *CopyRequest, opts ...grpc.CallOption) (FilesystemService_CopyClient, error) {
-	stream, err := c.cc.NewStream(ctx, &_FilesystemService_serviceDesc.Streams[3], "/blocktree.v1.FilesystemService/Copy", opts...)
+	stream, err := c.cc.NewStream(ctx, &_FilesystemService_serviceDesc.Streams[4], "/blocktree.v1.FilesystemService/Copy", opts...)
 	if err != nil {
 		return nil, err
 	}
@@ -551,24 +588,6 @@ func (x *filesystemServiceCopyClient) Recv() (*CopyResponse, error) {
 func (c *filesystemServiceClient) Truncate(ctx context.Context, in *TruncateRequest, opts ...grpc.CallOption) (*TruncateResponse, error) {
 	out := new(TruncateResponse)
 	err := c.cc.Invoke(ctx, "/blocktree.v1.FilesystemService/Truncate", in, out, opts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *filesystemServiceClient) Rename(ctx context.Context, in *RenameRequest, opts ...grpc.CallOption) (*RenameResponse, error) {
-	out := new(RenameResponse)
-	err := c.cc.Invoke(ctx, "/blocktree.v1.FilesystemService/Rename", in, out, opts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *filesystemServiceClient) Remove(ctx context.Context, in *RemoveRequest, opts ...grpc.CallOption) (*RemoveResponse, error) {
-	out := new(RemoveResponse)
-	err := c.cc.Invoke(ctx, "/blocktree.v1.FilesystemService/Remove", in, out, opts...)
 	if err != nil {
 		return nil, err
 	}
@@ -654,38 +673,6 @@ func (c *filesystemServiceClient) StatFilesystem(ctx context.Context, in *StatFi
 		return nil, err
 	}
 	return out, nil
-}
-
-func (c *filesystemServiceClient) Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (FilesystemService_WatchClient, error) {
-	stream, err := c.cc.NewStream(ctx, &_FilesystemService_serviceDesc.Streams[4], "/blocktree.v1.FilesystemService/Watch", opts...)
-	if err != nil {
-		return nil, err
-	}
-	x := &filesystemServiceWatchClient{stream}
-	if err := x.ClientStream.SendMsg(in); err != nil {
-		return nil, err
-	}
-	if err := x.ClientStream.CloseSend(); err != nil {
-		return nil, err
-	}
-	return x, nil
-}
-
-type FilesystemService_WatchClient interface {
-	Recv() (*WatchResponse, error)
-	grpc.ClientStream
-}
-
-type filesystemServiceWatchClient struct {
-	grpc.ClientStream
-}
-
-func (x *filesystemServiceWatchClient) Recv() (*WatchResponse, error) {
-	m := new(WatchResponse)
-	if err := x.ClientStream.RecvMsg(m); err != nil {
-		return nil, err
-	}
-	return m, nil
 }
 
 func (c *filesystemServiceClient) HoldLeases(ctx context.Context, opts ...grpc.CallOption) (FilesystemService_HoldLeasesClient, error) {
@@ -869,20 +856,66 @@ type FilesystemServiceServer interface {
 	// Lists a directory, one page at a time. Needs permission to read the directory. Entries that exist the whole time
 	// are listed exactly once, even if others are added or removed meanwhile.
 	//
-	// In a private domain, a user only passes the directories above the first one that she owns, or that names her by a
-	// share, a grant, a key, or a group other than `/`. If the mode lets her read such a directory, she gets a filtered
-	// listing: credentials, sites, entries that name her, and directories that lead to a credential, a site or one of her
-	// shares. A directory that is closed to her is listed only if it leads to one of her shares. A
-	// filtered listing has no lease.
+	// In a private domain, the directories above a user's own folders show her only some entries; see
+	// `ListResponse.is_filtered`.
 	//
 	// For applications; only reads. Local endpoint: routed.
 	List(context.Context, *ListRequest) (*ListResponse, error)
+	// Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
+	// version, even if the file changes meanwhile.
+	//
+	// Errors: IS_DIRECTORY; WRONG_TYPE; VERSION_GONE if the node does not store the file, and the file changes during a
+	// read of more than 1 MiB. Read it again then.
+	//
+	// For applications; only reads. Local endpoint: routed.
+	Read(*ReadRequest, FilesystemService_ReadServer) error
+	// Writes a file. Needs permission to write the file, or to write the directory if the file is new.
+	//
+	// For up to 1 MiB, send one message with the header and the data. For more, send the header alone, then the data, and
+	// `total_byte_count` in the last message. If a stream ends without it, the old file stays.
+	//
+	// Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE.
+	//
+	// For applications; changes state. Local endpoint: routed.
+	Write(FilesystemService_WriteServer) error
 	// Creates a directory. Needs permission to write the parent directory.
 	//
 	// Errors: ALREADY_EXISTS.
 	//
 	// For applications; changes state. Local endpoint: routed.
 	MakeDirectory(context.Context, *MakeDirectoryRequest) (*MakeDirectoryResponse, error)
+	// Renames or moves a file or directory atomically, and replaces an existing file or empty directory of the new name.
+	// Needs permission to write both parent directories. In a directory with the sticky bit, the caller must own the file
+	// or the directory.
+	//
+	// Errors: ALREADY_EXISTS; IS_DIRECTORY; NOT_EMPTY; CROSS_GENERATION; MORE_READERS; LOOP for a directory that would be
+	// moved into itself; WRONG_TYPE for credential files and directories that contain one.
+	//
+	// For applications; changes state. Local endpoint: routed.
+	Rename(context.Context, *RenameRequest) (*RenameResponse, error)
+	// Removes a file, symbolic link or empty directory. It goes to the trash, unless the request is `permanent`, no trash
+	// rule applies, or the trash has no space for it. Needs permission to write the parent directory; if that has the
+	// sticky bit, the caller must own the file or the directory.
+	//
+	// Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; WRONG_TYPE for a user or node, whose removal needs
+	// REMOVE_KIND_CREDENTIAL.
+	//
+	// For applications; changes state. Local endpoint: routed.
+	Remove(context.Context, *RemoveRequest) (*RemoveResponse, error)
+	// Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The first message
+	// arrives when the watch has begun: all later changes are reported. After a lost connection, send the last `position`
+	// to continue, at any node that serves the path.
+	//
+	// The caller must be permitted to list the directory, or to call Stat for the file. If a watched directory is removed
+	// or renamed, the call ends without an error. A watch of a file continues, and reports when a file gets this path
+	// again. docs/services-reference.md#the-watch-call has the rules for rare cases.
+	//
+	// Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the node already watches too many for
+	// other calls. PERMISSION_DENIED for anonymous callers.
+	//
+	// For applications; only reads. Local endpoint: routed.
+	Watch(*WatchRequest, FilesystemService_WatchServer) error
+	// --- Advanced ---
 	// Creates a symbolic link. Needs permission to write the parent directory.
 	//
 	// Errors: ALREADY_EXISTS.
@@ -903,22 +936,6 @@ type FilesystemServiceServer interface {
 	//
 	// For applications; changes state. Local endpoint: routed.
 	MakeLink(context.Context, *MakeLinkRequest) (*MakeLinkResponse, error)
-	// Reads a range of a file, in messages of at most 128 KiB. Needs permission to read the file. All bytes come from one
-	// version, even if the file changes meanwhile.
-	//
-	// Errors: IS_DIRECTORY; WRONG_TYPE; NO_SUCH_ACTOR for an open file that was closed; VERSION_GONE if the node does not
-	// store the file, and the file changes during a read of more than 1 MiB. Read it again then.
-	//
-	// For applications; only reads. Local endpoint: routed.
-	Read(*ReadRequest, FilesystemService_ReadServer) error
-	// Writes a file. The first message has the header, and can have data; the other messages have no header. Needs
-	// permission to write the file, or to write the directory if the file is new.
-	//
-	// Errors: IS_DIRECTORY; WRONG_TYPE; ALREADY_EXISTS; FILE_CHANGED; OUT_OF_RANGE; UPLOAD_INCOMPLETE; for an open file
-	// NO_SUCH_ACTOR, FENCED and OUT_OF_ORDER.
-	//
-	// For applications; changes state. Local endpoint: routed.
-	Write(FilesystemService_WriteServer) error
 	// Writes a whole file as Write does, and keeps the stored pieces if the call breaks. A new call continues with the
 	// last `resume_token`, at any node of the cluster. The client must read responses while it sends.
 	//
@@ -955,32 +972,14 @@ type FilesystemServiceServer interface {
 	Copy(*CopyRequest, FilesystemService_CopyServer) error
 	// Sets the size of a file, in one atomic step. Added bytes read as zeros. Needs permission to write the file.
 	//
+	// Emptying a file keeps its content as a version. Above 16 MiB, that works only by path, for a file with one name
+	// that is neither open nor locked; the name then belongs to a new file, as after Write. A request whose `known` has
+	// the file's own id never gets a new file.
+	//
 	// Errors: IS_DIRECTORY; WRONG_TYPE; OUT_OF_RANGE; for an open file NO_SUCH_ACTOR and FENCED.
 	//
 	// For applications; changes state. Local endpoint: routed.
 	Truncate(context.Context, *TruncateRequest) (*TruncateResponse, error)
-	// Renames or moves a file or directory atomically, and replaces an existing file or empty directory of the new name.
-	// Needs permission to write both parent directories. In a directory with the sticky bit, the caller must own the file
-	// or the directory.
-	//
-	// Errors: ALREADY_EXISTS; IS_DIRECTORY; NOT_EMPTY; CROSS_GENERATION; MORE_READERS; LOOP for a directory that would be
-	// moved into itself; WRONG_TYPE for credential files and directories that contain one.
-	//
-	// For applications; changes state. Local endpoint: routed.
-	Rename(context.Context, *RenameRequest) (*RenameResponse, error)
-	// Removes the name of a file, symbolic link or empty directory. A file is deleted with its last name. Needs
-	// permission to write the parent directory; if that has the sticky bit, the caller must own the file or the
-	// directory.
-	//
-	// Only the kind CREDENTIAL removes a user, device, login or node. Users can always remove their own devices. A node
-	// that stores a site's data first leaves the site's cluster, unless `force` is set.
-	//
-	// Errors: IS_DIRECTORY; NOT_DIRECTORY; NOT_EMPTY; FILE_CHANGED; WRONG_TYPE for a credential file with another kind,
-	// and for another file with the kind CREDENTIAL. For credential files also LAST_OWNER, LAST_PROCESS, PROCESS_NEEDED,
-	// DELEGATED and SITE_UNCONFIRMED.
-	//
-	// For applications; changes state. Local endpoint: routed.
-	Remove(context.Context, *RemoveRequest) (*RemoveResponse, error)
 	// Opens a file at the answering node. Stat, Read, Write, Truncate, SetAttributes and the calls for locks and extended
 	// attributes accept its address instead of a path. They then mean this very file, even after it was renamed or has
 	// lost its last name.
@@ -1047,31 +1046,6 @@ type FilesystemServiceServer interface {
 	//
 	// For applications; only reads. Local endpoint: routed.
 	StatFilesystem(context.Context, *StatFilesystemRequest) (*StatFilesystemResponse, error)
-	// Reports changes of a file, or of a directory and the files in it, until the caller ends the call. The node sends
-	// the first message when the watch has begun: all later changes are reported. Each message has a position. After a
-	// lost connection, the caller can continue at any node that serves the path: it sends the last position that it got.
-	//
-	// The caller must be permitted to list the directory, or to call Stat for the file. The node checks this again for
-	// each change. It does not report changes in subdirectories that the caller may not list. If the caller loses the
-	// permission for the path itself, the call ends with PERMISSION_DENIED. If a watched directory is removed or renamed,
-	// the call ends without an error. A watch of a file continues, and reports when a file gets this path again.
-	//
-	// Where List is filtered, a watch reports only the names that List shows. A name that becomes visible or hidden is
-	// CREATED or REMOVED, some seconds later. If the visible names there differ when the caller continues, the watch
-	// reports CHANGES_LOST.
-	//
-	// A position also records what the path led to. If it leads elsewhere when the caller continues, the watch of a file
-	// reports CHANGED, REMOVED or CREATED. If the path led or leads to a directory, the watch reports CHANGES_LOST. A
-	// missing directory is NOT_FOUND, and so is a missing file without a position.
-	//
-	// Every member of a cluster accepts this call. The leader reports changes some milliseconds earlier than the others.
-	// A gateway answers NOT_LEADER, and names a member to call instead.
-	//
-	// Errors: LIMIT_REACHED if the call would watch more than 200,000 names, or if the node already watches too many for
-	// other calls. PERMISSION_DENIED for anonymous callers.
-	//
-	// For applications; only reads. Local endpoint: routed.
-	Watch(*WatchRequest, FilesystemService_WatchServer) error
 	// Keeps the leases of a client that caches names and descriptions: the holder. Stat and List grant leases of
 	// directories to a holder whose stream is open. A change of anything that a lease covers waits until the holder has
 	// confirmed a recall, or until the lease has expired. So answers from the cache are current; docs/reads.md lists the
@@ -1112,7 +1086,7 @@ type FilesystemServiceServer interface {
 	// Performs many operations over one long-lived stream. One message can have several operations. Answers come in the
 	// order in which operations finish. At most 256 operations and 4 MiB are in flight; the node reads further ones when
 	// earlier ones are answered. Only the leader of the cluster performs changes here: other nodes answer them with
-	// NOT_LEADER.
+	// NOT_LEADER. An unknown field fails only its operation, and is ignored in operations that only read.
 	//
 	// For applications; changes state. Local endpoint: one node.
 	Session(FilesystemService_SessionServer) error
@@ -1204,8 +1178,23 @@ func (UnimplementedFilesystemServiceServer) Stat(context.Context, *StatRequest) 
 func (UnimplementedFilesystemServiceServer) List(context.Context, *ListRequest) (*ListResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method List not implemented")
 }
+func (UnimplementedFilesystemServiceServer) Read(*ReadRequest, FilesystemService_ReadServer) error {
+	return status.Errorf(codes.Unimplemented, "method Read not implemented")
+}
+func (UnimplementedFilesystemServiceServer) Write(FilesystemService_WriteServer) error {
+	return status.Errorf(codes.Unimplemented, "method Write not implemented")
+}
 func (UnimplementedFilesystemServiceServer) MakeDirectory(context.Context, *MakeDirectoryRequest) (*MakeDirectoryResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method MakeDirectory not implemented")
+}
+func (UnimplementedFilesystemServiceServer) Rename(context.Context, *RenameRequest) (*RenameResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method Rename not implemented")
+}
+func (UnimplementedFilesystemServiceServer) Remove(context.Context, *RemoveRequest) (*RemoveResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method Remove not implemented")
+}
+func (UnimplementedFilesystemServiceServer) Watch(*WatchRequest, FilesystemService_WatchServer) error {
+	return status.Errorf(codes.Unimplemented, "method Watch not implemented")
 }
 func (UnimplementedFilesystemServiceServer) MakeSymbolicLink(context.Context, *MakeSymbolicLinkRequest) (*MakeSymbolicLinkResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method MakeSymbolicLink not implemented")
@@ -1215,12 +1204,6 @@ func (UnimplementedFilesystemServiceServer) ReadSymbolicLink(context.Context, *R
 }
 func (UnimplementedFilesystemServiceServer) MakeLink(context.Context, *MakeLinkRequest) (*MakeLinkResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method MakeLink not implemented")
-}
-func (UnimplementedFilesystemServiceServer) Read(*ReadRequest, FilesystemService_ReadServer) error {
-	return status.Errorf(codes.Unimplemented, "method Read not implemented")
-}
-func (UnimplementedFilesystemServiceServer) Write(FilesystemService_WriteServer) error {
-	return status.Errorf(codes.Unimplemented, "method Write not implemented")
 }
 func (UnimplementedFilesystemServiceServer) Upload(FilesystemService_UploadServer) error {
 	return status.Errorf(codes.Unimplemented, "method Upload not implemented")
@@ -1233,12 +1216,6 @@ func (UnimplementedFilesystemServiceServer) Copy(*CopyRequest, FilesystemService
 }
 func (UnimplementedFilesystemServiceServer) Truncate(context.Context, *TruncateRequest) (*TruncateResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Truncate not implemented")
-}
-func (UnimplementedFilesystemServiceServer) Rename(context.Context, *RenameRequest) (*RenameResponse, error) {
-	return nil, status.Errorf(codes.Unimplemented, "method Rename not implemented")
-}
-func (UnimplementedFilesystemServiceServer) Remove(context.Context, *RemoveRequest) (*RemoveResponse, error) {
-	return nil, status.Errorf(codes.Unimplemented, "method Remove not implemented")
 }
 func (UnimplementedFilesystemServiceServer) OpenFile(context.Context, *OpenFileRequest) (*OpenFileResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method OpenFile not implemented")
@@ -1266,9 +1243,6 @@ func (UnimplementedFilesystemServiceServer) ChangeExtendedAttribute(context.Cont
 }
 func (UnimplementedFilesystemServiceServer) StatFilesystem(context.Context, *StatFilesystemRequest) (*StatFilesystemResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method StatFilesystem not implemented")
-}
-func (UnimplementedFilesystemServiceServer) Watch(*WatchRequest, FilesystemService_WatchServer) error {
-	return status.Errorf(codes.Unimplemented, "method Watch not implemented")
 }
 func (UnimplementedFilesystemServiceServer) HoldLeases(FilesystemService_HoldLeasesServer) error {
 	return status.Errorf(codes.Unimplemented, "method HoldLeases not implemented")
@@ -1361,6 +1335,53 @@ func _FilesystemService_List_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _FilesystemService_Read_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(ReadRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(FilesystemServiceServer).Read(m, &filesystemServiceReadServer{stream})
+}
+
+type FilesystemService_ReadServer interface {
+	Send(*ReadResponse) error
+	grpc.ServerStream
+}
+
+type filesystemServiceReadServer struct {
+	grpc.ServerStream
+}
+
+func (x *filesystemServiceReadServer) Send(m *ReadResponse) error {
+	return x.ServerStream.SendMsg(m)
+}
+
+func _FilesystemService_Write_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(FilesystemServiceServer).Write(&filesystemServiceWriteServer{stream})
+}
+
+type FilesystemService_WriteServer interface {
+	SendAndClose(*WriteResponse) error
+	Recv() (*WriteRequest, error)
+	grpc.ServerStream
+}
+
+type filesystemServiceWriteServer struct {
+	grpc.ServerStream
+}
+
+func (x *filesystemServiceWriteServer) SendAndClose(m *WriteResponse) error {
+	return x.ServerStream.SendMsg(m)
+}
+
+func (x *filesystemServiceWriteServer) Recv() (*WriteRequest, error) {
+	m := new(WriteRequest)
+	if err := x.ServerStream.RecvMsg(m); err != nil {
+		return nil, err
+	}
+	return m, nil
+}
+
 func _FilesystemService_MakeDirectory_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(MakeDirectoryRequest)
 	if err := dec(in); err != nil {
@@ -1377,6 +1398,63 @@ func _FilesystemService_MakeDirectory_Handler(srv interface{}, ctx context.Conte
 		return srv.(FilesystemServiceServer).MakeDirectory(ctx, req.(*MakeDirectoryRequest))
 	}
 	return interceptor(ctx, in, info, handler)
+}
+
+func _FilesystemService_Rename_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RenameRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(FilesystemServiceServer).Rename(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/blocktree.v1.FilesystemService/Rename",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(FilesystemServiceServer).Rename(ctx, req.(*RenameRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _FilesystemService_Remove_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RemoveRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(FilesystemServiceServer).Remove(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/blocktree.v1.FilesystemService/Remove",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(FilesystemServiceServer).Remove(ctx, req.(*RemoveRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _FilesystemService_Watch_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(WatchRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(FilesystemServiceServer).Watch(m, &filesystemServiceWatchServer{stream})
+}
+
+type FilesystemService_WatchServer interface {
+	Send(*WatchResponse) error
+	grpc.ServerStream
+}
+
+type filesystemServiceWatchServer struct {
+	grpc.ServerStream
+}
+
+func (x *filesystemServiceWatchServer) Send(m *WatchResponse) error {
+	return x.ServerStream.SendMsg(m)
 }
 
 func _FilesystemService_MakeSymbolicLink_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
@@ -1431,53 +1509,6 @@ func _FilesystemService_MakeLink_Handler(srv interface{}, ctx context.Context, d
 		return srv.(FilesystemServiceServer).MakeLink(ctx, req.(*MakeLinkRequest))
 	}
 	return interceptor(ctx, in, info, handler)
-}
-
-func _FilesystemService_Read_Handler(srv interface{}, stream grpc.ServerStream) error {
-	m := new(ReadRequest)
-	if err := stream.RecvMsg(m); err != nil {
-		return err
-	}
-	return srv.(FilesystemServiceServer).Read(m, &filesystemServiceReadServer{stream})
-}
-
-type FilesystemService_ReadServer interface {
-	Send(*ReadResponse) error
-	grpc.ServerStream
-}
-
-type filesystemServiceReadServer struct {
-	grpc.ServerStream
-}
-
-func (x *filesystemServiceReadServer) Send(m *ReadResponse) error {
-	return x.ServerStream.SendMsg(m)
-}
-
-func _FilesystemService_Write_Handler(srv interface{}, stream grpc.ServerStream) error {
-	return srv.(FilesystemServiceServer).Write(&filesystemServiceWriteServer{stream})
-}
-
-type FilesystemService_WriteServer interface {
-	SendAndClose(*WriteResponse) error
-	Recv() (*WriteRequest, error)
-	grpc.ServerStream
-}
-
-type filesystemServiceWriteServer struct {
-	grpc.ServerStream
-}
-
-func (x *filesystemServiceWriteServer) SendAndClose(m *WriteResponse) error {
-	return x.ServerStream.SendMsg(m)
-}
-
-func (x *filesystemServiceWriteServer) Recv() (*WriteRequest, error) {
-	m := new(WriteRequest)
-	if err := x.ServerStream.RecvMsg(m); err != nil {
-		return nil, err
-	}
-	return m, nil
 }
 
 func _FilesystemService_Upload_Handler(srv interface{}, stream grpc.ServerStream) error {
@@ -1559,42 +1590,6 @@ func _FilesystemService_Truncate_Handler(srv interface{}, ctx context.Context, d
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(FilesystemServiceServer).Truncate(ctx, req.(*TruncateRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _FilesystemService_Rename_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(RenameRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(FilesystemServiceServer).Rename(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: "/blocktree.v1.FilesystemService/Rename",
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(FilesystemServiceServer).Rename(ctx, req.(*RenameRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _FilesystemService_Remove_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(RemoveRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(FilesystemServiceServer).Remove(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: "/blocktree.v1.FilesystemService/Remove",
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(FilesystemServiceServer).Remove(ctx, req.(*RemoveRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1759,27 +1754,6 @@ func _FilesystemService_StatFilesystem_Handler(srv interface{}, ctx context.Cont
 		return srv.(FilesystemServiceServer).StatFilesystem(ctx, req.(*StatFilesystemRequest))
 	}
 	return interceptor(ctx, in, info, handler)
-}
-
-func _FilesystemService_Watch_Handler(srv interface{}, stream grpc.ServerStream) error {
-	m := new(WatchRequest)
-	if err := stream.RecvMsg(m); err != nil {
-		return err
-	}
-	return srv.(FilesystemServiceServer).Watch(m, &filesystemServiceWatchServer{stream})
-}
-
-type FilesystemService_WatchServer interface {
-	Send(*WatchResponse) error
-	grpc.ServerStream
-}
-
-type filesystemServiceWatchServer struct {
-	grpc.ServerStream
-}
-
-func (x *filesystemServiceWatchServer) Send(m *WatchResponse) error {
-	return x.ServerStream.SendMsg(m)
 }
 
 func _FilesystemService_HoldLeases_Handler(srv interface{}, stream grpc.ServerStream) error {
@@ -2067,6 +2041,14 @@ var _FilesystemService_serviceDesc = grpc.ServiceDesc{
 			Handler:    _FilesystemService_MakeDirectory_Handler,
 		},
 		{
+			MethodName: "Rename",
+			Handler:    _FilesystemService_Rename_Handler,
+		},
+		{
+			MethodName: "Remove",
+			Handler:    _FilesystemService_Remove_Handler,
+		},
+		{
 			MethodName: "MakeSymbolicLink",
 			Handler:    _FilesystemService_MakeSymbolicLink_Handler,
 		},
@@ -2085,14 +2067,6 @@ var _FilesystemService_serviceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Truncate",
 			Handler:    _FilesystemService_Truncate_Handler,
-		},
-		{
-			MethodName: "Rename",
-			Handler:    _FilesystemService_Rename_Handler,
-		},
-		{
-			MethodName: "Remove",
-			Handler:    _FilesystemService_Remove_Handler,
 		},
 		{
 			MethodName: "OpenFile",
@@ -2191,6 +2165,11 @@ var _FilesystemService_serviceDesc = grpc.ServiceDesc{
 			ClientStreams: true,
 		},
 		{
+			StreamName:    "Watch",
+			Handler:       _FilesystemService_Watch_Handler,
+			ServerStreams: true,
+		},
+		{
 			StreamName:    "Upload",
 			Handler:       _FilesystemService_Upload_Handler,
 			ServerStreams: true,
@@ -2199,11 +2178,6 @@ var _FilesystemService_serviceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Copy",
 			Handler:       _FilesystemService_Copy_Handler,
-			ServerStreams: true,
-		},
-		{
-			StreamName:    "Watch",
-			Handler:       _FilesystemService_Watch_Handler,
 			ServerStreams: true,
 		},
 		{

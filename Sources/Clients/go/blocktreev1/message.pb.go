@@ -203,8 +203,8 @@ type CallRequest struct {
 	Service string `protobuf:"bytes,2,opt,name=service,proto3" json:"service,omitempty"`
 	// The question.
 	Payload *Payload `protobuf:"bytes,3,opt,name=payload,proto3" json:"payload,omitempty"`
-	// How long to wait for the reply, in milliseconds, at most 600,000; 0 for 10 seconds. The program is told the
-	// remaining time.
+	// How long to wait for the reply, in milliseconds, at most 600,000. 0 for the call's gRPC deadline, or 10 seconds
+	// if it has none. The program is told the remaining time.
 	TimeoutMs uint32 `protobuf:"varint,4,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
 	// The address of one program, instead of scope and service. Together with both, the program gets the message as one
 	// to that service; the error is NO_SUCH_ACTOR if it does not host the service.
@@ -629,7 +629,7 @@ type OutgoingMessage struct {
 	Address uint32 `protobuf:"varint,2,opt,name=address,proto3" json:"address,omitempty"`
 	// The content of the message.
 	Payload *Payload `protobuf:"bytes,3,opt,name=payload,proto3" json:"payload,omitempty"`
-	// As in CallRequest or SendRequest.
+	// As in CallRequest or SendRequest. The gRPC deadline is that of the stream.
 	TimeoutMs uint32 `protobuf:"varint,4,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
 	// Whether the sender wants a reply, as with Call.
 	IsCall bool `protobuf:"varint,5,opt,name=is_call,json=isCall,proto3" json:"is_call,omitempty"`

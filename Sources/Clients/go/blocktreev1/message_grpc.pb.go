@@ -45,7 +45,8 @@ type RelayServiceClient interface {
 	// messages without a reply can wait for the programs to receive them. Results are those of Call and Send, in the
 	// order in which they are available. Messages to one program are delivered in order. They are never forwarded.
 	//
-	// Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+	// Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE. An unknown field in a message fails
+	// only that message.
 	//
 	// For applications; changes state. Local endpoint: one node.
 	Session(ctx context.Context, opts ...grpc.CallOption) (RelayService_SessionClient, error)
@@ -240,7 +241,8 @@ type RelayServiceServer interface {
 	// messages without a reply can wait for the programs to receive them. Results are those of Call and Send, in the
 	// order in which they are available. Messages to one program are delivered in order. They are never forwarded.
 	//
-	// Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE.
+	// Errors that end the stream: PERMISSION_DENIED; INVALID_REQUEST; TOO_LARGE. An unknown field in a message fails
+	// only that message.
 	//
 	// For applications; changes state. Local endpoint: one node.
 	Session(RelayService_SessionServer) error
