@@ -44,8 +44,10 @@ extension MountedTree {
       throw error
     } catch let error as BlocktreeError where error.reason == .permissionDenied {
       // The domain refuses hidden and absent names alike. On Unix, a directory that a user may search refuses no
-      // lookup, and programs that look upwards for their settings rely on that.
-      guard let directory = try? await self.tree.describe(try self.path(of: place.directory)),
+      // lookup, and programs that look upwards for their settings rely on that. A known name must stay, because a disk
+      // may be mounted on it.
+      guard self.state.withLock({ $0.nodes.node(at: place) }) == nil,
+        let directory = try? await self.tree.describe(try self.path(of: place.directory)),
         self.options.ownership.permitsProfile(.execute, of: directory)
       else { throw error }
       throw MountErrno(ENOENT)
