@@ -222,6 +222,9 @@ extension MountedTree {
   func changeAttributes(_ node: FUSENode, _ wanted: FUSEAttributeChange, by thread: UInt32) async throws -> FUSEReply {
     var change: FUSEAttributeChange = wanted
     if node == .root { change = try await self.restrictedForTopDirectory(wanted) }
+    if let time = change.modified, let file = self.state.withLock({ $0.nodes.file(node) }) {
+      self.tree.ownContent?.with { $0.recordTime(Timestamp(time), of: file, now: .now) }
+    }
     if self.isOpen(node, inProcessOf: thread), let bufferedReply = await self.bufferAttributeChange(change, of: node) {
       return bufferedReply
     }

@@ -42,6 +42,23 @@ final class OwnContentTests {
     #expect(self.token == "new")
   }
 
+  @Test(
+    "A file that has had another time is never the mount's again", arguments: [-200_000_000, -1_200, -2, 0, 18_000],
+    [false, true])
+  func otherTime(seconds: Int, isDeferred: Bool) {
+    let now = Timestamp(seconds: 1_800_000_000, fraction: 0)
+    let isOwn = abs(seconds) < 10
+    if !isDeferred { self.own.recordCreation(self.info(1, "moved")) }
+    self.own.recordTime(Timestamp(seconds: now.seconds + Int64(seconds), fraction: 0), of: self.id, now: now)
+    self.own.recordTime(now, of: self.id, now: now)
+    if isDeferred { self.own.recordCreation(self.info(1, "moved")) }
+    self.own.recordChange(self.info(2, "appended"))
+    #expect(self.token == (isOwn ? "appended" : nil))
+    self.own.recordChange(self.info(3, "empty", size: 0))
+    self.own.recordChange(self.info(4, "new"))
+    #expect(self.token == (isOwn ? "new" : nil))
+  }
+
   @Test("Appending to an unknown file does not make it the mount's")
   func append() {
     self.own.recordState(self.info(1, "theirs"))

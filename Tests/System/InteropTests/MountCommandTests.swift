@@ -42,7 +42,7 @@ struct MountCommandTests {
       """
       head -c 9M /dev/urandom > large
       for round in 1 2 3; do
-        cp -p large m/a; cp large m/a; echo more >> m/a; chmod 600 m/a; mv m/a m/b; echo more >> m/b
+        touch large; cp -p large m/a; cp large m/a; echo more >> m/a; chmod 600 m/a; mv m/a m/b; echo more >> m/b
         seq 99 > m/c; sed -i s/1/2/ m/c; mv m/c m/b; install large m/b; ln -s a/long/link/target m/l; rm m/b m/l
       done
       test "$(btrpc trash list \(top) 2>&1)" = 'there are no removed files to restore'
@@ -58,6 +58,23 @@ struct MountCommandTests {
         '{"header": {"path": "\(top)/log", "writeMode": "WRITE_MODE_APPEND"}, "data": "dGhlaXJz"}'
       seq 99 >&3; exec 3>&-; rm m/log
       btrpc trash restore \(top)/log; grep --quiet theirs m/log
+      """)
+  }
+
+  @Test("a file that was moved in goes to the trash, also after changes", arguments: ["", "--defer", "--async"])
+  func movedIn(options: String) async throws {
+    let top = "/moved\(options)"
+    try await self.bash.succeed("btrpc mkdir \(top); btrpc trash keep \(top) 1d")
+    try await self.mounted(
+      top, options,
+      """
+      for time in 2019-01-01 '20 minutes ago' '5 hours'; do
+        for name in plain appended touched renamed; do seq 99 > $name; done; echo pin > short
+        touch -d "$time" plain appended touched renamed short; mv plain appended touched renamed short m
+        echo more >> m/appended; touch m/touched m/short m/renamed; mv m/renamed m/other
+        for name in plain appended touched other short; do rm m/$name; done
+      done
+      test "$(btrpc trash list \(top) | grep --count '^20')" = 15
       """)
   }
 

@@ -114,7 +114,7 @@ struct Retention: Sendable {
       && (file.newestVersionAge == nil || file.isRebuilt)
     let isShort = self.isForMount && file.type == .file && file.size <= Self.lockFileByteCountMax
     let isDocument = file.age >= Self.closedLockFileAgeMax || file.size > 0 && file.newestVersionAge != nil
-    let isLock = isShort && (file.mayBeOpen || !isDocument)
+    let isLock = isShort && (file.mayBeOpen || !isDocument && (isOwn || file.size == 0))
     switch self.cause {
     case .restoration: return true
     case .removal:
@@ -125,7 +125,7 @@ struct Retention: Sendable {
       // Truncating a file does not change when it was created, so the newest version limits the number of copies.
       let isRepeated: Bool =
         self.minimumAge > 0 && isOwn && max(file.newestVersionAge ?? .max, file.contentAge) < self.minimumAge
-      return file.size > 0 && !isTemporary && !isShort && !isRepeated
+      return file.size > 0 && !isTemporary && !(isShort && isOwn) && !isRepeated
     case .upload: return file.size > 0
     case .rename:
       return self.policy == .withContents || file.type != .directory && file.size > 0 && !isTemporary && !isLock

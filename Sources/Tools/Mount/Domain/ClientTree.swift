@@ -57,6 +57,11 @@ package struct ClientTree: DomainTree, PreparedFileTree {
     return client
   }
 
+  /// The domain takes a short file for a lock file while it is open, and the mount closes files in the background.
+  private func waitForCloses(ifImported file: FileID?) async throws {
+    if let file, self.content.with({ $0.isImported(file) }) { try await self.closes.wait(for: file) }
+  }
+
   package func makeDirectory(_ path: PathAndFileID, mode: FileMode, unix: UnixAttributes?) async throws -> FileInfo {
     try await self.addName(path) {
       try await self.client.at(path).makeDirectory(path.description, mode: mode, unix: unix)
@@ -103,6 +108,7 @@ package struct ClientTree: DomainTree, PreparedFileTree {
   package func rename(_ path: PathAndFileID, to newPath: PathAndFileID, replaces: Bool, for request: ProgramRequest)
     async throws
   {
+    try await self.waitForCloses(ifImported: request.displaced)
     do {
       let info: FileInfo = try await self.changes.changeNames(path, newPath) {
         [.movedAway($0), .named($0)]
@@ -127,6 +133,7 @@ package struct ClientTree: DomainTree, PreparedFileTree {
   }
 
   package func remove(_ path: PathAndFileID, _ kind: RemovalKind, for request: ProgramRequest) async throws {
+    try await self.waitForCloses(ifImported: request.displaced)
     try await self.changes.changeNames(path) {
       [.removed]
     } change: {

@@ -5,7 +5,8 @@ private import Support
 
 /// Knows the files whose whole content this mount has written, by the results of its own changes.
 ///
-/// Only such content may skip the trash because of its age. A file that is forgotten or in doubt is kept.
+/// Only such content may skip the trash because of its age. A file that is forgotten or in doubt is kept. So is a
+/// file that a program has given another time than the present, as `mv` and `cp -p` do: its content is from elsewhere.
 struct OwnContent: Sendable {
   private struct File: Sendable {
     var token: String
@@ -19,8 +20,22 @@ struct OwnContent: Sendable {
   private static let countMax: Int = 131_072
   /// A gap before this many own versions is another client's change.
   private static let laterCountMax: Int = 32
+  /// A time that is at most this far from the clock counts as the present.
+  private static let presentSecondsMax: UInt128 = 10
 
   private var files: ApproximateLRUCache<FileID, File> = .init(bytesMax: Self.countMax)
+  /// The files that have had another time. They never enter `files`, even if their creation is stored later.
+  private var imported: ApproximateLRUCache<FileID, Bool> = .init(bytesMax: Self.countMax)
+
+  mutating func isImported(_ file: FileID) -> Bool { self.imported.value(for: file) ?? false }
+
+  /// Notes a modification time that a program sets. Call this before the change is buffered or deferred, because a
+  /// later change can replace it there.
+  mutating func recordTime(_ modified: Timestamp, of file: FileID, now: Timestamp) {
+    guard (modified.sinceEpoch - now.sinceEpoch).magnitude > Self.presentSecondsMax * 1_000_000_000 else { return }
+    self.imported.insert(true, for: file, byteCount: 1)
+    self.forget(file)
+  }
 
   /// Nil unless the mount has written all of the content that it last saw.
   mutating func token(of file: FileID) -> String? { self.files.value(for: file)?.token }
@@ -28,7 +43,7 @@ struct OwnContent: Sendable {
   /// Notes a file that the mount has created with its content.
   mutating func recordCreation(_ info: FileInfo) {
     guard let token = info.contentToken else { return }
-    self.files.insert(File(token: token, version: info.version), for: info.id, byteCount: 1)
+    self.store(File(token: token, version: info.version), as: info.id)
   }
 
   /// Notes the result of a write or truncation by the mount.
@@ -58,7 +73,7 @@ struct OwnContent: Sendable {
     while let token = file.later.removeValue(forKey: file.version &+ 1) {
       (file.token, file.version) = (token, file.version &+ 1)
     }
-    guard file.later.count <= Self.laterCountMax else { return self.forget(id) }
+    guard file.later.count <= Self.laterCountMax, !self.isImported(id) else { return self.forget(id) }
     self.files.insert(file, for: id, byteCount: 1)
   }
 }

@@ -321,6 +321,18 @@ struct VersionTests {
     }
   }
 
+  @Test("A closed short file is a lock file only if it is empty or the mount's own", arguments: [0, 5], [true, false])
+  func shortFile(size: Int, isOwn: Bool) async throws {
+    try await InProcessDomain.withClock { _, filesystem in
+      try await self.keep(Self.month, filesystem)
+      let token = try await filesystem.put("/f", .init(repeating: 1, count: size)).contentToken.description
+      var request = self.request(minimumAge: Self.hour)
+      request.origin = RequestOrigin(ownContentToken: isOwn ? token : "")
+      _ = try await filesystem.remove(path("/f"), expecting: .file, keeping: .filesAndEmptyDirectories, request)
+      #expect(try await self.trash(filesystem).count == (isOwn || size == 0 ? 0 : 1))
+    }
+  }
+
   @Test("A file that has arrived with an old time is not temporary", arguments: ["remove", "rename", "truncate"])
   func oldTime(operation: String) async throws {
     try await InProcessDomain.withClock { _, filesystem in
