@@ -62,7 +62,16 @@ extension Blocktree_V1_WriteHeader {
     get throws(FilesystemError) {
       let hasCondition: Bool = self.hasReplaced || !self.replacedToken.isEmpty
       let isCopy: Bool = self.writeMode == .copy
-      guard isCopy || hasCondition == (self.writeMode == .replaceUnchanged) else { throw .invalid(field: "replaced") }
+      switch self.writeMode {
+      case .copy: break
+      case .replaceUnchanged:
+        guard hasCondition else { throw .invalidWrite(.missingToken) }
+      case .unspecified, .replace:
+        if self.hasReplaced, self.replacedToken.isEmpty { throw .invalid(field: "replaced") }
+      case .create, .append, .atOffset, .enlarge, .UNRECOGNIZED:
+        guard self.replacedToken.isEmpty else { throw .invalidWrite(.strayToken) }
+        if self.hasReplaced { throw .invalid(field: "replaced") }
+      }
       guard hasCondition else { return nil }
       if self.replaced.isAbsent {
         guard isCopy, !self.replaced.hasFileID, self.replacedToken.isEmpty else { throw .invalid(field: "replaced") }

@@ -181,7 +181,8 @@ extension FilesystemServiceHandler {
     guard request.kind == .unchanged || request.expected.contentToken.isEmpty else { throw .invalid(field: "expected") }
     let kind: ExpectedFileType
     switch request.kind {
-    case .unspecified, .file: kind = .file
+    case .unspecified: kind = request.withContents ? .any : .file
+    case .file: kind = .file
     case .directory: kind = .directory
     case .any: kind = .any
     case .credential: kind = .credential

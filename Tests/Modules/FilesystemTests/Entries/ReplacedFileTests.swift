@@ -151,11 +151,11 @@ struct ReplacedFileTests {
     }
   }
 
-  @Test("A token needs a conditional mode, but no id")
+  @Test("A token needs a replacing mode, but no id")
   func tokenInHeader() throws {
     var header = Blocktree_V1_WriteHeader()
-    (header.writeMode, header.replacedToken) = (.replace, "a1")
-    #expect(throws: FilesystemError.invalid(field: "replaced")) { _ = try header.expectedFile }
+    (header.writeMode, header.replacedToken) = (.append, "a1")
+    #expect(throws: FilesystemError.invalidWrite(.strayToken)) { _ = try header.expectedFile }
     header.writeMode = .replaceUnchanged
     #expect(try header.expectedFile == ExpectedFile.any.requiring(token: "a1"))
     header.replaced = .init()
@@ -166,7 +166,7 @@ struct ReplacedFileTests {
   func header() throws {
     var header = Blocktree_V1_WriteHeader()
     header.writeMode = .replaceUnchanged
-    #expect(throws: FilesystemError.invalid(field: "replaced")) { _ = try header.expectedFile }
+    #expect(throws: FilesystemError.invalidWrite(.missingToken)) { _ = try header.expectedFile }
     header.replaced = .init()
     #expect(try header.expectedFile == .any)
     header.replaced.fileID = .init()

@@ -91,6 +91,16 @@ struct DefaultTrashTests {
     }
   }
 
+  @Test("A removal with contents needs no kind")
+  func withContents() async throws {
+    try await self.withFile { sender in
+      try await sender.filesystem.makeDirectory("/d")
+      try await sender.filesystem.put("/d/f", [1])
+      for name in ["/d", "/f"] { try await sender.send("remove { path: '\(name)' with_contents: true }") }
+      #expect(try await self.trash(sender).count == 2)
+    }
+  }
+
   @Test("Contradictory fields are refused by name, and change nothing")
   func contradictions() async throws {
     try await self.withFile { sender in

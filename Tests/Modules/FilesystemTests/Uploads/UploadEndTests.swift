@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import BlocktreeSchema
+import Inodes
 import SectorStore
 import Testing
 
@@ -57,6 +58,21 @@ struct UploadEndTests {
     }
   }
 
+  @Test("The error of an incomplete write says how to send an empty file")
+  func emptyFileAdvice() { #expect(WriteFault.incomplete.message.contains("total_byte_count 0")) }
+
+  @Test("A token makes a plain write conditional", arguments: ["UNSPECIFIED", "REPLACE"])
+  func plainToken(mode: String) async throws {
+    try await RequestSender.with { _, sender, _ in
+      let token = try await sender.filesystem.put("/f", [1]).contentToken.description
+      let header = "header { path: '/f' write_mode: WRITE_MODE_\(mode) replaced_token: '\(token)' }"
+      try await sender.stream(["\(header) data: 'a'"])
+      await #expect(throws: FilesystemError.fileChanged) { try await sender.stream(["\(header) data: 'b'"]) }
+      await #expect(throws: FilesystemError.fileChanged) { try await sender.send("write { \(header) data: 'b' }") }
+      #expect(try await sender.filesystem.get("/f") == [97])
+    }
+  }
+
   @Test("A stream can state its size in the header")
   func stepSize() async throws {
     try await RequestSender.with { _, sender, _ in
@@ -96,7 +112,7 @@ struct UploadEndTests {
         await #expect(throws: FilesystemError.invalidWrite(fault)) { try await sender.stream([message]) }
         await #expect(throws: FilesystemError.invalidWrite(fault)) { try await sender.send("write { \(message) }") }
       }
-      await #expect(throws: FilesystemError.invalid(field: "replaced")) {
+      await #expect(throws: FilesystemError.invalidWrite(.missingToken)) {
         try await sender.stream(["header { path: '/f' write_mode: WRITE_MODE_REPLACE_UNCHANGED } data: 'a'"])
       }
       #expect(try await sender.filesystem.get("/f") == [1])
