@@ -45,6 +45,10 @@ package enum FilesystemError: Error, Hashable, Sendable {
   case nodeMayStayInSite(TreePath)
   /// A field of the request is malformed. Contains the field's name.
   case invalid(field: String)
+  /// The request has two fields that contradict each other.
+  case fieldConflicts(String, with: String)
+  /// The request has a field without another one that it needs.
+  case fieldNeeds(String, other: String)
   /// A value exceeds a limit.
   case tooLarge(String, limit: Int, found: Int)
   /// A fixed limit of the filesystem is reached. Contains the limit's name.
@@ -232,6 +236,14 @@ extension FilesystemError: StatusConvertible {
     case .noSuchAttribute:
       .init(.notFound, "The file has no such extended attribute.", reason: "NO_SUCH_ATTRIBUTE")
     case .invalid(let field): SectorError.invalid(field: field).status
+    case .fieldConflicts(let field, let other):
+      .init(
+        .invalidArgument, "The fields \(other) and \(field) contradict each other; send only one of them.",
+        reason: "INVALID_REQUEST", ["field": field])
+    case .fieldNeeds(let field, let other):
+      .init(
+        .invalidArgument, "The field \(field) is accepted only together with \(other).", reason: "INVALID_REQUEST",
+        ["field": field])
     case .tooLarge(let what, let limit, let found): SectorError.tooLarge(what, limit: limit, found: found).status
     case .limitReached(let what):
       .init(.resourceExhausted, "A limit is reached: \(what).", reason: "LIMIT_REACHED", ["limit": what])

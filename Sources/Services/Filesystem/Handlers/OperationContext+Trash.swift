@@ -6,7 +6,7 @@ internal import BlocktreeSchema
 /// one is refused if another field asks for the trash.
 extension OperationContext {
   mutating func chooseTrash(_ header: Blocktree_V1_WriteHeader) throws(FilesystemError) {
-    if header.permanent, header.keptSeconds > 0 { throw .invalid(field: "kept_seconds") }
+    if header.permanent, header.keptSeconds > 0 { throw .fieldConflicts("kept_seconds", with: "permanent") }
     self.replacementTrashPolicy = header.permanent ? .nothing : .filesAndEmptyDirectories
     self.defaultSecondsInTrash = header.keptSeconds
   }
@@ -17,8 +17,8 @@ extension OperationContext {
   }
 
   mutating func chooseTrash(_ request: Blocktree_V1_RenameRequest) throws(FilesystemError) {
-    if request.permanent, request.replacesContents { throw .invalid(field: "replaces_contents") }
-    if request.permanent, request.keptSeconds > 0 { throw .invalid(field: "kept_seconds") }
+    if request.permanent, request.replacesContents { throw .fieldConflicts("replaces_contents", with: "permanent") }
+    if request.permanent, request.keptSeconds > 0 { throw .fieldConflicts("kept_seconds", with: "permanent") }
     self.replacementTrashPolicy =
       request.permanent ? .nothing : request.replacesContents ? .withContents : .filesAndEmptyDirectories
     self.defaultSecondsInTrash = request.keptSeconds
@@ -28,13 +28,14 @@ extension OperationContext {
   /// - Returns: which files the removal moves to the trash.
   mutating func chooseTrash(_ request: Blocktree_V1_RemoveRequest) throws(FilesystemError) -> TrashPolicy {
     if request.permanent || request.withVersions {
-      if request.toTrash { throw .invalid(field: "to_trash") }
-      if request.withContents { throw .invalid(field: "with_contents") }
-      if request.keptSeconds > 0 { throw .invalid(field: "kept_seconds") }
+      let other: String = request.permanent ? "permanent" : "with_versions"
+      if request.toTrash { throw .fieldConflicts("to_trash", with: other) }
+      if request.withContents { throw .fieldConflicts("with_contents", with: other) }
+      if request.keptSeconds > 0 { throw .fieldConflicts("kept_seconds", with: other) }
       self.deletesVersions = !request.leavesVersions
       return .nothing
     }
-    if request.leavesVersions { throw .invalid(field: "leaves_versions") }
+    if request.leavesVersions { throw .fieldNeeds("leaves_versions", other: "permanent") }
     // The trash never takes a credential, and looking for a rule could wait for the parent cluster.
     if request.kind == .credential { return .nothing }
     self.defaultSecondsInTrash = request.keptSeconds

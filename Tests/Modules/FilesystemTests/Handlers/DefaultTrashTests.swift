@@ -112,11 +112,14 @@ struct DefaultTrashTests {
         (remove, "permanent: true kept_seconds: 1", "kept_seconds"),
         (remove, "permanent: true with_contents: true", "with_contents"),
         (remove, "with_versions: true to_trash: true", "to_trash"),
-        (remove, "leaves_versions: true", "leaves_versions"),
       ] {
-        await #expect(throws: FilesystemError.invalid(field: name)) {
+        let other = String(fields.prefix { $0 != ":" })
+        await #expect(throws: FilesystemError.fieldConflicts(name, with: other)) {
           try await sender.send(change.replacing("#", with: fields))
         }
+      }
+      await #expect(throws: FilesystemError.fieldNeeds("leaves_versions", other: "permanent")) {
+        try await sender.send(remove.replacing("#", with: "leaves_versions: true"))
       }
       let content = try await sender.filesystem.get("/f")
       #expect(content == Self.former)
