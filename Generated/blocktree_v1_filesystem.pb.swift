@@ -108,7 +108,7 @@ public nonisolated enum Blocktree_V1_WriteMode: SwiftProtobuf.Enum, Swift.CaseIt
 public nonisolated enum Blocktree_V1_RemoveKind: SwiftProtobuf.Enum, Swift.CaseIterable {
   public typealias RawValue = Int
 
-  /// Not set. Means FILE.
+  /// Not set. Means FILE, or ANY with `with_contents`.
   case unspecified // = 0
 
   /// A file or symbolic link.
@@ -1292,7 +1292,7 @@ public nonisolated struct Blocktree_V1_WriteHeader: @unchecked Sendable {
     set {_uniqueStorage()._writeMode = newValue}
   }
 
-  /// For REPLACE_UNCHANGED: the `FileInfo.content_token` that the file must have, from Stat, Read or an earlier Write.
+  /// Replaces the file only if it has this `FileInfo.content_token`, from Stat, Read or an earlier Write.
   public var replacedToken: String {
     get {_storage._replacedToken}
     set {_uniqueStorage()._replacedToken = newValue}
@@ -1798,7 +1798,7 @@ public nonisolated struct Blocktree_V1_RemoveRequest: @unchecked Sendable {
     set {_uniqueStorage()._path = newValue}
   }
 
-  /// The expected type. By default, a file or symbolic link.
+  /// The expected type. By default, a file or symbolic link; with `with_contents`, also a directory.
   public var kind: Blocktree_V1_RemoveKind {
     get {_storage._kind}
     set {_uniqueStorage()._kind = newValue}
@@ -5006,7 +5006,9 @@ public nonisolated struct Blocktree_V1_RequestOrigin: Sendable {
   public var process: UInt64 = 0
 
   /// The `FileInfo.content_token` of the removed, replaced or truncated file, if the caller has written all of that
-  /// content itself; otherwise empty. `minimum_age_seconds` then applies only to this content and to empty directories.
+  /// content itself; otherwise empty. `minimum_age_seconds` then applies only to this content and to empty directories,
+  /// and any other file is a lock file only if it is open or empty. A mount leaves this empty for a file whose
+  /// modification time a program has ever set more than ten seconds from the present.
   public var ownContentToken: String = String()
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()

@@ -98,7 +98,7 @@ func (WriteMode) EnumDescriptor() ([]byte, []int) {
 type RemoveKind int32
 
 const (
-	// Not set. Means FILE.
+	// Not set. Means FILE, or ANY with `with_contents`.
 	RemoveKind_REMOVE_KIND_UNSPECIFIED RemoveKind = 0
 	// A file or symbolic link.
 	RemoveKind_REMOVE_KIND_FILE RemoveKind = 1
@@ -1731,7 +1731,7 @@ type WriteHeader struct {
 	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
 	// How to treat an existing file. By default, the write replaces it; see docs/files-reference.md#replacing-a-file.
 	WriteMode WriteMode `protobuf:"varint,2,opt,name=write_mode,json=writeMode,proto3,enum=blocktree.v1.WriteMode" json:"write_mode,omitempty"`
-	// For REPLACE_UNCHANGED: the `FileInfo.content_token` that the file must have, from Stat, Read or an earlier Write.
+	// Replaces the file only if it has this `FileInfo.content_token`, from Stat, Read or an earlier Write.
 	ReplacedToken string `protobuf:"bytes,50,opt,name=replaced_token,json=replacedToken,proto3" json:"replaced_token,omitempty"`
 	// For AT_OFFSET: the position of the first byte. Refused with REPLACE, CREATE, REPLACE_UNCHANGED and APPEND.
 	Offset uint64 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
@@ -2470,7 +2470,7 @@ type RemoveRequest struct {
 
 	// The path. A symbolic link at the end is not followed.
 	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
-	// The expected type. By default, a file or symbolic link.
+	// The expected type. By default, a file or symbolic link; with `with_contents`, also a directory.
 	Kind RemoveKind `protobuf:"varint,2,opt,name=kind,proto3,enum=blocktree.v1.RemoveKind" json:"kind,omitempty"`
 	// For UNCHANGED: the file that the caller expects to remove.
 	Expected *RemovedFile `protobuf:"bytes,8,opt,name=expected,proto3" json:"expected,omitempty"`
@@ -9347,7 +9347,9 @@ type RequestOrigin struct {
 	// and creates again within a minute keeps its versions and links.
 	Process uint64 `protobuf:"fixed64,1,opt,name=process,proto3" json:"process,omitempty"`
 	// The `FileInfo.content_token` of the removed, replaced or truncated file, if the caller has written all of that
-	// content itself; otherwise empty. `minimum_age_seconds` then applies only to this content and to empty directories.
+	// content itself; otherwise empty. `minimum_age_seconds` then applies only to this content and to empty directories,
+	// and any other file is a lock file only if it is open or empty. A mount leaves this empty for a file whose
+	// modification time a program has ever set more than ten seconds from the present.
 	OwnContentToken string `protobuf:"bytes,2,opt,name=own_content_token,json=ownContentToken,proto3" json:"own_content_token,omitempty"`
 }
 
