@@ -4,11 +4,11 @@ package import FoundationEssentials
 
 /// When a certificate may be used: from the first to the last second, both included.
 package struct Validity: Hashable, Sendable {
-  /// Default lifetime of authorities and credentials: ten years.
+  /// Default lifetime of authorities and credentials: 100 years.
   ///
   /// Short lifetimes would not protect better here. Removing the credential file revokes a lost key at once, and
   /// renewal needs an authority, which should be offline. So a certificate usually ends with its authority, not before.
-  package static let defaultLifetime = Duration.seconds(3_650 * 86_400)
+  package static let defaultLifetime = Duration.seconds(36_525 * 86_400)
 
   package let notBefore: Date
   package let notAfter: Date

@@ -57,7 +57,7 @@ struct ProcessRenewalTests {
   func stored() async throws {
     let node = try await NodeUnderTest.initialized()
     let renewal = try Enrollment(NodeDirectory(node.directory)).issueRenewedCredential(
-      with: .rootKey("\(node.directory)/root-key.pem"), lifetime: .seconds(5_000 * 86_400))
+      with: .rootKey("\(node.directory)/root-key.pem"), lifetime: .seconds(40_000 * 86_400))
     #expect(renewal.hasNewDate)
     let process = try await node.start()
     try await withClient(node.profile) { client in

@@ -18,7 +18,7 @@ extension Profile {
   ///
   /// - Parameters:
   ///   - source: the authority that issues the certificates; nil for the one in the profile itself.
-  ///   - lifetime: nil for ten years. No certificate is valid for longer than its authority.
+  ///   - lifetime: nil for 100 years. No certificate is valid for longer than its authority.
   package static func renew(
     _ directory: String, with source: AuthoritySource? = nil, lifetime: Duration? = nil, at now: Date = .now
   ) throws(ProfileError) -> Renewal {
