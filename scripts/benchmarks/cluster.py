@@ -125,7 +125,8 @@ class Cluster:
         else:
             # Releases without --public make such a domain by default.
             has_option = "--public" in member.btnode("init", "--help")
-            member.btnode("init", *addresses, *(["--public", "--trash-days", "0"] if has_option else []))
+            key: list[Argument] = ["--root-key-to", self.top / "root-key.pem"]
+            member.btnode("init", *addresses, *key, *(["--public", "--trash-days", "0"] if has_option else []))
         self.members.append(member)
         return member
 

@@ -14,8 +14,28 @@ package enum KeyFileError: Error, Hashable, Sendable {
   /// The path is a directory, a pipe or similar.
   case notRegularFile
   case malformed
+  /// A file for the root key has neither keys nor a valid recovery code.
+  case invalidCode(RecoveryCode.Fault)
+  /// The user has entered no recovery code.
+  case noCode
+  /// The user has given a recovery code instead of a path.
+  case codeAsArgument
   /// A system call failed, with this errno.
   case system(call: String, code: Int32)
+}
+
+extension KeyFileError {
+  /// Why a root key cannot be used, as a clause that says what to do; nil for the errors that all key files have.
+  package var rootKeyProblem: String? {
+    switch self {
+    case .notFound: "the file does not exist; to type the recovery code, use '--root-key -'"
+    case .invalidCode(let fault): "it is neither a root key nor a valid recovery code; as a code, \(fault)"
+    case .noCode: "no recovery code was entered; type it at a terminal, or name a file with --root-key"
+    case .codeAsArgument:
+      "other users and your shell's history can see a recovery code in an argument; use '--root-key -', and type it"
+    default: nil
+    }
+  }
 }
 
 /// The file with a principal's private keys. It exists whole and durable or not at all. It is created with mode 0600,

@@ -36,7 +36,8 @@ func newDomain(t *testing.T, count int) *domain {
 			d.kill(path)
 		}
 	})
-	d.run("btnode", "init", "--public", "--trash-days", "0", "--dir", d.home("/node1"), "--listen", newAddress())
+	d.run("btnode", "init", "--public", "--trash-days", "0", "--dir", d.home("/node1"), "--listen", newAddress(),
+		"--root-key-to", d.home("/root-key.pem"))
 	d.start("/node1")
 	for i := 2; i <= count; i++ {
 		d.add(fmt.Sprintf("/node%d", i))

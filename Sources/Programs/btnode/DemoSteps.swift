@@ -93,7 +93,8 @@ struct DemoSteps: Sendable {
   private func makeDomain() async throws -> DomainCreation.Result {
     self.title(1, "Make a domain: a root key, this machine's node, and an owner")
     let node = "\(self.scratchDirectory)/node1"
-    let made = try await DomainCreation(listen: ListenAddress(host: "127.0.0.1", port: 0)).run(at: NodeDirectory(node))
+    let made = try await DomainCreation(listen: ListenAddress(host: "127.0.0.1", port: 0))
+      .run(at: NodeDirectory(node), rootKey: .file("\(self.scratchDirectory)/root-key.pem"))
     self.result("domain \(made.domain)")
     self.result("node \(made.process) at \(made.address), user \(made.user)")
     return made

@@ -13,11 +13,14 @@ struct Init: AsyncParsableCommand {
     discussion: """
       EXAMPLES:
         btnode init --dir home --listen 127.0.0.1:7777
-        btnode init --dir home --listen 0.0.0.0:7777 --user ann --trash-days 7
+        btnode init --dir home --listen 0.0.0.0:7777 --user ann --root-key-to /media/stick/root-key.pem
 
       Use this in scripts, or for options that 'btnode setup' lacks. The directory of --dir must be empty or not exist \
       yet. The owner's profile, which btrpc uses to connect, is created in DIR/profile. Afterwards, start the node \
       with 'btnode run'. As with 'btnode setup', the domain is private, and keeps deleted files in a trash.
+
+      The command shows a recovery code to write down, as 'btnode setup' does. Without a terminal, it needs \
+      --root-key-to.
 
       DETAILS:
       If the command fails, it leaves nothing behind. After a crash, a directory .NAME.incomplete may remain beside \
@@ -73,14 +76,15 @@ struct Init: AsyncParsableCommand {
 
   func run() async throws {
     let directory = NodeDirectory(self.directoryOption.directory)
-    var creation = DomainCreation(
+    let creation = DomainCreation(
       listen: self.listen, advertise: self.advertise, processName: self.name, userName: self.user,
       sectorSize: self.sectorSize, dns: self.dns, isPublic: self.isPublic, trashDays: self.trashDays)
-    creation.rootKeyPath = self.rootKey.path
     let options = [
       "name": "--name", "user": "--user", "sector-size": "--sector-size", "dns": "--dns", "trash-days": "--trash-days",
     ]
-    let made = try await withUsageErrors(options) { try await creation.run(at: directory) }
+    let made = try await withUsageErrors(options) {
+      try await creation.run(at: directory, rootKey: self.rootKey.delivery)
+    }
     Output.line(
       """
       domain   \(made.domain)

@@ -2,6 +2,7 @@
 
 internal import ArgumentParser
 internal import Node
+internal import Trust
 
 struct Reattach: AsyncParsableCommand {
   static let configuration: CommandConfiguration = CommandConfiguration(
@@ -9,7 +10,7 @@ struct Reattach: AsyncParsableCommand {
     abstract: "Reconnect a site that its restored parent cluster does not know.",
     discussion: """
       EXAMPLES:
-        btnode reattach --dir nas1 --root-key root-key.pem
+        btnode reattach --dir nas1 --root-key -
 
       A site is a directory with a cluster of its own. If you restore the parent cluster from a backup that is older \
       than the site, the parent no longer knows the site. The site's nodes still have its files, and this command \
@@ -23,7 +24,7 @@ struct Reattach: AsyncParsableCommand {
         btnode request --dir nas1 > req
         btrpc node add /site/nas1 --services sector,filesystem --request req > ok
         btnode join --dir nas1 --credential ok
-        btnode reattach --dir nas1 --root-key root-key.pem
+        btnode reattach --dir nas1 --root-key -
 
       The node becomes the only member of its cluster, and the files appear within seconds after it starts. Add the \
       other nodes again, with empty directories.
@@ -31,12 +32,20 @@ struct Reattach: AsyncParsableCommand {
 
   @OptionGroup var directoryOption: DirectoryOption
 
-  @Option(help: ArgumentHelp("The root key.", valueName: "file"), completion: .file())
-  var rootKey: String
+  @Option(
+    help: ArgumentHelp("A file with the root key or the recovery code; - asks for the code.", valueName: "file"),
+    completion: .file())
+  var rootKey: String?
+
+  func validate() throws {
+    guard self.rootKey != nil || RecoveryCodePrompt.standard != nil else {
+      throw ValidationError("Give --root-key, as there is no terminal to ask for the recovery code.")
+    }
+  }
 
   func run() async throws {
     let reattachment: SiteReattachment = SiteReattachment(
-      NodeDirectory(self.directoryOption.directory), rootKey: self.rootKey)
+      NodeDirectory(self.directoryOption.directory), rootKey: self.rootKey ?? RootKeyFile.standardInput)
     for warning in try await reattachment.run() {
       Output.line("warning: \(warning)")
     }

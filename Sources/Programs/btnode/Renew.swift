@@ -14,8 +14,8 @@ struct Renew: AsyncParsableCommand {
         btnode renew --dir node2 --root-key /media/safe/root-key.pem
 
       The new certificates must be signed, so you need the owner's profile, another profile with an intermediate CA \
-      for this node, or the domain's root key. No node needs to run. If this node is running, it uses the new \
-      certificates within a minute.
+      for this node, or the domain's root key or recovery code. No node needs to run. If this node is running, it \
+      uses the new certificates within a minute.
 
       DETAILS:
       No certificate outlasts its intermediate CA. If that ends soon, renew it first: 'btrpc profile renew --root-key'.
@@ -31,7 +31,9 @@ struct Renew: AsyncParsableCommand {
     completion: .directory)
   var authorityProfile: String?
 
-  @Option(help: ArgumentHelp("The root key.", valueName: "file"), completion: .file())
+  @Option(
+    help: ArgumentHelp("A file with the root key or the recovery code; - asks for the code.", valueName: "file"),
+    completion: .file())
   var rootKey: String?
 
   @Option(help: "How many days the certificates are valid (default: as long as the intermediate CA).")

@@ -14,7 +14,7 @@ struct Restore: AsyncParsableCommand {
     abstract: "Restore a node from a backup or a damaged store, as the first node of its cluster.",
     discussion: """
       EXAMPLES:
-        btnode restore --dir node1 --from /mnt/disk/backups --root-key root-key.pem
+        btnode restore --dir node1 --from /mnt/disk/backups --root-key -
         btnode restore --dir node1 --from node1/generation-1 --accept-loss
 
       Use this if no node of a cluster works any more. To get back only some files, use 'btrpc backup get' instead.
@@ -23,7 +23,7 @@ struct Restore: AsyncParsableCommand {
       the command reads standard input. Changes made after the backup are lost. First stop any two-way sync with the \
       domain: it would undo the newer work in its own copy, too.
 
-      On a new machine, you need only the backup and the root key, which is the file root-key.pem from 'btnode setup'. \
+      On a new machine, you need only the backup, and the recovery code or the root key from 'btnode setup'. \
       The command creates DIR, with new keys for the node that made the backup, and a profile for the domain's owner. \
       It ends with the next steps.
 
@@ -79,7 +79,9 @@ struct Restore: AsyncParsableCommand {
   @Flag(help: "If DIR has a store, keep that under another name.")
   var setAside: Bool = false
 
-  @Option(help: ArgumentHelp("The root key.", valueName: "file"), completion: .file())
+  @Option(
+    help: ArgumentHelp("A file with the root key or the recovery code; - asks for the code.", valueName: "file"),
+    completion: .file())
   var rootKey: String?
 
   @Flag(
@@ -133,6 +135,9 @@ struct Restore: AsyncParsableCommand {
   func validate() throws {
     _ = try self.principalSelection()
     guard (self.from == nil) != (self.backup == nil) else { throw ValidationError("Give either --from or --backup.") }
+    if self.rootKey == RootKeyFile.standardInput, (self.from ?? self.backup) == "-" {
+      throw ValidationError("The backup uses standard input; to type the recovery code, give '--root-key /dev/tty'.")
+    }
     if self.keepsIncarnation, self.rootKey != nil { throw ValidationError("Give either --root-key or --apart.") }
   }
 
@@ -192,8 +197,15 @@ struct Restore: AsyncParsableCommand {
       profile: movesProfile ? OwnerProfileInstaller(directory: directory).chooseDestination() : nil)
   }
 
+  /// The key in the node's directory. Otherwise, a new node asks for the recovery code at a terminal.
+  private static func defaultRootKey(for directory: NodeDirectory) -> String? {
+    if FileManager.default.fileExists(atPath: directory.rootKey) { return directory.rootKey }
+    let isNew: Bool = !FileManager.default.fileExists(atPath: directory.credential)
+    return isNew && RecoveryCodePrompt.standard != nil ? RootKeyFile.standardInput : nil
+  }
+
   private func restore(in directory: NodeDirectory, unit: SystemdUnit?) async throws -> ClusterRestoration.Result {
-    let present = FileManager.default.fileExists(atPath: directory.rootKey) ? directory.rootKey : nil
+    let present: String? = Self.defaultRootKey(for: directory)
     var place = ClusterRestoration.RecreatedProcessSettings()
     (place.listen, place.advertise, place.ownerProfile) = (self.listen, self.advertise, self.ownerProfile)
     var restoration = ClusterRestoration(

@@ -18,8 +18,13 @@ struct Setup: AsyncParsableCommand {
         btnode setup --code K7QM-4XRP-9WTN-2HVCT@10.0.0.2 --dir node2
 
       The command asks for an invitation code. On your first machine, press Enter to create a new domain. To join an \
-      existing domain, enter the code that 'btrpc node invite' shows on the owner's machine. With --new or --code, \
-      the command asks nothing.
+      existing domain, enter the code that 'btrpc node invite' shows on the owner's machine. --new and --code \
+      skip this question.
+
+      For a new domain, the command shows a recovery code, and continues when you have written it down and retyped it. \
+      The code stands for the domain's root key, which is not stored on this machine. You need it to restore a backup, \
+      and anyone who has it controls the domain. Without a terminal, and in a container, name a file for the root key \
+      with --root-key-to.
 
       If you are root, and systemd and the Blocktree package are installed, the node starts now and at every boot. \
       Otherwise, the output shows the command that starts it. The output also shows how to do the same setup by hand.
@@ -121,7 +126,7 @@ struct Setup: AsyncParsableCommand {
     let (name, user) = (self.name ?? "node1", self.user ?? "owner")
     let options = ["name": "--name", "user": "--user", "dir": "--dir"]
     let (outcome, made) = try await withUsageErrors(options) {
-      try await setup.createDomain(name, user: user, dns: nil, rootKeyPath: self.rootKey.path)
+      try await setup.createDomain(name, user: user, dns: nil, rootKey: self.rootKey.delivery)
     }
     let directory = outcome.directory
     // Move the profile before systemd gives the directory to another user.

@@ -31,6 +31,8 @@ package enum NodeError: Error, Sendable {
   case newerVersion(String, found: Int, supported: Int)
   /// A key file could not be read or written.
   case keyFile(String, KeyFileError)
+  /// The root key that the user has named cannot be read.
+  case rootKey(String, KeyFileError)
   /// A certificate or credential does not verify.
   case untrusted(String, TrustError)
   /// The credential is not for this node. The text says why.
@@ -99,6 +101,7 @@ extension NodeError: CustomStringConvertible {
     case .newerVersion(let path, let found, let supported):
       "\(path) has version \(found); this release only knows versions up to \(supported); use a newer release"
     case .keyFile(let path, let error): Self.describe(path, error)
+    case .rootKey(let path, let error): Self.describe(rootKey: path, error)
     case .untrusted(let path, .expired):
       "\(path) has expired, by the clock of this machine; if that is right, renew it with an authority's profile or the "
         + "root key: "
@@ -158,6 +161,12 @@ extension NodeError: CustomStringConvertible {
 
   private static func directory(of file: String) -> String { OwnerOnlyFiles.split(file).parent }
 
+  private static func describe(rootKey path: String, _ error: KeyFileError) -> String {
+    let name: String = RootKeyFile.displayName(of: path)
+    guard let problem: String = error.rootKeyProblem else { return Self.describe(name, error) }
+    return "\(name) cannot be used: \(problem)"
+  }
+
   private static func describe(_ path: String, _ error: KeyFileError) -> String {
     switch error {
     case .notFound: "\(path) is missing"
@@ -165,7 +174,8 @@ extension NodeError: CustomStringConvertible {
     case .tooOpen(let mode): Self.tooOpen(path, mode: mode).description
     case .foreignOwner: Self.foreignOwner(path).description
     case .notRegularFile: "\(path) is not a file"
-    case .malformed: "\(path) does not contain private keys; \(KeyFile.form)"
+    case .malformed, .invalidCode, .noCode, .codeAsArgument:
+      "\(path) does not contain private keys; \(KeyFile.form)"
     case .system(_, let code): "\(path): \(String(cString: strerror(code)))"
     }
   }

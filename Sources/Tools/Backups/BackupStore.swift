@@ -85,7 +85,9 @@ package struct BackupStore: Sendable {
       Each file *\(Self.suffix) here is a backup of a Blocktree domain, or of a directory with nodes of its own.
       What they hold is in the folder "\(StoredBackup.piecesFolder)": keep all of it together. To restore one:
 
-          btnode restore --dir DIR --backup FILE\(Self.suffix) --root-key root-key.pem
+          btnode restore --dir DIR --backup FILE\(Self.suffix) --root-key -
+
+      That asks for the domain's recovery code. If you have the root key in a file, name it instead of "-".
 
       """
     // Another program may be creating the store as well. Only one marker must exist, because it is what they lock.

@@ -24,7 +24,7 @@ struct ContainerTests {
       says() { btnode health --dir $1 | grep "^healthy: $2"; }
       stop() { kill $1; wait $1; }
       invite() { rm -f code; btrpc node invite "$@" > code & inviter=$!; await $inviter test -s code; }
-      btnode setup --new --no-start --dir first --listen $host:7001
+      btnode setup --new --no-start --dir first --listen $host:7001 --root-key-to root-key.pem
       start first; ready first; first=$node
       \(script)
       """)

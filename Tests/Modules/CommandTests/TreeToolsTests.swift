@@ -206,7 +206,8 @@ struct TreeToolsTests {
       for words in {btnode,btrpc}' '--{help,version}; do status=0; $words > /dev/full || status=$?; test $status = 1; done
       other=$(mktemp --directory --tmpdir=/dev/shm); trap 'rm -r "$other"' EXIT
       export BLOCKTREE_PROFILE=$other/profile; unset SUDO_USER SUDO_UID
-      ends 0 btnode setup --new --dir node --listen 127.0.0.1:0; test -s $other/profile/profile.json -a ! -e node/profile
+      ends 0 btnode setup --new --dir node --listen 127.0.0.1:0 --root-key-to root-key.pem
+      test -s $other/profile/profile.json -a ! -e node/profile
       ends 64 btnode setup --new --dir second --root-key-to -
       ends 0 btnode init --dir third --listen 127.0.0.1:1 --root-key-to $other/key.pem; grep 'only in memory' out
       """)

@@ -16,8 +16,8 @@ struct MovedMachineTests {
       trap 'kill $(jobs -p); wait' EXIT
       ip link set lo up; ip link add eth0 type veth peer name router; ip link set eth0 up; ip link set router up
       ip address add 10.77.0.2/24 dev eth0; ip route add default via 10.77.0.1
-      btnode setup --new --no-start --dir detected
-      btnode setup --new --no-start --dir chosen --listen 0.0.0.0:7778 --advertise 10.77.0.2:7778
+      btnode setup --new --no-start --dir detected --root-key-to detected.pem
+      btnode setup --new --no-start --dir chosen --listen 0.0.0.0:7778 --advertise 10.77.0.2:7778 --root-key-to chosen.pem
       for name in detected chosen; do
         btnode run --dir $name > $name.out &
         until grep -qs ready $name.out; do kill -0 $!; sleep 0.1; done

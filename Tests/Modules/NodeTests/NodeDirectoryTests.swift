@@ -14,10 +14,12 @@ import Trust
 @Suite("A node's directory", .timeLimit(.minutes(15)), .timed)
 struct NodeDirectoryTests {
   private static let anywhere = ListenAddress(host: "127.0.0.1", port: 0)
+  private static let confirmed = DomainCreation.RootKeyDelivery.recoveryCode { _ in }
 
   @Test("The directory and its contents are private")
   func modes() async throws {
-    let node = try await NodeUnderTest.initialized()
+    let node = try NodeUnderTest()
+    _ = try await DomainCreation(listen: Self.anywhere).run(at: NodeDirectory(node.directory), rootKey: Self.confirmed)
     var paths = [node.directory]
     for name in try FileManager.default.subpathsOfDirectory(atPath: node.directory) {
       paths.append("\(node.directory)/\(name)")
@@ -27,8 +29,7 @@ struct NodeDirectoryTests {
       #expect(try #require(mode) & 0o077 == 0, "\(path)")
     }
     let names = Set(try FileManager.default.contentsOfDirectory(atPath: node.directory))
-    #expect(
-      names == ["root.pem", "root-key.pem", "key.pem", "credential", "node.json", "generation-1", "profile"])
+    #expect(names == ["root.pem", "key.pem", "credential", "node.json", "generation-1", "profile"])
   }
 
   @Test("Nothing existing is overwritten")
@@ -37,7 +38,7 @@ struct NodeDirectoryTests {
     try FileManager.default.createDirectory(atPath: node.directory, withIntermediateDirectories: false)
     try Data().write(to: URL(fileURLWithPath: "\(node.directory)/something"))
     await #expect(throws: NodeError.self) {
-      try await DomainCreation(listen: Self.anywhere).run(at: NodeDirectory(node.directory))
+      try await DomainCreation(listen: Self.anywhere).run(at: NodeDirectory(node.directory), rootKey: Self.confirmed)
     }
     #expect(try FileManager.default.contentsOfDirectory(atPath: node.directory) == ["something"])
     #expect(try FileManager.default.contentsOfDirectory(atPath: node.scratch.path) == ["node"])
@@ -52,7 +53,7 @@ struct NodeDirectoryTests {
         atPath: path, withIntermediateDirectories: false, attributes: [.posixPermissions: 0o700])
     }
     try Data("half".utf8).write(to: URL(fileURLWithPath: "\(unfinished)/key.pem"))
-    _ = try await DomainCreation(listen: Self.anywhere).run(at: NodeDirectory(node.directory))
+    _ = try await DomainCreation(listen: Self.anywhere).run(at: NodeDirectory(node.directory), rootKey: Self.confirmed)
     #expect(try FileManager.default.contentsOfDirectory(atPath: node.scratch.path) == ["node"])
     _ = try node.profile
   }
@@ -63,7 +64,8 @@ struct NodeDirectoryTests {
     let disk = "\(node.scratch.path)/disk"
     try FileManager.default.createDirectory(atPath: disk, withIntermediateDirectories: false)
     try FileManager.default.createSymbolicLink(atPath: "\(node.scratch.path)/link", withDestinationPath: disk)
-    _ = try await DomainCreation(listen: Self.anywhere).run(at: NodeDirectory("\(node.scratch.path)/\(name)"))
+    _ = try await DomainCreation(listen: Self.anywhere).run(
+      at: NodeDirectory("\(node.scratch.path)/\(name)"), rootKey: Self.confirmed)
     _ = try Profile(contentsOf: "\(disk)/profile")
     #expect(FileManager.default.fileExists(atPath: "\(disk)/node.json"))
     #expect(Set(try FileManager.default.contentsOfDirectory(atPath: node.scratch.path)) == ["disk", "link"])
@@ -76,7 +78,7 @@ struct NodeDirectoryTests {
     let elsewhere = "\(node.scratch.path)/elsewhere"
     func refusal() async throws -> String {
       let error = await #expect(throws: NodeError.self) {
-        try await DomainCreation(listen: Self.anywhere).run(at: NodeDirectory(node.directory))
+        try await DomainCreation(listen: Self.anywhere).run(at: NodeDirectory(node.directory), rootKey: Self.confirmed)
       }
       #expect(!FileManager.default.fileExists(atPath: node.directory))
       return try #require(error).description
@@ -125,7 +127,9 @@ struct NodeDirectoryTests {
       DomainCreation(listen: Self.anywhere, trashDays: -1),
     ]
     for creation in creations {
-      await #expect(throws: NodeError.self) { try await creation.run(at: NodeDirectory(node.directory)) }
+      await #expect(throws: NodeError.self) {
+        try await creation.run(at: NodeDirectory(node.directory), rootKey: Self.confirmed)
+      }
     }
     #expect(try FileManager.default.contentsOfDirectory(atPath: node.scratch.path).isEmpty)
   }

@@ -43,7 +43,10 @@ final class SimulatedCluster: Sendable {
     self.processes = Mutex([])
     // Work that needs a trash sets a rule for its own directory.
     try Self.run(
-      [program, "init", "--trash-days", "0", "--dir", "node1", "--listen", "\(Self.addresses[0]):7777"],
+      [
+        program, "init", "--trash-days", "0", "--dir", "node1", "--listen", "\(Self.addresses[0]):7777",
+        "--root-key-to", "root-key.pem",
+      ],
       at: Self.addresses[0])
     try Self.copyProfile(from: "node1/profile")
     try await self.start(0)
@@ -182,7 +185,8 @@ final class SimulatedCluster: Sendable {
   /// Gives a member that has no store the data of a backup.
   func restore(_ member: Int, from backup: String) throws {
     try Self.run(
-      [self.program, "restore", "--dir", Self.name(member), "--backup", backup], at: Self.addresses(of: member)[0])
+      [self.program, "restore", "--dir", Self.name(member), "--backup", backup, "--root-key", "root-key.pem"],
+      at: Self.addresses(of: member)[0])
   }
 
   /// Damages data of a member, unless it has none.

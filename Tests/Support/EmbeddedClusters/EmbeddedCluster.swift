@@ -56,7 +56,9 @@ package final class EmbeddedCluster: LiveCluster {
       let first = cluster.reserve(in: "/")
       var creation = DomainCreation(listen: cluster.listenAddress(first))
       if !hasDefaults { (creation.isPublic, creation.trashDays) = (true, 0) }
-      _ = try await creation.run(at: cluster.directory(first))
+      let directory = cluster.directory(first)
+      _ = try await creation.run(at: directory, rootKey: .file(NodeUnderTest.rootKey(beside: directory.path)))
+      try NodeUnderTest.linkRootKey(into: directory.path)
       try await cluster.start(first, in: "/")
       try await cluster.add(count - 1, to: "/")
       try await body(cluster)

@@ -17,9 +17,21 @@ package struct NodeUnderTest: Sendable {
   package init() throws { self.scratch = try Scratch() }
 
   /// Runs `btnode init` for a public domain without a trash. There, modes alone decide about access, and a removal
-  /// frees its space at once.
+  /// frees its space at once. The root key is beside the directory, and linked into it.
   package static func makePublicDomain(_ options: [String]) async throws {
-    try await Program.succeed("btnode", ["init", "--public", "--trash-days", "0"] + options)
+    guard let directory = options.drop(while: { $0 != "--dir" }).dropFirst().first else { throw TestError("no --dir") }
+    let key = Self.rootKey(beside: directory)
+    try await Program.succeed("btnode", ["init", "--public", "--trash-days", "0", "--root-key-to", key] + options)
+    try Self.linkRootKey(into: directory)
+  }
+
+  package static func rootKey(beside directory: String) -> String { "\(directory)-root-key.pem" }
+
+  /// Makes `root-key.pem` in a node's directory a link to the key beside it. So `btnode restore` finds the key without
+  /// an option, and the doctor has no objection.
+  package static func linkRootKey(into directory: String) throws {
+    try FileManager.default.createSymbolicLink(
+      atPath: "\(directory)/root-key.pem", withDestinationPath: Self.rootKey(beside: directory))
   }
 
   /// Initializes a public domain whose process listens on a free port. No other test takes that port.

@@ -100,7 +100,8 @@ class Domain:
 
     def _init(self, *options: str) -> None:
         self._folder.mkdir()
-        self.run("btnode", "init", *self._assign_address("/node1"), "--public", *options)
+        key = [] if "--root-key-to" in options else ["--root-key-to", str(self._folder / "root-key.pem")]
+        self.run("btnode", "init", *self._assign_address("/node1"), "--public", *key, *options)
         self._start("/node1")
 
     def _join(self, process: str, *options: str, services: str = "sector,filesystem") -> None:

@@ -33,7 +33,6 @@ class World(Domain):
     def create(self) -> None:
         self.key, self.profile = self._folder / "root-key.pem", self._folder / "owner"
         self._init()
-        (self._directory(ROOT) / self.key.name).rename(self.key)
         (self._directory(ROOT) / "profile").rename(self.profile)
         self._owner_options = ["--profile", str(self.profile)]
         self.btrpc("mkdir", "/site")

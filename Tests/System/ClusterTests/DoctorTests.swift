@@ -85,13 +85,17 @@ struct DoctorTests {
         "- anonymous callers can read /, and all files with default modes outside closed and shared folders",
         "  shut them out, unless the domain is meant to be public: btrpc chmod o= /",
       ]
-      let key: [String] = [
-        "- the root key is in the directory of /node1, so a thief of that disk would own the domain",
-        "  copy it to two offline places, and then overwrite it: shred -u DIR/root-key.pem",
-      ]
-      try await Self.eventuallySays(
-        cluster, status: 0, ["All is well: 3 nodes in 1 cluster"] + unkept + open + key)
-      try FileManager.default.removeItem(atPath: cluster.directory(0) + "/root-key.pem")
+      try await Self.eventuallySays(cluster, status: 0, ["All is well: 3 nodes in 1 cluster"] + unkept + open)
+      let key = try Data(contentsOf: URL(filePath: cluster.directory(0) + "/root-key.pem"))
+      for name in ["root-key.pem", "copy"] {
+        let file = URL(filePath: "\(cluster.directory(1))/\(name)")
+        try key.write(to: file)
+        try await eventually("the doctor fails for \(name)") {
+          let end = try await Self.run(cluster)
+          return end.status == 1 && end.output.contains("the root key is in the directory of /node2")
+        }
+        try FileManager.default.removeItem(at: file)
+      }
       try await cluster.btrpc("chmod", "o=", "/")
       try await cluster.btrpc("mkdir", "/site")
       let site = try await cluster.add(1, to: "/site")

@@ -20,7 +20,7 @@ struct CTests {
     try await Shell(directory: self.node.scratch.path, profile: "\(self.node.directory)/profile").succeed(
       """
       btrpc user add /alice --create-profile alice
-      btnode init --dir foreign --listen 127.0.0.1:0
+      btnode init --dir foreign --listen 127.0.0.1:0 --root-key-to foreign.pem
       """)
   }
 

@@ -43,7 +43,7 @@ struct LargeMachineTests {
       gcc -shared -fPIC -o many.so '\(Installed.path("Tests/System/EndToEndTests/c/many-processors.c"))'
       export ASAN_OPTIONS=${ASAN_OPTIONS-}:verify_asan_link_order=0
       unset BLOCKTREE_THREADS
-      btnode init --trash-days 0 --dir node --listen \(NodeUnderTest.newHost()):0 > /dev/null
+      btnode init --root-key-to root-key.pem --trash-days 0 --dir node --listen \(NodeUnderTest.newHost()):0 > /dev/null
       count_loops() {
         : > ready
         env LD_PRELOAD=./many.so "$@" btnode run --dir node > ready &

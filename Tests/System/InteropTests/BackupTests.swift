@@ -117,7 +117,8 @@ struct BackupTests {
     try await self.btrpc(["cluster", "backup", "\(self.directory)/backup"])
     try await self.stop(node)
     let other = "\(self.directory)/other"
-    let made = try await self.run("btnode", ["init", "--dir", other, "--listen", "127.0.0.1:0"])
+    let made = try await self.run(
+      "btnode", ["init", "--dir", other, "--listen", "127.0.0.1:0", "--root-key-to", "\(other).pem"])
     try #require(made.status == 0, "\(made)")
     try FileManager.default.removeItem(atPath: "\(other)/generation-1")
     let end = try await self.run("btnode", ["restore", "--dir", other, "--backup", "\(self.directory)/backup"])

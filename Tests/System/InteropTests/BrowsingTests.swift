@@ -17,7 +17,7 @@ struct BrowsingTests {
     export BLOCKTREE_LOGINS=$PWD/logins XDG_STATE_HOME=$PWD/state
     eventually() { for _ in $(seq 1200); do if "$@"; then return; fi; sleep 0.05; done; return 1; }
     field() { sed -n "s/.*\"$1\" *: \"\(.*\)\".*/\1/p" | sed -n 1p; }
-    btnode init --dir node --listen $host:7001
+    btnode init --root-key-to root-key.pem --dir node --listen $host:7001
     btnode run --dir node > ready &
     eventually grep -q ^ready ready
     for folder in /people /a /a/b /a/b/album /a/hidden /hidden; do btrpc mkdir -m 0755 $folder; done

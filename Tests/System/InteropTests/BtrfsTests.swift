@@ -46,7 +46,7 @@ struct BtrfsTests {
       start; btrpc cat /photo | cmp - photo
       advice; test ! -s advice; stop
 
-      mkdir m/flagged; chattr +C m/flagged; BLOCKTREE_PROFILE=$PWD/second new m/flagged/node
+      mkdir m/flagged; chattr +C m/flagged; BLOCKTREE_PROFILE=$PWD/second new m/flagged/node --root-key-to second.pem
       for file in m/flagged/node/generation-1/{index.sqlite,log/*,data/*}; do test -f $file; (! in_place $file); done
       """)
   }
@@ -56,7 +56,7 @@ struct BtrfsTests {
     try await self.succeed(
       profile: profile,
       """
-      new m/node; start; head -c 8M /dev/urandom | btrpc put - /film
+      new m/node --root-key-to key.pem; start; head -c 8M /dev/urandom | btrpc put - /film
       sync -f m; dd if=$data iflag=nocache count=0; btrpc cat /film > /dev/null
       python3 - $data << 'PYTHON'
       import os, sys
@@ -76,7 +76,7 @@ struct BtrfsTests {
     try await self.succeed(
       profile: "dup",
       """
-      new m/node; start; head -c 16M /dev/urandom > film
+      new m/node --root-key-to key.pem; start; head -c 16M /dev/urandom > film
       count=0; while btrpc put film /old$count 2> said; do count=$((count + 1)); done; grep 'is full' said
       for old in $(seq 0 2 $((count - 1))); do btrpc rm --permanent /old$old; done
       for new in $(seq $((count / 2 - 1))); do btrpc put film /new$new; done

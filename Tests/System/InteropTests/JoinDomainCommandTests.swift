@@ -31,7 +31,9 @@ struct JoinDomainCommandTests {
 
   /// Creates a domain, and starts its process.
   private func begin() async throws -> Program {
-    let made = try await self.btnode(["setup", "--new", "--dir", self.place("node1"), "--listen", "\(self.host):0"])
+    let made = try await self.btnode([
+      "setup", "--root-key-to", self.place("root-key.pem"), "--dir", self.place("node1"), "--listen", "\(self.host):0",
+    ])
     try #require(made.status == 0, "\(made)")
     return try await self.run("node1")
   }
@@ -53,7 +55,9 @@ struct JoinDomainCommandTests {
   func secondDomain() async throws {
     let usual = self.place("owner/.config/blocktree")
     try FileManager.default.createDirectory(atPath: usual, withIntermediateDirectories: true)
-    let made = try await self.btnode(["setup", "--new", "--dir", self.place("node1"), "--listen", "\(self.host):0"])
+    let made = try await self.btnode([
+      "setup", "--root-key-to", self.place("root-key.pem"), "--dir", self.place("node1"), "--listen", "\(self.host):0",
+    ])
     #expect(made.status == 0 && made.output.contains("with the profile \(self.place("node1/profile"))"), "\(made)")
     #expect(made.output.contains("btrpc uses another profile by default, \(usual)"), "\(made)")
   }

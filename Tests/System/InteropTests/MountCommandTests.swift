@@ -305,7 +305,7 @@ struct MountCommandTests {
     try await self.bash.succeed(
       """
       mkdir -p home/deep m/full
-      btnode init --dir home/deep/node --listen 127.0.0.1:0
+      btnode init --root-key-to root-key.pem --dir home/deep/node --listen 127.0.0.1:0
       for folder in home home/deep/node; do fails_with "hide the node's directory" btrpc mount / $folder; done
       """)
     try await self.mounted("/", "", "test ! -e m/full")

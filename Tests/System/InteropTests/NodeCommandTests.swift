@@ -34,7 +34,7 @@ struct NodeCommandTests {
 
   @Test("btnode names the option that is wrong, or the setting of the environment")
   func settings() async throws {
-    let made = try await self.btnode("init --dir DIR/node --listen 127.0.0.1:0")
+    let made = try await self.btnode("init --dir DIR/node --listen 127.0.0.1:0 --root-key-to DIR/key.pem")
     try #require(made.status == 0, "\(made.errors)")
     for (option, value) in [("--threads", 0), ("--grace", -1)] {
       let end = try await self.btnode("run --dir DIR/node \(option)=\(value)")
@@ -48,7 +48,8 @@ struct NodeCommandTests {
   func defaults(isPublic: Bool) async throws {
     let node = try NodeUnderTest()
     let words = ["init", "--dir", node.directory, "--listen", "\(NodeUnderTest.newHost()):0"]
-    try await Program.succeed("btnode", words + (isPublic ? ["--public"] : []))
+    let key = ["--root-key-to", "\(node.scratch.path)/key.pem"]
+    try await Program.succeed("btnode", words + key + (isPublic ? ["--public"] : []))
     let process = try await node.start()
     defer { process.killAll() }
     let shell = Shell(directory: node.scratch.path, profile: "\(node.directory)/profile")

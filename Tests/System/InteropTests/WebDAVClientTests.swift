@@ -12,7 +12,7 @@ struct WebDAVClientTests {
       """
       export BLOCKTREE_LOGINS=$PWD/logins
       eventually() { for _ in $(seq 1200); do if "$@"; then return; fi; sleep 0.05; done; return 1; }
-      btnode init --dir node --listen \(host):7001 --public
+      btnode init --root-key-to root-key.pem --dir node --listen \(host):7001 --public
       btnode run --dir node > ready &
       eventually grep -q ^ready ready
       for name in ann bob; do btrpc user add /$name --create-profile $name; done

@@ -19,7 +19,7 @@ struct WebListenerTests {
       field() { sed -n "s/.*\"$1\" *: \"\(.*\)\".*/\1/p"; }
       windows() { printf '\xef\xbb\xbf'; sed 's/$/\r/'; }
       get() { curl --silent --fail --noproxy '*' "$@"; }
-      btnode init --public --trash-days 0 --dir node --listen $host:7001
+      btnode init --root-key-to root-key.pem --public --trash-days 0 --dir node --listen $host:7001
       btnode run --dir node > ready & started ready
       btrpc mkdir /small; btrpc quota set /small 1M
       head -c 8M /dev/zero | btrpc put - /film

@@ -30,7 +30,7 @@ struct WebLoginTests {
     stop() { kill $server; wait $server; }
     trusted=logins/self-signed.pem
     is() { test "$(curl -s --cacert $trusted -o body -D head -w '%{http_code}' "${@:2}")" = $1; }
-    btnode init --public --trash-days 0 --dir node --listen $host:7001
+    btnode init --root-key-to root-key.pem --public --trash-days 0 --dir node --listen $host:7001
     btnode run --dir node > ready &
     eventually grep -q ^ready ready
     for name in ann bob; do btrpc user add /$name --create-profile $name; done

@@ -27,7 +27,7 @@ getent passwd _blocktree
 btnode --version
 
 step 'A first domain, as the manual has it'
-btnode init --dir $data/home --listen 127.0.0.1:7777
+btnode init --dir $data/home --listen 127.0.0.1:7777 --root-key-to /root/home.pem
 mkdir -p "${profile%/*}"
 mv $data/home/profile "$profile"
 systemctl enable --now btnode@home
@@ -45,7 +45,7 @@ eventually sh -c 'journalctl --unit btnode@home --priority info --output json | 
 
 step 'It is confined'
 systemd-analyze security --no-pager --threshold=20 btnode@home | grep Overall
-btnode init --dir $data/other --listen 127.0.0.1:443 > /dev/null
+btnode init --dir $data/other --listen 127.0.0.1:443 --root-key-to /root/other.pem > /dev/null
 mkdir /etc/systemd/system/btnode@other.service.d
 cat > /etc/systemd/system/btnode@other.service.d/override.conf << END
 [Service]
@@ -119,7 +119,9 @@ systemctl stop btnode@home
 
 step 'One command sets a domain up that starts with the machine, and one more has another node join it'
 rm -r "$profile"
-btnode setup --new --listen 127.0.0.1:7777
+if btnode setup --new --listen 127.0.0.1:7777 < /dev/null; then exit 1; fi
+btnode setup --new --listen 127.0.0.1:7777 --root-key-to /root/root-key.pem
+[ ! -e $data/node1/root-key.pem ]
 systemctl is-active btnode@node1
 systemctl is-enabled btnode@node1
 btrpc mkdir /site
@@ -136,7 +138,7 @@ btrpc share add /kept /eve
 btrpc backup create /root/saved
 systemctl disable --now btnode@nas1 btnode@node1
 useradd --create-home ann
-cp $data/node1/root-key.pem /home/ann
+cp /root/root-key.pem /home/ann
 chown ann /home/ann/root-key.pem
 rm -r $data/node1 $data/nas1
 SUDO_USER=ann btnode restore --dir $data/again --backup /root/saved/*.backup --root-key /home/ann/root-key.pem

@@ -14,7 +14,9 @@ struct BenchNode: Sendable {
 
   /// The arguments that make a domain for measurements. It has no trash, like the systems that it is compared with.
   static func initArguments(home: String) -> [String] {
-    ["init", "--public", "--trash-days", "0", "--dir", home, "--listen", "127.0.0.1:0"]
+    // A run may use a directory again, but the file for the root key must be new.
+    let key: String = "\(home)-root-key-\(UInt32.random(in: .min ... .max)).pem"
+    return ["init", "--public", "--trash-days", "0", "--dir", home, "--listen", "127.0.0.1:0", "--root-key-to", key]
   }
 
   /// Makes a domain, and starts its process.

@@ -53,58 +53,25 @@ package struct InvitationCode: Hashable, Sendable {
 
   // MARK: Text
 
-  /// Douglas Crockford's alphabet: digits and capitals without I, L, O and U, so that no two characters look alike.
-  private static let alphabet = Array("0123456789ABCDEFGHJKMNPQRSTVWXYZ")
-
-  /// The value of each character that people may type, including look-alikes.
-  private static let valuesByCharacter: [Character: UInt8] = {
-    var values = Dictionary(uniqueKeysWithValues: zip(Self.alphabet, UInt8(0)...))
-    for (typed, meant) in ["O": "0", "I": "1", "L": "1", "U": "V"] as [Character: Character] {
-      values[typed] = values[meant]
-    }
-    return values
-  }()
-
   /// Parses typed text. Case, spaces, hyphens and look-alike characters do not matter.
   package init(parsing text: String) throws(Fault) {
-    var symbols: [UInt8] = []
-    for character in text.uppercased() where !character.isWhitespace && !Self.separators.contains(character) {
-      guard let value = Self.valuesByCharacter[character] else { throw .character(character) }
-      symbols.append(value)
-      guard symbols.count <= 4 * Self.characterCount else { break }
+    let symbols: [UInt8]
+    do throws(TypedBase32.ForeignCharacter) {
+      symbols = try TypedBase32.symbols(parsing: text, limit: 4 * Self.characterCount)
+    } catch {
+      throw .character(error.character)
     }
     guard symbols.count == Self.characterCount else { throw .length(missing: Self.characterCount - symbols.count) }
     guard Self.checksum(of: symbols) == 0 else { throw .mistyped }
-    // 16 symbols of 5 bits are 10 bytes.
-    var (bytes, pending, pendingBits): ([UInt8], UInt32, UInt32) = ([], 0, 0)
-    for symbol in symbols.dropLast() {
-      pending = pending << 5 | UInt32(symbol)
-      pendingBits += 5
-      guard pendingBits >= 8 else { continue }
-      pendingBits -= 8
-      bytes.append(UInt8(truncatingIfNeeded: pending >> pendingBits))
-    }
-    self.secret = bytes
+    self.secret = TypedBase32.bytes(of: Array(symbols.dropLast()))
   }
-
-  /// Characters to ignore in typed text, including the dashes that word processors substitute for a hyphen.
-  private static let separators: Set<Character> = ["-", "‐", "‑", "–", "—", "."]
 
   /// The code in groups: `K7QM-4XRP-9WTN-2HVCT`.
   package var text: String {
-    var (symbols, pending, pendingBits): ([UInt8], UInt32, UInt32) = ([], 0, 0)
-    for byte in self.secret {
-      pending = pending << 8 | UInt32(byte)
-      pendingBits += 8
-      while pendingBits >= 5 {
-        pendingBits -= 5
-        symbols.append(UInt8(truncatingIfNeeded: pending >> pendingBits & 31))
-      }
-    }
+    let symbols: [UInt8] = TypedBase32.symbols(of: self.secret)
     // The check character makes the remainder zero.
-    symbols.append(Self.checksum(of: symbols + [0]))
-    let characters = symbols.map { Self.alphabet[Int($0)] }
-    return [0..<4, 4..<8, 8..<12, 12..<17].map { String(characters[$0]) }.joined(separator: "-")
+    let check: UInt8 = Self.checksum(of: symbols + [0])
+    return TypedBase32.text(of: symbols + [check], groups: [0..<4, 4..<8, 8..<12, 12..<17])
   }
 
   /// The check value: the symbols are coefficients of a polynomial over the field of 32 elements, evaluated at a point

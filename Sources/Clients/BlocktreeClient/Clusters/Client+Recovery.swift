@@ -104,7 +104,7 @@ extension ClusterClient {
   /// survivor's log is kept, whether or not it was acknowledged. Members of the old incarnation discard their stores
   /// when they hear of the recovery, and join again.
   ///
-  /// - Parameter rootKey: the root principal's key file. The key does not leave this machine.
+  /// - Parameter rootKey: a file with the root key or its recovery code. Neither leaves this machine.
   /// - Throws: with the reason ``BlocktreeError/Reason/recoveryRefused`` if the survivor refuses; metadata: `cause`,
   ///   which is `LEADER_KNOWN`, `WRONG_MEMBER` or `NOT_NEWER`.
   public func recover(

@@ -7,7 +7,7 @@ package import Trust
 package enum AuthoritySource: Hashable, Sendable {
   /// A profile directory that contains an authority.
   case profile(String)
-  /// The root principal's key file.
+  /// A file with the root key or its recovery code.
   case rootKey(String)
 
   /// Loads the authority, and checks that it is valid and belongs to this domain.
@@ -29,10 +29,13 @@ package enum AuthoritySource: Hashable, Sendable {
     case .rootKey(let path):
       let key: SigningKey = try Self.readRootKey(path)
       do { return try CertificateAuthority(rootKey: key, root: root) } catch {
-        throw ProfileError(path, .untrusted("it is not this domain's root key"))
+        throw ProfileError(RootKeyFile.displayName(of: path), .untrusted("it is not this domain's root key"))
       }
     }
   }
+
+  /// Asks for the recovery code now, if this path needs that. Later uses of the path do not ask again.
+  package static func prepareRootKey(_ path: String) throws(ProfileError) { _ = try self.readRootKey(path) }
 
   static func readRootKey(_ path: String) throws(ProfileError) -> SigningKey {
     do { return try RootKeyFile.load(from: path).signing } catch { throw ProfileError(path, rootKeyFile: error) }

@@ -285,7 +285,8 @@ extension ProfileError {
     case .tooOpen(let mode): self.init(path, .tooOpen(mode: mode))
     case .foreignOwner: self.init(path, .foreignOwner)
     case .notRegularFile: self.init(path, .wrongFileType)
-    case .malformed: self.init(path, .malformed("it holds no private keys; \(KeyFile.form)"))
+    case .malformed, .invalidCode, .noCode, .codeAsArgument:
+      self.init(path, .malformed("it holds no private keys; \(KeyFile.form)"))
     case .system(let call, let code): self.init(path, .system(call: call, code: code, text: "error \(code)"))
     }
   }

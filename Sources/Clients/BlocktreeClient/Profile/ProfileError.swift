@@ -30,7 +30,12 @@ public struct ProfileError: Error, Hashable, Sendable, CustomStringConvertible {
   }
 
   package init(_ path: String, rootKeyFile error: KeyFileError) {
-    self = error == .notFound ? Self(path, .untrusted("the file does not exist")) : Self(path, keyFile: error)
+    let name: String = RootKeyFile.displayName(of: path)
+    if let problem: String = error.rootKeyProblem {
+      self = Self(name, .untrusted(problem))
+    } else {
+      self = Self(name, keyFile: error)
+    }
   }
 
   /// One line with the problem and its solution.

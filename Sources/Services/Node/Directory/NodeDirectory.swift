@@ -10,7 +10,7 @@ internal import Trust
 /// | name | holds |
 /// | --- | --- |
 /// | `root.pem` | the domain's root certificate |
-/// | `root-key.pem` | the root principal's keys, after `init`: should be stored offline |
+/// | `root-key.pem` | the root key, in a domain from before 2.0 whose owner has not moved it away |
 /// | `key.pem` | this process's keys |
 /// | `credential` | this process's credential file |
 /// | `node.json` | the stored state of the node, and settings |
@@ -42,6 +42,13 @@ package struct NodeDirectory: Sendable {
   package func formerCredentials(generation: UInt64) -> String { "\(self.path)/former-\(generation)" }
   func incarnation(generation: UInt64) -> String { "\(self.path)/incarnation-\(generation)" }
   package func warrant(generation: UInt64) -> String { "\(self.path)/warrant-\(generation)" }
+
+  /// Whether this directory or its profile has the domain's root key or recovery code, under any name. Blocks.
+  func hasRootKey(_ root: VerifyingKey) -> Bool {
+    // The node may lack permission to read a copy that root has made.
+    if RootKeyFile.sizeOfRegularFile(at: self.rootKey) != nil { return true }
+    return RootKeyFile.exists(in: self.path, for: root) || RootKeyFile.exists(in: self.profile, for: root)
+  }
 
   /// The generations whose stores are in this directory.
   func storedGenerations() throws -> [UInt64] {

@@ -68,7 +68,7 @@ package struct SiteReattachment: Sendable {
 
   private func rootKeys() throws(NodeError) -> PrincipalKeys {
     do { return try RootKeyFile.load(from: self.rootKeyPath) } catch {
-      throw .keyFile(self.rootKeyPath, error)
+      throw .rootKey(self.rootKeyPath, error)
     }
   }
 

@@ -32,7 +32,8 @@ struct SuppliedKeys: Sendable {
       (self.root, self.holders) = (keys, [keys.agreement])
     }
     let named: String? = restoration.processSettings.ownerProfile
-    if let path = named ?? restoration.rootKeyPath.map({ "\(OwnerOnlyFiles.split($0).parent)/profile" }) {
+    let keyFile: String? = restoration.rootKeyPath == RootKeyFile.standardInput ? nil : restoration.rootKeyPath
+    if let path = named ?? keyFile.map({ "\(OwnerOnlyFiles.split($0).parent)/profile" }) {
       let (profile, keys): (Result<Profile, any Error>, PrincipalKeys?) = try await reader(of: path).perform {
         Self.profile(at: path)
       }
@@ -47,7 +48,7 @@ struct SuppliedKeys: Sendable {
   }
 
   private static func rootKeys(at path: String) throws(NodeError) -> PrincipalKeys {
-    do { return try RootKeyFile.load(from: path) } catch { throw .keyFile(path, error) }
+    do { return try RootKeyFile.load(from: path) } catch { throw .rootKey(path, error) }
   }
 
   private static func keys(in directory: String) throws(NodeError) -> PrincipalKeys {

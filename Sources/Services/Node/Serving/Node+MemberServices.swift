@@ -39,8 +39,8 @@ extension Node {
       RepairServiceHandler(cluster),
       ClusterServiceHandler(
         cluster, upkeep: parts.scrub, transfers: parts.transfers, jobs: context.jobs, release: Release.name,
-        reportKeys: { [rootKey = self.directory.rootKey, filesystem = parts.filesystem] status in
-          status.hasRootKey_p = OwnerOnlyFiles.exists(rootKey)
+        reportKeys: { [directory = self.directory, filesystem = parts.filesystem] status in
+          status.hasRootKey_p = directory.hasRootKey(cluster.verifier.root.verifyingKey)
           status.strayKeys = await filesystem?.keyHolders.report() ?? []
         },
         outdatedNodes: context.network.links.registry.outdatedNodes, clock: { WallClock.milliseconds() }

@@ -26,8 +26,6 @@ package struct DomainCreation: Sendable {
   package var isPublic: Bool
   /// How many days to keep removed and replaced files; 0 to delete them at once. Owners can change this later.
   package var trashDays: Int
-  /// A new file for the root key; nil for one in the node's directory.
-  package var rootKeyPath: String?
 
   package static let defaultTrashDays: Int = 30
   /// The longest time that ``trashDays`` accepts.
@@ -48,6 +46,16 @@ package struct DomainCreation: Sendable {
     self.dns = dns
   }
 
+  /// How the user receives the root key. The node's directory never has it.
+  package enum RootKeyDelivery: Sendable {
+    /// In a new file at this path.
+    case file(String)
+    /// As a code. The domain is created only if the function returns, which must mean that the user has saved the code.
+    case recoveryCode(@Sendable (RecoveryCode) throws -> Void)
+  }
+
+  private struct RehearsalEnd: Error {}
+
   package struct Result: Sendable {
     package let domain: DomainID
     package let process: TreePath
@@ -64,7 +72,7 @@ package struct DomainCreation: Sendable {
   }
 
   /// Makes everything in this directory. The result is complete and durable, or nothing remains.
-  package func run(at directory: NodeDirectory) async throws -> Result {
+  package func run(at directory: NodeDirectory, rootKey delivery: RootKeyDelivery) async throws -> Result {
     let process = try self.path(self.processName, setting: "name")
     let user = try self.path(self.userName, setting: "user")
     guard process != user else { throw NodeError.setting("user", expected: "different from the name of the node") }
@@ -77,14 +85,34 @@ package struct DomainCreation: Sendable {
     try ExistingNode.requireNone(in: directory)
     let listen = try LocalAddress.withChosenPort(self.listen)
     let address = try self.advertise ?? LocalAddress.advertised(for: listen)
-    let folder: String = URL(filePath: directory.path).resolvingSymlinksInPath().path
-    if self.rootKeyPath.map({ URL(filePath: $0).deletingLastPathComponent().resolvingSymlinksInPath().path }) == folder
-    {
-      throw NodeError.setting("root-key-to", expected: "a file outside the node's directory")
+    let code: RecoveryCode = RecoveryCode()
+    let rootKeys: PrincipalKeys = try code.keys()
+    switch delivery {
+    case .file(let path):
+      let folder: String = URL(filePath: directory.path).resolvingSymlinksInPath().path
+      guard URL(filePath: path).deletingLastPathComponent().resolvingSymlinksInPath().path != folder else {
+        throw NodeError.setting("root-key-to", expected: "a file outside the node's directory")
+      }
+    case .recoveryCode(let confirm):
+      try await Self.requireCreatable(directory)
+      try confirm(code)
     }
     return try await OwnerOnlyFiles.createDirectoryAtomically(directory.path) { temporary in
       try await self.createFiles(
-        NodeDirectory(temporary), process: process, user: user, listen: listen, address: address)
+        NodeDirectory(temporary), process: process, user: user, listen: listen, address: address, rootKeys: rootKeys,
+        delivery: delivery)
+    }
+  }
+
+  /// Fails as the creation would, before the user writes a code down in vain. Leaves nothing behind, so the user can
+  /// interrupt the question that follows.
+  private static func requireCreatable(_ directory: NodeDirectory) async throws {
+    do {
+      try await OwnerOnlyFiles.createDirectoryAtomically(directory.path) { (_: String) async throws -> Void in
+        throw RehearsalEnd()
+      }
+    } catch is RehearsalEnd {
+      return
     }
   }
 
@@ -95,16 +123,15 @@ package struct DomainCreation: Sendable {
   }
 
   private func createFiles(
-    _ directory: NodeDirectory, process: TreePath, user: TreePath, listen: ListenAddress, address: NetworkAddress
+    _ directory: NodeDirectory, process: TreePath, user: TreePath, listen: ListenAddress, address: NetworkAddress,
+    rootKeys: PrincipalKeys, delivery: RootKeyDelivery
   ) async throws -> Result {
     let now = WallClock.date()
-    let rootKeys = PrincipalKeys()
     let authority = try CertificateAuthority(newRoot: rootKeys.signing, at: now)
     let node = try Self.issueCredential(
       .process, at: process, by: authority, addresses: [address], services: [.sector, .filesystem], now)
     let person = try Self.issueCredential(.user, at: user, by: authority, addresses: [], services: [], now)
 
-    if self.rootKeyPath == nil { try directory.create(rootKeys, at: directory.rootKey) }
     try directory.create(node.keys, at: directory.key)
     try OwnerOnlyFiles.write(Array(authority.root.pemRepresentation.utf8), to: directory.rootCertificate)
     try OwnerOnlyFiles.write(node.file.bytes, to: directory.credential)
@@ -116,7 +143,7 @@ package struct DomainCreation: Sendable {
     storedState.sectorSize = self.sectorSize
     try storedState.write(to: directory.stateFile)
     // This is the last step before the domain appears, so that other failures leave no useless key behind.
-    if let rootKeyPath {
+    if case .file(let rootKeyPath) = delivery {
       do { try RootKeyFile.create(rootKeys, at: rootKeyPath) } catch { throw NodeError.keyFile(rootKeyPath, error) }
     }
 

@@ -45,7 +45,7 @@ package struct NodeSetup: Sendable {
 
   /// Makes a private domain with a trash.
   package func createDomain(
-    _ processName: String, user: String, dns: String?, rootKeyPath: String? = nil
+    _ processName: String, user: String, dns: String?, rootKey: DomainCreation.RootKeyDelivery
   ) async throws -> (Outcome, DomainCreation.Result) {
     let directory = try self.chooseDirectory(for: processName)
     // Check this before the port, which that node may be using.
@@ -53,8 +53,8 @@ package struct NodeSetup: Sendable {
     let own: ProcessAddresses = try self.chooseAddresses(connectedFrom: nil)
     var creation = DomainCreation(
       listen: own.listen, advertise: own.advertised, processName: processName, userName: user, dns: dns)
-    (creation.detected, creation.rootKeyPath) = (own.detected, rootKeyPath)
-    let result = try await creation.run(at: directory)
+    creation.detected = own.detected
+    let result = try await creation.run(at: directory, rootKey: rootKey)
     return (Outcome(directory: directory, listen: own.listen, address: own.advertised), result)
   }
 

@@ -36,9 +36,10 @@ enum MisplacedKeys {
   static func rootKeys(in facts: DomainFacts) -> [Finding] {
     facts.processes.filter { $0.status?.hasRootKey_p == true }.map {
       Finding(
-        .info, [$0.name],
-        "the root key is in the directory of \($0.name), so a thief of that disk would own the domain",
-        "copy it to two offline places, and then overwrite it", "shred -u DIR/root-key.pem")
+        .warning, [$0.name],
+        "the root key is in the directory of \($0.name), so it would be lost or stolen with that disk",
+        "copy it to two offline places, and then overwrite it, under this or any other name",
+        "shred -u DIR/root-key.pem")
     }
   }
 }

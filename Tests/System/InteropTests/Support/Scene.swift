@@ -45,7 +45,9 @@ final class Scene: Sendable {
   }
 
   private func prepare() async throws {
-    try await Program.succeed("btnode", ["init", "--dir", "\(self.directory)/foreign", "--listen", "127.0.0.1:0"])
+    let foreign = "\(self.directory)/foreign"
+    try await Program.succeed(
+      "btnode", ["init", "--dir", foreign, "--listen", "127.0.0.1:0", "--root-key-to", "\(foreign)-root-key.pem"])
     try await Program.succeed(
       "btrpc",
       [

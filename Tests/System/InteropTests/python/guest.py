@@ -184,7 +184,8 @@ class Domain:
             for file in pathlib.Path("owner").glob("*.json"):
                 file.write_text(file.read_text().replace(pathlib.Path("address").read_text().strip(), f"{host}:7001"))
         else:
-            run("btnode", "init", "--dir", "node", "--listen", f"{host}:7001", stderr=subprocess.STDOUT)
+            options = ["--dir", "node", "--listen", f"{host}:7001", "--root-key-to", "root-key.pem"]
+            run("btnode", "init", *options, stderr=subprocess.STDOUT)
             os.rename("node/profile", "owner")
         self.start("node", f"{host}:7001")
         if place == "released":

@@ -275,7 +275,9 @@ struct BackupVerify: AsyncParsableCommand {
   var temporary: String?
 
   @Option(
-    help: ArgumentHelp("Also test this root key, and list the directories that it does not open.", valueName: "file"),
+    help: ArgumentHelp(
+      "Also test the root key or recovery code in this file, and list the directories that it does not open; - asks for "
+        + "the code.", valueName: "file"),
     completion: .file())
   var rootKey: String?
 

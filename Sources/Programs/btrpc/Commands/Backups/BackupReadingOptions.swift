@@ -26,7 +26,9 @@ struct BackupReadingOptions: ParsableArguments {
   var with: [BackupTarget] = []
 
   @Option(
-    help: ArgumentHelp("Read with the root key instead of your own, such as root-key.pem.", valueName: "file"),
+    help: ArgumentHelp(
+      "Read with the root key or recovery code in this file, instead of your own key; - asks for the code.",
+      valueName: "file"),
     completion: .file())
   var rootKey: String?
 

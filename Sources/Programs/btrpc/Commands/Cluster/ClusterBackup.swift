@@ -16,7 +16,7 @@ struct ClusterBackup: ClientCommand {
         btrpc cluster backup - | zstd > cluster.zst
 
       The file is a consistent snapshot of the encrypted data, signed records and certificates. It contains no keys, \
-      so also keep the root key safe: the file root-key.pem from 'btnode setup'. With these two files, 'btnode \
+      so also keep the recovery code or the root key from 'btnode setup' safe. With both, 'btnode \
       restore' can restore the domain on any machine.
 
       For regular, incremental backups, use 'btrpc backup' instead. Only the owner of the cluster's directory can do \
@@ -46,9 +46,9 @@ struct ClusterBackup: ClientCommand {
   /// Explains which files and keys are necessary to restore the backup.
   private static func restoreAdvice(_ summary: BackupSummary) -> String {
     summary.generation == 1
-      ? "to restore it, you need only this file and the root key (root-key.pem, of 'btnode setup'); keep "
+      ? "to restore it, you need only this file and the recovery code or root key of 'btnode setup'; keep "
         + "both away from the machines of the domain"
-      : "to restore it, you need this file, the root key (root-key.pem, of 'btnode setup'), and the parent "
+      : "to restore it, you need this file, the recovery code or root key of 'btnode setup', and the parent "
         + "cluster or a backup of it; keep all of them"
   }
 

@@ -13,13 +13,13 @@ struct ClusterRecover: ClientCommand {
     discussion: """
       EXAMPLES:
         btrpc --address 10.0.0.3:7777 cluster recover
-        btrpc --address 10.0.0.3:7777 cluster recover --root-key root-key.pem
+        btrpc --address 10.0.0.3:7777 cluster recover --root-key -
 
       A cluster stops without a quorum, and continues when enough nodes come back. Use this command only if they never \
       will. It lets the node at --address continue alone, with the data that it has.
 
       First run the command without --root-key. It then changes nothing, and shows the remaining nodes. Choose the one \
-      with the longest Raft log, and run the command again with the root key from 'btnode setup'. Every confirmed \
+      with the longest Raft log, and run the command again with the recovery code or the root key. Every confirmed \
       change was stored by a quorum, so with that node you lose only the changes that no remaining node has.
 
       DETAILS:
@@ -35,7 +35,9 @@ struct ClusterRecover: ClientCommand {
 
   @OptionGroup var options: GlobalOptions
 
-  @Option(help: ArgumentHelp("The root key.", valueName: "file"), completion: .file())
+  @Option(
+    help: ArgumentHelp("A file with the root key or the recovery code; - asks for the code.", valueName: "file"),
+    completion: .file())
   var rootKey: String?
 
   @Flag(help: "Recover despite the objections that are shown. Changes that only other nodes have are lost.")
@@ -56,6 +58,8 @@ struct ClusterRecover: ClientCommand {
   }
 
   func run(_ client: Client) async throws {
+    // Ask first, because the survey would become stale while the user types.
+    if let path: String = self.rootKey { try await LocalFile.onThread { try AuthoritySource.prepareRootKey(path) } }
     let survey = try await client.cluster.recoverySurvey()
     let table = RecoveryTable(survey)
     guard let rootKey else {

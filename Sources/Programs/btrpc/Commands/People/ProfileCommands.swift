@@ -183,7 +183,9 @@ struct ProfileRenew: AsyncParsableCommand {
     completion: .directory)
   var authorityProfile: String?
 
-  @Option(help: ArgumentHelp("The root key.", valueName: "file"), completion: .file())
+  @Option(
+    help: ArgumentHelp("A file with the root key or the recovery code; - asks for the code.", valueName: "file"),
+    completion: .file())
   var rootKey: String?
 
   @Option(help: "How many days the credential is valid (default: as long as the intermediate CA).")

@@ -4,16 +4,17 @@ internal import Administration
 internal import ArgumentParser
 internal import BlocktreeClient
 internal import Trees
+internal import Trust
 
 /// `btrpc profile recover`
 struct ProfileRecover: AsyncParsableCommand {
   static let configuration: CommandConfiguration = CommandConfiguration(
     commandName: "recover",
-    abstract: "Replace the owner's lost profile, with the root key.",
+    abstract: "Replace the owner's lost profile, with the recovery code or the root key.",
     discussion: """
       EXAMPLES:
         btrpc profile recover --root-key /media/safe/root-key.pem new-profile
-        btrpc profile recover --root-key root-key.pem --address nas:7777 new-profile
+        btrpc profile recover --root-key - --address nas:7777 new-profile
 
       The new profile owns /, and gets the key of / and a new intermediate CA. The owner's previous profile, devices \
       and logins are locked out, and previous intermediate CAs can no longer add credentials. Other users and nodes \
@@ -24,8 +25,10 @@ struct ProfileRecover: AsyncParsableCommand {
 
   @OptionGroup var options: GlobalOptions
 
-  @Option(help: ArgumentHelp("The root key.", valueName: "file"), completion: .file())
-  var rootKey: String
+  @Option(
+    help: ArgumentHelp("A file with the root key or the recovery code; - asks for the code.", valueName: "file"),
+    completion: .file())
+  var rootKey: String?
 
   @Option(
     help: ArgumentHelp(
@@ -39,8 +42,14 @@ struct ProfileRecover: AsyncParsableCommand {
   @Argument(help: "A new directory for the profile.", completion: .directory)
   var directory: String
 
+  func validate() throws {
+    guard self.rootKey != nil || RecoveryCodePrompt.standard != nil else {
+      throw ValidationError("Give --root-key, as there is no terminal to ask for the recovery code.")
+    }
+  }
+
   func run() async throws {
-    let (key, present): (String, String) = (self.rootKey, self.options.profileDirectory)
+    let (key, present): (String, String) = (self.rootKey ?? RootKeyFile.standardInput, self.options.profileDirectory)
     let recovery = try await LocalFile.onThread { try OwnerProfileRecovery(rootKey: key, addressesFrom: present) }
     var profile: Profile = recovery.profile
     if !self.options.address.isEmpty { profile = try profile.starting(from: self.options.address) }
