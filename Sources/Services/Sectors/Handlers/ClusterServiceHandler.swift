@@ -31,6 +31,8 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
 
   /// The most set-aside stores that an answer lists.
   private static let listedStoresSetAsideMax = 16
+  /// The most sites that an answer lists.
+  private static let listedSitesMax: Int = 256
   /// The highest rate that a caller may request for a scrub, in bytes per second.
   private static let scrubRateMax: UInt64 = 1 << 40
 
@@ -72,6 +74,14 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
       response.scrub = .init(maintenance.scrubStatus, generation: self.cluster.generation)
       response.storesSetAside = Array(maintenance.storesSetAside.prefix(Self.listedStoresSetAsideMax))
     }
+    if request.listsSites {
+      guard try await self.cluster.roles.mayMaintain(caller) else { throw SectorError.permissionDenied }
+      let sites: [ChildCluster] = try await self.sites(after: request.sitesAfter)
+      response.omitsSites = sites.count > Self.listedSitesMax
+      response.sites = sites.prefix(Self.listedSitesMax).map { site in
+        Blocktree_V1_ClusterSite.with { ($0.path, $0.generation) = (site.path.description, site.generation.rawValue) }
+      }
+    }
     let failures: [JobMonitor.Failure] = self.jobs.failures
     if failures.isEmpty, caller.kind == .process { return response }
     // Errors can name paths. A store that cannot tell its owner must still report its status.
@@ -92,6 +102,13 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
       }
     }
     return response
+  }
+
+  private func sites(after text: String) async throws -> [ChildCluster] {
+    let sites: [ChildCluster] = try await ChildCluster.all(below: self.cluster)
+    if text.isEmpty { return sites }
+    guard let last = try? TreePath(parsing: text) else { throw SectorError.invalid(field: "sites_after") }
+    return sites.filter { last < $0.path }
   }
 
   package func transferLeadership(

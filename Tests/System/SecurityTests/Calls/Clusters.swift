@@ -83,6 +83,9 @@ enum Clusters {
   // MARK: Operators
 
   static let getStatus: Attempt = { try await $0.ask(Blocktree_V1_ClusterServiceGetStatusRequest()) }
+  static let listSites: Attempt = {
+    try await $0.ask(Blocktree_V1_ClusterServiceGetStatusRequest.with { $0.listsSites = true })
+  }
   static let transferLeadership: Attempt = { try await $0.ask(Blocktree_V1_TransferLeadershipRequest()) }
   static let removeMember: Attempt = {
     try await $0.ask(Blocktree_V1_RemoveMemberRequest.with { $0.process = "/vault/stranger" })

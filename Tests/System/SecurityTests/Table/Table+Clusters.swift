@@ -7,6 +7,8 @@ extension Table {
       //                                                 root dir  any  key   proc stor gate else  gues anon
       Row("of the root directory's cluster",             yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
           try: Clusters.getStatus, why: "Clients look for who leads."),
+      Row("with its sites",                              yes, no,  no,  no,   yes, yes, no,  no,   no,  no,
+          try: Clusters.listSites, why: "Their paths may be private, so only for callers who may back it up."),
     ]),
     CallRows("blocktree.v1.ClusterService/TransferLeadership", [
       Row("to anybody",                                  yes, no,  no,  no,   yes, yes, no,  no,   no,  no,
