@@ -6,6 +6,7 @@ import Foundation
 import TestSupport
 import Testing
 import Trees
+import Trust
 
 @testable import Backups
 @testable import BlocktreeClient
@@ -86,6 +87,30 @@ struct BackupTargetTests {
     #expect(try target.retention(of: plans[0], generation: 1) == BackupRetention(last: 2, periods: [.day: 30]))
   }
 
+  @Test("a site's own plan prunes no backup that the domain's plan keeps")
+  func siteRetention() throws {
+    var plans = [BackupPlan(target: "/kept", since: 0), BackupPlan(target: "/kept", since: 0)]
+    var site = BackupPlan.Site(try TreePath(parsing: "/site"), since: 0)
+    site.memory.generation = 2
+    plans[0].memory.generation = 1
+    plans[0].sites = [site]
+    plans[1].path = "/site"
+    plans[1].keep = BackupRetention(last: 1)
+    try BackupPlans.change(self.profile) { $0 = plans }
+    let target: RememberedTarget = .init(.folder("/kept"), targetProfile: nil, profile: self.profile)
+    #expect(try target.retention(of: plans[1], generation: 2) == plans[0].keep.union(plans[1].keep))
+  }
+
+  @Test("each profile has its own timer, whose commands quote its path")
+  func timer() {
+    let usual = BackupTimer(program: "/bin/btrpc", profile: "/nowhere/.config/blocktree", home: "/nowhere")
+    let odd = BackupTimer(program: "/bin/btrpc", profile: "/a \"b\" 5%", home: "/nowhere")
+    #expect(usual.name == "btrpc-backup" && odd.name.hasPrefix("btrpc-backup-"))
+    #expect(odd.name != BackupTimer(program: "/bin/btrpc", profile: "/a", home: "/nowhere").name)
+    #expect(odd.serviceUnit.contains(#"ExecStart=":/bin/btrpc" --profile "/a \x22b\x22 5%%" backup run"#))
+    #expect(odd.cronLine == #"*/15 * * * * /bin/btrpc --profile '/a "b" 5\%' backup run"#)
+  }
+
   @Test("a schedule keeps everything that its command does not name")
   func schedule() async throws {
     var plan = BackupPlan(target: "/kept", since: 1)
@@ -97,6 +122,7 @@ struct BackupTargetTests {
     }
     #expect(try await changed() == plan)
     #expect(try await changed("--every", "hour").every == .hour)
+    #expect(try await changed("--except", "/a/", "--except", "/b").except == ["/a", "/b"])
     #expect(try await changed("--keep-daily", "3").keep == BackupRetention(last: 10, periods: [.month: 36, .day: 3]))
     await #expect(throws: ValidationError.self) { try await changed("--keep-last", "0", "--keep-monthly", "0") }
   }

@@ -765,21 +765,57 @@ struct DiagnosisTests {
         Self.diagnosis([Self.process(Self.status(1, of: 1)), Self.process(site)]) {
           $0.backups = [backup]
           $0.backups?[0].path = path
+          $0.backups?[0].except = ["/"]
         }, [(.info, "/ is stored by only one node, and would be lost with its disk")])
     }
   }
 
-  @Test("A cluster that the schedule of the root cluster does not cover is mentioned")
-  func unscheduledCluster() {
-    var plan: BackupPlan = BackupPlan(target: "/mnt/disk", since: Self.now.seconds)
-    plan.memory.generation = 1
-    let plans: [BackupPlan] = [plan]
-    for generation: UInt64 in [1, 2] {
-      let members = Self.members { _, status in status.generation = generation }
-      let diagnosis: Diagnosis = Self.diagnosis(members) { $0.backups = plans }
-      let isMentioned: Bool = diagnosis.findings.contains { $0.problem.contains("do not include") }
-      #expect(isMentioned == (generation == 2))
+  @Test("A cluster that no schedule covers or excludes is a problem")
+  func unscheduledCluster() throws {
+    let processes = ["", "/a", "/a/b"].enumerated().map { index, directory -> DomainFacts.Process in
+      var status = Self.status(1, of: 1, in: directory)
+      status.generation = UInt64(index + 1)
+      return Self.process(status)
     }
+    func missing(isRestricted: Bool = false, _ change: (inout BackupPlan) -> Void) -> [String] {
+      var plan = BackupPlan(target: "/mnt/disk", since: Self.now.seconds)
+      change(&plan)
+      let plans = [plan]
+      let diagnosis = Self.diagnosis(processes) { facts in
+        facts.backups = plans
+        facts.isRestricted = isRestricted
+      }
+      let found = diagnosis.findings.filter { $0.problem.contains("do not include") }
+      #expect(found.allSatisfy { $0.severity == .warning })
+      return found.flatMap(\.about)
+    }
+    #expect(missing { _ in } == [])
+    #expect(missing { $0.except = ["/a"] } == [])
+    #expect(missing { $0.path = "/" } == ["/a", "/a/b"])
+    #expect(missing { $0.path = "/a/photos" } == ["/", "/a/b"])
+    #expect(missing(isRestricted: true) { $0.path = "/a" } == ["/a/b"])
+    #expect(missing { $0.memory.generation = 2 } == ["/"])
+    let excepted = missing { plan in
+      plan.path = "/"
+      plan.except = ["/a"]
+    }
+    #expect(excepted == ["/a/b"])
+    var site = BackupPlan.Site(try TreePath(parsing: "/a"), since: 0)
+    site.storesTarget = true
+    let storing = missing { $0.sites = [site] }
+    #expect(storing == ["/a"])
+  }
+
+  @Test("A site whose backup is late is named, unless the schedule excludes it")
+  func lateSite() throws {
+    let site = BackupPlan.Site(try TreePath(parsing: "/a"), since: 0)
+    let late = Self.diagnosis(backup: 1, trial: 1) { $0.sites = [site] }
+    self.expect(late, [(.warning, "no backup was made at /mnt/my disk for /a yet")])
+    let excluded = Self.diagnosis(backup: 1, trial: 1) { plan in
+      plan.sites = [site]
+      plan.except = ["/a"]
+    }
+    self.expect(excluded, [])
   }
 
   @Test("Backups that are late, damaged or never test-restored are listed")

@@ -44,7 +44,7 @@ struct MonitoringFilesTests {
     let scratch = try Scratch()
     let (target, file) = ("\(scratch.path)/kept", "\(scratch.path)/backups.prom")
     let profile = ["--profile", "\(node.directory)/profile", "backup"]
-    try await Program.succeed("btrpc", profile + ["schedule", target])
+    try await Program.succeed("btrpc", profile + ["schedule", "--no-timer", target])
     try await Program.succeed("btrpc", profile + ["run", "--metrics", file])
     let text = try String(contentsOfFile: file, encoding: .utf8)
     #expect(text.contains(#"blocktree_backup_damaged{path="/",target="\#(target)"} 0"#), "\(text)")

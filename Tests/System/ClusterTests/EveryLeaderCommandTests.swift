@@ -174,7 +174,7 @@ struct EveryLeaderCommandTests {
       test "$(btrpc backup get kept $d/file -)" = text &&
       btrpc backup prune kept --keep-last 1 && id=$(btrpc backup list kept | tail -n 1 | cut -d " " -f 1) &&
       btrpc backup export kept exported && btrpc cluster verify-backup exported && btrpc backup remove kept $id &&
-      btrpc backup schedule kept && btrpc backup run && btrpc backup list kept | grep -q /node &&
+      btrpc backup schedule kept --no-timer && btrpc backup run && btrpc backup list kept | grep -q /node &&
       btrpc backup schedule kept --remove && rm -r kept exported
       """#),
     Case(["cluster recover"], #"btrpc cluster recover | grep -q /node1"#),

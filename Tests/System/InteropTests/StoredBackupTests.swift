@@ -244,7 +244,7 @@ struct StoredBackupTests {
   @Test("scheduled backups are made once when they are due, with a trial, and the doctor knows the results")
   func schedule() async throws {
     let process = try await self.node.start()
-    try await self.shell.succeed("btrpc backup schedule kept --every year --keep-yearly 3")
+    try await self.shell.succeed("btrpc backup schedule kept --no-timer --every year --keep-yearly 3")
     let run = try await self.shell.succeed("btrpc backup run")
     #expect(run.contains("kept: made 20") && run.contains("as a trial: nothing is missing"), "\(run)")
     #expect(try await self.shell.succeed("btrpc backup run").isEmpty)
@@ -256,7 +256,7 @@ struct StoredBackupTests {
     // Take the backup disk away. No folder is made in its place, and backups go on when the disk is back.
     let away = try await self.shell.run("mv kept away; btrpc backup run")
     #expect(away.status == 1 && away.errors.contains("There are no backups"), "\(away)")
-    #expect(try await self.shell.run("btrpc backup create kept || btrpc backup schedule kept").status == 1)
+    #expect(try await self.shell.run("btrpc backup create kept || btrpc backup schedule kept --no-timer").status == 1)
     #expect(!FileManager.default.fileExists(atPath: "\(self.directory)/kept"))
     #expect(try await self.shell.succeed("btrpc doctor").contains("- the last attempt to make a backup at "))
     try await self.shell.succeed("mv away kept && btrpc backup run")
@@ -278,12 +278,42 @@ struct StoredBackupTests {
     try await process.stop()
   }
 
+  @Test("a new schedule starts a timer, or fails with the line for cron, and a change leaves timers alone")
+  func timer() async throws {
+    // These tools only record their arguments, so no real timer is enabled.
+    try await self.shell.succeed(
+      #"""
+      mkdir tools
+      for tool in systemctl loginctl; do
+        printf '#!/bin/sh\necho "%s $*" >> %s/called\ntest ! -e %s/broken\n' $tool "$PWD" "$PWD" > tools/$tool
+        chmod +x tools/$tool
+      done
+      mkdir -p run/systemd
+      touch run/systemd/private broken
+      export PATH=$PWD/tools:$PATH XDG_CONFIG_HOME=$PWD/config XDG_RUNTIME_DIR=$PWD/run
+      btrpc backup schedule other --no-timer
+      test ! -e called
+      fails_with '\*/15 .*btrpc --profile .*profile backup run' btrpc backup schedule kept
+      btrpc backup schedule > plans
+      grep /kept plans
+      rm broken called
+      btrpc backup schedule kept
+      grep 'loginctl enable-linger' called
+      grep 'systemctl --user enable --now btrpc-backup-.*timer' called
+      grep --fixed-strings "$(realpath "$BLOCKTREE_PROFILE")" config/systemd/user/btrpc-backup-*.service
+      rm called
+      btrpc backup schedule kept --every hour
+      btrpc backup schedule kept --remove
+      test ! -e called
+      """#)
+  }
+
   @Test("a scheduled trial that cannot run is no verdict, and the next run repeats it")
   func trialWithoutVerdict() async throws {
     let process = try await self.node.start()
     try await self.shell.succeed(
       """
-      btrpc backup schedule kept --temporary room
+      btrpc backup schedule kept --no-timer --temporary room
       fails_saying() { if "${@:2}" > said; then return 1; fi; grep "$1" said; }
       fails_saying 'could not run' btrpc backup run --metrics backups.prom
       grep '^blocktree_backup_damaged.* 0$' backups.prom
@@ -304,9 +334,9 @@ struct StoredBackupTests {
     let process = try await self.node.start()
     try await self.shell.succeed(
       """
-      btrpc backup schedule kept
+      btrpc backup schedule kept --no-timer
       mkdir room
-      btrpc backup schedule kept --path / --temporary room
+      btrpc backup schedule kept --no-timer --path / --temporary room
       grep "temporary.*$PWD/room" "$BLOCKTREE_PROFILE/backups.json"
       btrpc backup schedule kept --path "$(btrpc status | sed -n 's/^domain: *//p')" --remove
       """)

@@ -125,7 +125,7 @@ struct WebCommandTests {
       """
       get $page/domain > domain
       grep --quiet 'lost with its disk' domain
-      btrpc backup schedule kept --temporary .
+      btrpc backup schedule kept --no-timer --temporary .
       btrpc backup run
       until { get $page/domain > domain; ! grep --quiet 'lost with its disk' domain; }; do sleep 0.2; done
       grep --quiet 'As of' domain

@@ -64,11 +64,12 @@ if systemctl start btnode@misspelt; then exit 1; fi
 
 step 'Backups are made by a timer'
 btrpc backup schedule /root/backups --keep-daily 7
-loginctl enable-linger root
-eventually systemctl is-active user@0
+[ "$(loginctl show-user root --property Linger --value)" = yes ]
 export XDG_RUNTIME_DIR=/run/user/0
+systemctl --user is-enabled btrpc-backup.timer
+systemctl --user is-active btrpc-backup.timer
 systemd-analyze verify --user --man=no btrpc-backup.timer btrpc-backup.service
-systemctl --user enable --now btrpc-backup.timer
+systemd-analyze verify --user --man=no /usr/lib/systemd/user/btrpc-backup.{timer,service}
 systemctl --user start btrpc-backup.service
 btrpc backup list /root/backups | grep /node1
 btrpc doctor

@@ -12,8 +12,10 @@ package struct BackupPlan: Codable, Hashable, Sendable {
   package var target: String
   /// The profile for a target in another domain.
   package var targetProfile: String?
-  /// A directory of the backed-up cluster; nil for the cluster of the profile's first process.
+  /// A directory of the only backed-up cluster; nil for the cluster of the profile's first node and all sites below it.
   package var path: String?
+  /// The top directories of the clusters that the user has left out on purpose; nil for none.
+  package var except: [String]?
   package var every: BackupPeriod = .day
   package var keep = BackupRetention.standard
   /// How often to restore a backup as a trial.
@@ -22,7 +24,27 @@ package struct BackupPlan: Codable, Hashable, Sendable {
   package var temporary: String?
   /// When the backup was scheduled, in seconds since 1970 UTC, like all times here.
   package var since: Int64
+  /// The results for the plan's own cluster, and the damage at the target.
   package var memory = LastResults()
+  /// The sites that runs have found below that cluster; nil for none.
+  package var sites: [Site]?
+
+  /// A site that a plan covers.
+  package struct Site: Codable, Hashable, Sendable {
+    package var path: String
+    /// When a run first found the site.
+    package var since: Int64
+    package var memory: LastResults = LastResults()
+    /// Whether the site stores the target, so that it cannot be backed up there.
+    package var storesTarget: Bool = false
+
+    package var directory: TreePath? { try? TreePath(parsing: self.path) }
+
+    package init(_ directory: TreePath, since: Int64) {
+      self.path = directory.description
+      self.since = since
+    }
+  }
 
   /// The last known state of the target, which may be unavailable when the user asks.
   package struct LastResults: Codable, Hashable, Sendable {
@@ -63,6 +85,32 @@ package struct BackupPlan: Codable, Hashable, Sendable {
     self.path.flatMap { RemotePath(argument: $0) }.flatMap { try? TreePath(parsing: $0.pathInDomain) }
   }
 
+  package var exceptions: [TreePath] { (self.except ?? []).compactMap { try? TreePath(parsing: $0) } }
+
+  /// A plan for each site that this plan backs up, with that site's results.
+  package var sitePlans: [BackupPlan] {
+    let exceptions: [TreePath] = self.exceptions
+    return (self.sites ?? []).filter { site in
+      !site.storesTarget && !exceptions.contains { $0 == site.directory }
+    }.map { self.plan(for: $0) }
+  }
+
+  /// This plan's rules, for only one of its sites.
+  package func plan(for site: Site) -> BackupPlan {
+    var plan: BackupPlan = self
+    (plan.path, plan.since, plan.memory) = (site.path, site.since, site.memory)
+    (plan.except, plan.sites) = (nil, nil)
+    return plan
+  }
+
+  /// Changes the results of the plan's own cluster, and those of each site.
+  package mutating func changeResults(_ change: (inout LastResults) -> Void) {
+    change(&self.memory)
+    guard var sites = self.sites else { return }
+    for index in sites.indices { change(&sites[index].memory) }
+    self.sites = sites
+  }
+
   /// Whether both plans are for the same cluster and target. Compares bytes: names that look equal may differ.
   package func hasSameClusterAndTarget(as other: BackupPlan) -> Bool {
     self.directory == other.directory && self.target.utf8.elementsEqual(other.target.utf8)
@@ -96,6 +144,8 @@ package struct BackupPlan: Codable, Hashable, Sendable {
 package enum BackupPlans {
   private static let fileName = Profile.backupPlansFile
   package static let countMax = 64
+  /// The size up to which a profile's files can be read.
+  private static let byteCountMax: Int = 1 << 20
 
   private struct File: Codable {
     var plans: [BackupPlan]
@@ -135,7 +185,11 @@ package enum BackupPlans {
     try Profile.changeApplicationFile(self.fileName, in: directory) { text in
       var plans = try self.decoded(text, directory)
       try body(&plans)
-      return try JSONOutput.text(File(plans: plans)) + "\n"
+      let changed: String = try JSONOutput.text(File(plans: plans)) + "\n"
+      guard changed.utf8.count <= self.byteCountMax else {
+        throw CommandFailure("\(directory)/\(self.fileName) would be too large; use several profiles for the schedules")
+      }
+      return changed
     }
   }
 }

@@ -10,7 +10,8 @@ extension Diagnosis {
   static func backups(_ facts: DomainFacts) -> [Finding] {
     guard let plans = facts.backups else { return [] }
     if plans.isEmpty { return self.noScheduledBackups(facts) }
-    let problems: [Finding] = plans.flatMap { plan in
+    let perCluster: [BackupPlan] = plans + plans.flatMap(\.sitePlans)
+    let problems: [Finding] = perCluster.flatMap { plan in
       [
         self.damage(plan), self.loss(plan), self.lateOrFailedBackup(plan, facts.now),
         self.missingTrial(plan, facts.now),
@@ -19,7 +20,7 @@ extension Diagnosis {
         $0
       }
     }
-    return problems + self.unscheduledClusters(plans, facts) + self.backupsBesideStores(plans, facts)
+    return problems + self.unscheduledClusters(plans, facts) + self.backupsBesideStores(perCluster, facts)
   }
 
   /// The clusters whose backups all share a filesystem with one of their stores.
@@ -41,25 +42,10 @@ extension Diagnosis {
   private static func loss(_ plan: BackupPlan) -> Finding? {
     plan.memory.lostFiles.map { ids in
       Finding(
-        .warning, [plan.target], "the last backup at \(plan.target) is incomplete: it lacks data of \(self.list(ids))",
+        .warning, [plan.target],
+        "the last backup at \(self.place(of: plan)) is incomplete: it lacks data of \(self.list(ids))",
         "find the damaged files, and replace them from an earlier backup",
         "btrpc check \(ShellWord.quoted(plan.path ?? "/"))")
-    }
-  }
-
-  /// The clusters that no plan covers, if the profile backs up the root cluster. `smallClusters` reports those with one
-  /// process. The cluster of a plan is unknown until its first run.
-  private static func unscheduledClusters(_ plans: [BackupPlan], _ facts: DomainFacts) -> [Finding] {
-    let generations: [UInt64] = plans.compactMap(\.memory.generation)
-    guard generations.count == plans.count, generations.contains(1) else { return [] }
-    return facts.clusters.compactMap { cluster -> Finding? in
-      guard cluster.hasLeader, cluster.voters.count > 1, !generations.contains(cluster.view.generation) else {
-        return nil
-      }
-      return Finding(
-        .info, [cluster.directory], "the backups of this profile do not include \(cluster.directory)",
-        "schedule some, unless they are made in another way",
-        "btrpc backup schedule\(self.pathOption(cluster.directory)) FOLDER")
     }
   }
 
@@ -79,15 +65,20 @@ extension Diagnosis {
 
   /// Compares generations, because the path of a plan can be any directory that the cluster serves, or missing.
   static func hasBackups(of cluster: DomainFacts.Cluster, _ facts: DomainFacts) -> Bool {
-    (facts.backups ?? []).contains { plan in
+    (facts.backups ?? []).flatMap { [$0] + $0.sitePlans }.contains { plan in
       plan.memory.generation == cluster.view.generation && plan.memory.lastBackup != nil
     }
+  }
+
+  /// The target, and the cluster if the plan names one.
+  private static func place(of plan: BackupPlan) -> String {
+    plan.path.map { "\(plan.target) for \($0)" } ?? plan.target
   }
 
   private static func damage(_ plan: BackupPlan) -> Finding? {
     guard plan.memory.trialProblem != nil || plan.memory.hasDamage else { return nil }
     let problem: String =
-      plan.memory.trialProblem.map { "the last trial of the backups at \(plan.target) failed: \($0)" }
+      plan.memory.trialProblem.map { "the last trial of the backups at \(self.place(of: plan)) failed: \($0)" }
       ?? "backups at \(plan.target) are damaged"
     let target = ShellWord.quoted(plan.target)
     return Finding(
@@ -102,17 +93,17 @@ extension Diagnosis {
     guard BackupPlan.isLate(plan.every, last: last ?? plan.since, now: now) else {
       guard plan.memory.problem != nil else { return nil }
       return Finding(
-        .info, [plan.target], "the last attempt to make a backup at \(plan.target) failed\(why)",
+        .info, [plan.target], "the last attempt to make a backup at \(self.place(of: plan)) failed\(why)",
         "it will be retried; to retry it now", "btrpc backup run")
     }
     let problem =
       last.map {
-        "the last backup at \(plan.target) is of \(Format.time(Timestamp(seconds: $0, fraction: 0)))"
-      } ?? "no backup was made at \(plan.target) yet"
+        "the last backup at \(self.place(of: plan)) is of \(Format.time(Timestamp(seconds: $0, fraction: 0)))"
+      } ?? "no backup was made at \(self.place(of: plan)) yet"
     return Finding(
       .warning, [plan.target], problem + why,
       plan.memory.problem == nil
-        ? "check that the timer runs (systemctl --user status btrpc-backup.timer), and make a backup"
+        ? "check that cron or the timer runs (systemctl --user list-timers), and make a backup"
         : "fix that, and make a backup",
       "btrpc backup run")
   }
@@ -120,7 +111,8 @@ extension Diagnosis {
   private static func missingTrial(_ plan: BackupPlan, _ now: Timestamp) -> Finding? {
     if let obstacle = plan.memory.trialObstacle {
       return Finding(
-        .warning, [plan.target], "the test restore of the backups at \(plan.target) could not run: \(obstacle)",
+        .warning, [plan.target],
+        "the test restore of the backups at \(self.place(of: plan)) could not run: \(obstacle)",
         "fix that, and try again", "btrpc backup run")
     }
     guard plan.memory.lastBackup != nil,
@@ -128,7 +120,7 @@ extension Diagnosis {
     else { return nil }
     let last = plan.memory.lastTrial.map { " since \(Format.time(Timestamp(seconds: $0, fraction: 0)))" } ?? " yet"
     return Finding(
-      .warning, [plan.target], "no backup at \(plan.target) was restored as a trial\(last)", "restore one",
+      .warning, [plan.target], "no backup at \(self.place(of: plan)) was restored as a trial\(last)", "restore one",
       "btrpc backup verify \(ShellWord.quoted(plan.target))")
   }
 }

@@ -53,6 +53,7 @@ package struct DomainExamination: Sendable {
     facts.profileDirectory = profileDirectory
     facts.isAnonymous = self.client.profile.path == nil
     facts.caller = self.client.profile.path
+    facts.profileHome = self.client.cluster.home
     facts.expiryReminder = self.client.profile.expiryReminder()
     var omissions: [String] = []
     do { facts.backups = try BackupPlans.read(profileDirectory) } catch {

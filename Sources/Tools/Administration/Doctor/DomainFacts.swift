@@ -84,6 +84,8 @@ package struct DomainFacts: Sendable {
   /// The limits on space that the caller may list.
   package var spaceLimits: [SpaceLimit] = []
   package var earlyDeletions: [EarlyDeletions] = []
+  /// The directory of the profile's first node.
+  package var profileHome: TreePath = .root
   /// The profile's scheduled backups with their last known state; nil if they cannot be read.
   package var backups: [BackupPlan]?
   /// The filesystems of the targets that are folders of this machine, and can be reached.

@@ -53,11 +53,18 @@ struct ManualShell {
     for (link, place) in links {
       try files.createSymbolicLink(atPath: "\(folder)/\(link)", withDestinationPath: place.path(percentEncoded: false))
     }
+    // A page must not enable a timer on the machine that tests it.
+    let stubs = "\(self.scratch.path)/stubs"
+    try files.createDirectory(atPath: stubs, withIntermediateDirectories: true)
+    for tool in ["systemctl", "loginctl"] {
+      try "#!/bin/sh\n".write(toFile: "\(stubs)/\(tool)", atomically: true, encoding: .utf8)
+      try files.setAttributes([.posixPermissions: 0o755], ofItemAtPath: "\(stubs)/\(tool)")
+    }
     let tools = Installed.path(".build/conda/grpcurl/bin")
     self.bash = try Program(
       "bash", ["-c", "cd '\(folder)'\n\(Self.loop)"],
       environment: [
-        "PATH": "\(folder)/.build/python/bin:\(tools):/usr/bin:/bin", "LC_ALL": "C.UTF-8", "TZ": "UTC",
+        "PATH": "\(stubs):\(folder)/.build/python/bin:\(tools):/usr/bin:/bin", "LC_ALL": "C.UTF-8", "TZ": "UTC",
         "PYTHONDONTWRITEBYTECODE": "1", "RCLONE_CONFIG": "\(self.scratch.path)/rclone.conf",
         "HOME": "\(self.scratch.path)/home", "TMPDIR": "\(self.scratch.path)/tmp",
       ])

@@ -38,10 +38,14 @@ struct BackupCreate: ClientCommand {
     discussion: """
       EXAMPLES:
         btrpc backup create /mnt/disk/backups
+        btrpc backup create /mnt/disk/backups --except /site-b
         btrpc backup create --path /site-b bt:///home/backups
 
       The first backup creates the target, and later ones add only changed data. If a backup is interrupted, the next \
       one continues it. Only the owner of the cluster's directory can create backups.
+
+      Without --path, the command backs up the profile's cluster, and then each site below it. If a cluster fails, the \
+      others still get their backups, and the exit status is 1.
 
       DETAILS:
       Your profile remembers each target. If the folder is empty later, the command assumes that the disk is \
@@ -51,11 +55,13 @@ struct BackupCreate: ClientCommand {
       for that domain with --target-profile.
 
       A node serves one backup at a time, and aborts it if the receiver accepts no data for a minute. In JSON, \
-      readBytes is the amount that the node has read, and mayBeStale marks a backup that may lack recent changes.
+      readBytes is the amount that the node has read, and mayBeStale marks a backup that may lack recent changes. The \
+      field sites has the backups of the sites.
       """)
 
   @OptionGroup var options: GlobalOptions
   @OptionGroup var scope: ClusterScope
+  @OptionGroup var exceptions: SiteExceptions
   @OptionGroup var target: BackupTargetOptions
   @OptionGroup var creation: NewTargetOption
 
@@ -74,47 +80,135 @@ struct BackupCreate: ClientCommand {
     var damagedFiles: [String]?
     /// Other backups with damage that this one could not repair.
     var damagedBackups: [String]
+    /// The site's directory; nil for the command's own cluster.
+    var path: String?
+    /// The backups that were made after this one; nil if there are none.
+    var sites: [Report]?
+  }
+
+  /// The attempt to back up one cluster.
+  private struct Attempt: Sendable {
+    /// Nil for the command's own cluster.
+    let site: TreePath?
+    let result: Result<BackupStore.AddedBackup, any Error>
+  }
+
+  func validate() throws {
+    try self.exceptions.validate(for: self.scope)
+    guard self.scope.path == nil || self.exceptions.sites.isEmpty else {
+      throw ValidationError("--path backs up only one cluster, so it needs no --except.")
+    }
   }
 
   func run(_ client: Client) async throws {
-    let progress = ProgressLine("backup", total: nil, isQuiet: self.quiet)
-    defer { progress.finish() }
-    let note = progress.makeFileCallback()
+    let exceptions: [TreePath] = try await self.exceptions.checkedDirectories(client)
     let cluster = try await self.scope.cluster(client)
     let (domain, generation) = (client.profile.domain, try await cluster.status().generation)
-    let made: BackupStore.AddedBackup
+    let attempts: [Attempt]
     do {
-      made = try await self.target.target.withOpenTarget(client, profile: self.target.targetProfile, self.options) {
+      attempts = try await self.target.target.withOpenTarget(client, profile: self.target.targetProfile, self.options) {
         try await BackupStore.requireOtherCluster($0, isOutside: domain, generation: generation)
         let target: RememberedTarget = self.target.remembered(self.options)
         let store: BackupStore = try await target.open($0, for: domain, self.creation.admission)
-        return try await store.withLock { try await target.add(cluster, to: store, progress: note) }
+        return try await store.withLock { try await self.backUp(cluster, except: exceptions, to: store, client) }
       }
-    } catch let error as BlocktreeError where error.isLocalOrRemoteDiskFull {
+    } catch {
+      throw self.explained(error, site: nil)
+    }
+    try await self.printBackups(attempts, client)
+    if !self.quiet, self.scope.path != nil, case .success? = attempts.first?.result {
+      await UncoveredClusters.printNote(below: cluster, client)
+    }
+    CommandOutput.flushQuietly()
+    for attempt in attempts {
+      guard case .failure(let error) = attempt.result else { continue }
+      try ContinueOnError.report(self.explained(error, site: attempt.site), pathCount: attempts.count)
+    }
+  }
+
+  /// Backs up the cluster first, and then its sites. A restore can bring back the names of a site's newer files, but
+  /// not the files of newer names.
+  private func backUp(
+    _ cluster: ClusterClient, except exceptions: [TreePath], to store: BackupStore, _ client: Client
+  ) async throws -> [Attempt] {
+    let own: Attempt = try await self.attempt(.success(cluster), site: nil, to: store)
+    guard self.scope.path == nil else { return [own] }
+    let search: SiteSearch
+    do { search = try await SiteSearch(below: cluster, except: exceptions, client) } catch {
+      try Task.checkCancellation()
+      guard case .success = own.result else { return [own] }
+      let failure: CommandFailure = CommandFailure("no site was backed up: \(ErrorText.text(for: error))")
+      return [own, Attempt(site: nil, result: .failure(failure))]
+    }
+    for site in search.unlisted where exceptions.contains(site) && !self.quiet {
+      CommandOutput.printNote("this site does not answer, so any sites below it are left out, too", about: "\(site)")
+    }
+    var attempts: [Attempt] = [own]
+    for site in search.sites {
+      if try await store.isStored(by: site.generation, of: client.profile.domain) {
+        CommandOutput.printError(Terminal.escaped("btrpc: warning: \(site.path): \(BackupText.siteStoresTarget)"))
+      } else {
+        attempts.append(try await self.attempt(site.cluster, site: site.path, to: store))
+      }
+    }
+    return attempts
+  }
+
+  private func attempt(
+    _ cluster: Result<ClusterClient, any Error>, site: TreePath?, to store: BackupStore
+  ) async throws -> Attempt {
+    let progress: ProgressLine = ProgressLine(site?.description ?? "backup", total: nil, isQuiet: self.quiet)
+    defer { progress.finish() }
+    do {
+      let made: BackupStore.AddedBackup = try await self.target.remembered(self.options).add(
+        try cluster.get(), to: store, progress: progress.makeFileCallback())
+      return Attempt(site: site, result: .success(made))
+    } catch {
+      try Task.checkCancellation()
+      return Attempt(site: site, result: .failure(error))
+    }
+  }
+
+  private func explained(_ error: any Error, site: TreePath?) -> any Error {
+    var error: any Error = error
+    if (error as? BlocktreeError)?.isLocalOrRemoteDiskFull == true {
       // The target is full. Do not remove old backups to make space: the user must decide which ones.
-      throw CommandFailure(
+      error = CommandFailure(
         "\(self.target.target.text) is too full for another backup; make room, or keep fewer backups: see 'btrpc help "
           + "backup prune'")
     }
-    progress.finish()
-    let summary = made.summary
-    defer { StaleBackupReport.printWarning(made.id, summary) }
-    if !made.damagedBackups.isEmpty {
-      CommandOutput.printError(Terminal.escaped("btrpc: \(BackupText.unrepairedWarning(made.damagedBackups))"))
-    }
-    if !self.quiet { await UncoveredClusters.printNote(below: cluster, client) }
-    if self.options.json {
-      return try JSONOutput.print(
+    guard let site else { return error }
+    return CommandFailure(about: RemotePath(site), "this site was not backed up: \(ErrorText.text(for: error))")
+  }
+
+  private func printBackups(_ attempts: [Attempt], _ client: Client) async throws {
+    var reports: [Report] = []
+    var damaged: [String] = []
+    for attempt in attempts {
+      guard case .success(let made) = attempt.result else { continue }
+      let summary: BackupSummary = made.summary
+      defer { StaleBackupReport.printWarning(made.id, summary) }
+      // A later backup may have repaired what an earlier one could not.
+      damaged = made.damagedBackups
+      reports.append(
         Report(
           id: made.id, records: summary.recordCount, bytes: summary.itemByteCount, newBytes: made.newByteCount,
           readBytes: made.readByteCount, mayBeStale: summary.mayBeStale, damagedFiles: DamagedFilesReport.ids(summary),
-          damagedBackups: made.damagedBackups))
+          damagedBackups: made.damagedBackups, path: attempt.site?.description))
+      if self.options.json { continue }
+      let label: String = attempt.site.map { "\($0): " } ?? ""
+      try CommandOutput.printLine(
+        Terminal.escaped(
+          "\(label)made \(made.id): \(summary.recordCount) records, \(Format.size(summary.itemByteCount))B, "
+            + "\(Format.size(made.newByteCount))B of it new"))
+      try await DamagedFilesReport.printWarning(summary, client)
     }
-    try CommandOutput.printLine(
-      Terminal.escaped(
-        "made \(made.id): \(summary.recordCount) records, \(Format.size(summary.itemByteCount))B, "
-          + "\(Format.size(made.newByteCount))B of it new"))
-    try await DamagedFilesReport.printWarning(summary, client)
+    if !damaged.isEmpty {
+      CommandOutput.printError(Terminal.escaped("btrpc: \(BackupText.unrepairedWarning(damaged))"))
+    }
+    guard self.options.json, var report = reports.first else { return }
+    if reports.count > 1 { report.sites = Array(reports.dropFirst()) }
+    try JSONOutput.print(report)
   }
 }
 
@@ -242,7 +336,7 @@ struct BackupVerify: AsyncParsableCommand {
         btrpc backup verify /mnt/disk/backups 2026-12-22T02-00-05Z
         btrpc backup verify /mnt/disk/backups --root-key /media/stick/root-key.pem
 
-      The command reads all stored data once. Then it restores the latest backup, or the one that you name, into a \
+      The command reads all stored data. It restores each cluster's latest backup, or the one that you name, into a \
       temporary directory, and checks that each file has all of its data. No node needs to run. With --root-key, it \
       also checks that this key opens the backup, and lists the key-isolated directories that also need a profile.
 
@@ -265,7 +359,7 @@ struct BackupVerify: AsyncParsableCommand {
   @OptionGroup var options: GlobalOptions
   @OptionGroup var target: BackupTargetOptions
 
-  @Argument(help: "The backup to restore (default: the last).")
+  @Argument(help: "The backup to restore (default: the last of each cluster).")
   var id: String?
 
   @Option(
@@ -301,6 +395,23 @@ struct BackupVerify: AsyncParsableCommand {
     /// With --root-key: the directories that it does not open.
     var isolatedDirectories: [String]?
     var sitesWithoutParentBackup: [String]?
+    /// The backups of further clusters that were restored; nil if there are none.
+    var restoredSites: [String]?
+  }
+
+  /// The test restore of one cluster's backup.
+  private struct Trial: Sendable {
+    let id: String
+    let summary: BackupSummary
+    let outcome: BackupTrialOutcome
+  }
+
+  private struct Examination: Sendable {
+    let first: Trial
+    let sites: [Trial]
+    let damage: BackupStore.Damage?
+    let stale: [String]
+    let closed: ClosedDirectories?
   }
 
   /// Records the result of the trial in the matching plans of the profile, too, for `btrpc doctor`.
@@ -310,49 +421,84 @@ struct BackupVerify: AsyncParsableCommand {
     let target: RememberedTarget = self.target.remembered(self.options)
     try? BackupPlans.change(self.options.profileDirectory) { plans in
       for index in plans.indices where target.isTarget(of: plans[index]) {
-        guard plans[index].hasBackups(of: trialResult.generation) else { continue }
-        (plans[index].memory.lastTrial, plans[index].memory.trialProblem) = (trialResult.time, trialResult.problem)
-        plans[index].memory.trialObstacle = nil
+        plans[index].changeResults { memory in
+          guard memory.generation == trialResult.generation else { return }
+          (memory.lastTrial, memory.trialProblem) = (trialResult.time, trialResult.problem)
+          memory.trialObstacle = nil
+        }
       }
     }
+  }
+
+  /// Runs the trials, and checks all stored data. Needs the store's lock.
+  private func examine(
+    _ store: BackupStore, isReadOnly: Bool, keys: BackupReaderKeys?, progress: ProgressLine?
+  ) async throws -> Examination {
+    let (id, backup, _) = try await Self.chooseBackup(self.id, in: store)
+    var others: [BackupStore.NamedBackup] = []
+    if self.id == nil { others = try await Self.latestOfOtherClusters(than: backup.summary, in: store) }
+    var closed: ClosedDirectories?
+    if let keys {
+      // The newest backup selects the latest ones of all clusters.
+      let newer: [BackupStore.NamedBackup] = others.filter {
+        $0.backup.summary.nanoseconds > backup.summary.nanoseconds
+      }
+      let newest: String? = newer.max { $0.backup.summary.nanoseconds < $1.backup.summary.nanoseconds }?.id
+      closed = try await Self.directories(closedTo: keys, in: newest ?? id, store)
+    }
+    let stale: [String] = try await store.readableBackups().filter(\.backup.summary.mayBeStale).map(\.id)
+    let first: (outcome: BackupTrialOutcome, damage: BackupStore.Damage?) = try await store.verifyAndTestRestore(
+      id, backup, in: self.temporary, isReadOnly: isReadOnly, checksDataWithoutTrial: true, progress: progress)
+    var damage: BackupStore.Damage? = first.damage
+    var sites: [Trial] = []
+    for other in others {
+      let next: (outcome: BackupTrialOutcome, damage: BackupStore.Damage?) = try await store.verifyAndTestRestore(
+        other.id, other.backup, in: self.temporary, isReadOnly: isReadOnly, checksDataWithoutTrial: false,
+        checked: damage, progress: progress)
+      damage = next.damage ?? damage
+      sites.append(Trial(id: other.id, summary: other.backup.summary, outcome: next.outcome))
+    }
+    let identity: String? = try? await BackupStoreIdentity.read(at: store.location)
+    if let damage { self.target.remembered(self.options).setHasDamage(!damage.backups.isEmpty, of: identity) }
+    return Examination(
+      first: Trial(id: id, summary: backup.summary, outcome: first.outcome), sites: sites, damage: damage, stale: stale,
+      closed: closed)
   }
 
   func run() async throws {
     let progress: ProgressLine? = .forWork(isQuiet: self.quiet)
     defer { progress?.finish() }
-    let (wanted, temporary) = (self.id, self.temporary)
     let keys: BackupReaderKeys? = try self.rootKey.map { try BackupReaderKeys(rootKey: $0) }
-    let (id, summary, stale, closed, (outcome, damage)) = try await self.target.withStore(self.options) { store in
+    let found: Examination = try await self.target.withStore(self.options) { store in
       try await store.withLockEvenIfReadOnly { isReadOnly in
-        let (id, backup, _) = try await Self.chooseBackup(wanted, in: store)
-        var closed: ClosedDirectories?
-        if let keys { closed = try await Self.directories(closedTo: keys, in: id, store) }
-        let stale = try await store.readableBackups().filter(\.backup.summary.mayBeStale).map(\.id)
-        let result = try await store.verifyAndTestRestore(
-          id, backup, in: temporary, isReadOnly: isReadOnly, checksDataWithoutTrial: true, progress: progress)
-        let identity: String? = try? await BackupStoreIdentity.read(at: store.location)
-        if let damage = result.damage {
-          self.target.remembered(self.options).setHasDamage(!damage.backups.isEmpty, of: identity)
-        }
-        return (id, backup.summary, stale, closed, result)
+        try await self.examine(store, isReadOnly: isReadOnly, keys: keys, progress: progress)
       }
     }
     progress?.finish()
-    let (hasVerdict, problem): (Bool, String?)
-    switch outcome {
-    case .verdict(let verdict):
-      self.recordTrialInPlans(verdict)
-      (hasVerdict, problem) = (true, verdict.problem)
-    case .couldNotRun(let obstacle):
-      hasVerdict = false
-      problem = BackupText.trialCouldNotRun(id, obstacle) + (damage?.lossText.map { "; \($0)" } ?? "")
+    let (id, summary, stale): (String, BackupSummary, [String]) = (found.first.id, found.first.summary, found.stale)
+    let (closed, damage): (ClosedDirectories?, BackupStore.Damage?) = (found.closed, found.damage)
+    let trials: [Trial] = [found.first] + found.sites
+    var hasVerdict: Bool = true
+    var problems: [String] = []
+    for trial in trials {
+      switch trial.outcome {
+      case .verdict(let verdict):
+        self.recordTrialInPlans(verdict)
+        if let text = verdict.problem, !problems.contains(text) { problems.append(text) }
+      case .couldNotRun(let obstacle):
+        hasVerdict = false
+        problems.append(BackupText.trialCouldNotRun(trial.id, obstacle))
+      }
     }
+    if let loss = damage?.lossText, !problems.contains(where: { $0.hasSuffix(loss) }) { problems.append(loss) }
+    let problem: String? = problems.isEmpty ? nil : problems.joined(separator: "; ")
     let report = Report(
       restored: id, isWell: problem == nil, hasVerdict: hasVerdict,
-      isComplete: problem == nil && summary.damagedFiles.isEmpty, problem: problem,
+      isComplete: problem == nil && trials.allSatisfy { $0.summary.damagedFiles.isEmpty }, problem: problem,
       damagedBackups: damage?.backups ?? [],
-      damagedPieces: damage?.pieces ?? [], mayBeStale: summary.mayBeStale, staleBackups: stale,
-      isolatedDirectories: closed?.isolated.sorted(), sitesWithoutParentBackup: closed?.withoutParentBackup.sorted())
+      damagedPieces: damage?.pieces ?? [], mayBeStale: trials.contains { $0.summary.mayBeStale }, staleBackups: stale,
+      isolatedDirectories: closed?.isolated.sorted(), sitesWithoutParentBackup: closed?.withoutParentBackup.sorted(),
+      restoredSites: found.sites.isEmpty ? nil : found.sites.map(\.id))
     if self.options.json {
       try JSONOutput.print(report)
     } else if let problem = report.problem {
@@ -365,6 +511,11 @@ struct BackupVerify: AsyncParsableCommand {
       let state: String = report.isComplete ? "all backups are complete" : "the backup is incomplete"
       try CommandOutput.printLine(
         Terminal.escaped("\(state); \(report.restored) was restored, and \(DamagedFilesReport.trialResult(summary))"))
+      for site in found.sites {
+        let result: String = DamagedFilesReport.trialResult(site.summary)
+        try CommandOutput.printLine(
+          Terminal.escaped("\(site.id) by \(site.summary.process) was restored, and \(result)"))
+      }
       for line in keys == nil ? [] : Self.lines(for: closed) { try CommandOutput.printLine(Terminal.escaped(line)) }
     }
     if !self.options.json, !stale.isEmpty {
@@ -400,7 +551,20 @@ struct BackupVerify: AsyncParsableCommand {
       + exceptions
   }
 
-  /// The named backup, or the last one. Warns of newer ones that it skips.
+  /// The latest backup of each other cluster of a backup's domain.
+  static func latestOfOtherClusters(than own: BackupSummary, in store: BackupStore) async throws
+    -> [BackupStore.NamedBackup]
+  {
+    let others: [BackupStore.NamedBackup] = try await store.readableBackups().filter {
+      $0.backup.summary.domain == own.domain && $0.backup.summary.generation != own.generation
+    }
+    return Set(others.map { $0.backup.summary.generation }).sorted().compactMap { generation in
+      BackupStore.mostRecent(of: others.filter { $0.backup.summary.generation == generation })
+    }
+  }
+
+  /// The named backup, or the last one of the root cluster. Without that cluster's backups, the last one of the oldest
+  /// site. Warns of newer ones that it skips.
   static func chooseBackup(_ id: String?, in store: BackupStore) async throws -> (
     String, StoredBackup, skipsUnreadable: Bool
   ) {
@@ -411,8 +575,9 @@ struct BackupVerify: AsyncParsableCommand {
       return (id, backup, false)
     }
     let catalog: BackupCatalog = try await ReadableBackup.all(in: store)
-    if let last = catalog.readable.last,
-      let best = BackupStore.mostRecent(of: try await store.backups(of: last.domain, generation: last.generation))
+    if let domain = catalog.readable.last?.domain,
+      let generation = catalog.readable.filter({ $0.domain == domain }).map(\.generation).min(),
+      let best = BackupStore.mostRecent(of: try await store.backups(of: domain, generation: generation))
     {
       let skipped: SkippedBackups = SkippedBackups(in: catalog, used: catalog.readable.filter { $0.id == best.id })
       skipped.printWarnings()
@@ -434,7 +599,8 @@ struct BackupExport: AsyncParsableCommand {
         btrpc backup export /mnt/disk/backups - | zstd > saved.zst
 
       Use this to carry a backup elsewhere. You also need it to restore a backup that is stored in a domain, because \
-      'btnode restore' reads only local files. The command exports the latest backup, unless you use --id.
+      'btnode restore' reads only local files. A file holds one cluster. The command exports the root cluster's \
+      latest backup, and names those of the sites, which you can export with --id.
 
       DETAILS:
       The file has the format of 'btrpc cluster backup'. If a newer backup was skipped because it is damaged, the file \
@@ -444,7 +610,7 @@ struct BackupExport: AsyncParsableCommand {
   @OptionGroup var options: GlobalOptions
   @OptionGroup var target: BackupTargetOptions
 
-  @Option(help: "The backup (default: the last).")
+  @Option(help: "The backup (default: the root cluster's last).")
   var id: String?
 
   @Argument(help: ArgumentHelp("The file to create; - is standard output.", valueName: "file"), completion: .file())
@@ -456,6 +622,12 @@ struct BackupExport: AsyncParsableCommand {
       let (id, backup, skipsUnreadable) = try await BackupVerify.chooseBackup(wanted, in: store)
       _ = try await store.export(backup, toFile: file)
       StaleBackupReport.printWarning(id, backup.summary)
+      if wanted == nil {
+        for site in try await BackupVerify.latestOfOtherClusters(than: backup.summary, in: store) {
+          CommandOutput.printNote(
+            "the file does not include the cluster of \(site.backup.summary.process); export that with --id \(site.id)")
+        }
+      }
       return (id, skipsUnreadable)
     }
     if file != "-" { try CommandOutput.printLine(Terminal.escaped("wrote \(id) to \(file)")) }

@@ -13,7 +13,7 @@ struct BackupMetrics {
 
   init(_ plans: [BackupPlan]) {
     func family(_ name: String, _ help: String, _ value: (BackupPlan) -> Int64) -> MetricFamily {
-      let samples = Self.distinct(plans).map { plan in
+      let samples = Self.distinct(plans + plans.flatMap(\.sitePlans)).map { plan in
         MetricFamily.Sample(
           [.init("path", plan.path ?? "/"), .init("target", plan.target)], .integer(UInt64(clamping: value(plan))))
       }

@@ -81,6 +81,12 @@ extension BackupStore {
     }
   }
 
+  /// Whether a cluster stores this target. Each backup of that cluster would contain all earlier ones.
+  func isStored(by generation: UInt64, of domain: String) async throws -> Bool {
+    guard let storing = try await self.location.storingCluster() else { return false }
+    return storing.domain == domain && storing.generation == generation
+  }
+
   /// The backup with the most recent data, given those of one cluster, oldest first.
   static func mostRecent(of backups: [NamedBackup]) -> NamedBackup? {
     BackupCoverage.withoutOutdated(backups) { BackupCoverage($0.backup.summary) }.last
@@ -118,8 +124,8 @@ extension BackupStore {
   }
 }
 
-/// One run of a plan. The backups at the target decide which tasks are due, so a task that another machine has
-/// performed is not repeated.
+/// One run of a plan for one cluster. The backups at the target decide which tasks are due, so a task that another
+/// machine has performed is not repeated.
 struct BackupPlanRun: Sendable {
   let plan: BackupPlan
   let target: RememberedTarget
@@ -127,13 +133,15 @@ struct BackupPlanRun: Sendable {
   /// Called with messages for the user.
   let report: @Sendable (String) -> Void
 
-  /// - Returns: the target's state, to be stored in the plan.
-  func run(_ client: Client, _ store: BackupStore) async throws -> BackupPlan.LastResults {
-    let cluster = if let path = self.plan.path { try await client.cluster(serving: path) } else { client.cluster }
+  /// - Parameter checked: the result of a check of all stored data, if this run has made one that found no damage.
+  /// - Returns: the cluster's results, to be stored in the plan; and `checked` for the next cluster.
+  func run(
+    _ cluster: ClusterClient, _ client: Client, _ store: BackupStore, checked: BackupStore.Damage?
+  ) async throws -> (BackupPlan.LastResults, BackupStore.Damage?) {
     let status = try await cluster.status()
     let (domain, generation) = (client.profile.domain, status.generation)
     let owner = BackedUpCluster(domain: domain, generation: generation)
-    return try await store.withLock {
+    return try await store.withLock { () async throws -> (BackupPlan.LastResults, BackupStore.Damage?) in
       var backups = try await store.backups(of: domain, generation: generation)
       var trialResult = try await BackupTrialResult.read(store, of: domain, generation: generation)
       let identity: String? = try await BackupStoreIdentity.read(at: store.location)
@@ -164,13 +172,17 @@ struct BackupPlanRun: Sendable {
         if !damaged.isEmpty, removal.obstacles.isEmpty { self.report(BackupText.unrepairedWarning(damaged)) }
       }
       var memory = BackupPlan.LastResults()
+      var clean: BackupStore.Damage? = hasDamage ? nil : checked
       if let (id, backup) = BackupStore.mostRecent(of: backups),
         isDamaged || BackupPlan.isDue(self.plan.trialEvery, last: trialResult?.time, now: self.now)
       {
         // The next run repeats a trial that cannot run, so do not read all other data each time.
         let (outcome, damage): (BackupTrialOutcome, BackupStore.Damage?) = try await store.verifyAndTestRestore(
-          id, backup, in: self.plan.temporary, checksDataWithoutTrial: false)
-        if let damage { self.target.setHasDamage(!damage.backups.isEmpty, of: identity) }
+          id, backup, in: self.plan.temporary, checksDataWithoutTrial: false, checked: clean)
+        if let damage {
+          self.target.setHasDamage(!damage.backups.isEmpty, of: identity)
+          clean = damage.backups.isEmpty ? damage : nil
+        }
         switch outcome {
         case .verdict(let verdict):
           trialResult = verdict
@@ -190,7 +202,7 @@ struct BackupPlanRun: Sendable {
       memory.problem = backups.last.flatMap { StaleBackupReport.warning($0.id, $0.backup.summary) }
       memory.lostFiles = backups.last.flatMap { DamagedFilesReport.ids($0.backup.summary) }.map { Array($0.prefix(16)) }
       (memory.lastTrial, memory.trialProblem) = (trialResult?.time, trialResult?.problem)
-      return memory
+      return (memory, clean)
     }
   }
 
@@ -231,6 +243,9 @@ enum BackupText {
   static func trialCouldNotRun(_ id: String, _ obstacle: String) -> String {
     "the test restore of \(id) could not run: \(obstacle)"
   }
+
+  static let siteStoresTarget: String =
+    "this site stores the target, so it is not backed up there; choose a target outside the domain"
 
   static func unrepairedWarning(_ ids: [String]) -> String {
     "warning: the new backup could not repair the damage in \(Diagnosis.list(ids)); see 'btrpc backup verify'"

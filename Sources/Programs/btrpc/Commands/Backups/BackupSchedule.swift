@@ -17,19 +17,26 @@ struct BackupSchedule: AsyncParsableCommand {
       EXAMPLES:
         btrpc backup schedule /mnt/disk/backups
         btrpc backup schedule /mnt/disk/backups --every hour --keep-hourly 24
+        btrpc backup schedule /mnt/disk/backups --except /site-b
         btrpc backup schedule
 
-      A schedule says where backups go, how often they are created, and how long they are kept. It is only stored in \
-      your profile: 'btrpc backup run' does the work, and must run every 15 minutes. The package has a timer for this:
+      A schedule says where backups go, how often they are created, and how long they are kept. Without --path, it \
+      covers the profile's cluster and all sites below it, including those that you add later.
 
-        systemctl --user enable --now btrpc-backup.timer
+      The command enables a systemd timer, which runs 'btrpc backup run' for this profile every 15 minutes, even while \
+      you are logged out. If that is impossible, it saves the schedule, prints a line for cron, and fails. To use cron \
+      from the start, add --no-timer.
 
       Each hour, day or week (in UTC) gets one backup. A missed backup is created as soon as the machine and the \
       target are available. 'btrpc doctor' reports problems.
 
       DETAILS:
       For an existing schedule, only the options that you give change. Remove a rule with 0, as in --keep-weekly 0, \
-      and the whole schedule with --remove.
+      and the whole schedule with --remove. --except replaces the list of excluded sites. A change leaves timers \
+      alone, but a command that changes nothing enables the timer again.
+
+      'btrpc doctor' fails for a cluster that no schedule of the profile covers or excludes. So --except also works \
+      with --path, to say that a cluster needs no backups from this profile.
 
       If several machines have the same schedule, only one of them creates each backup.
       """)
@@ -48,6 +55,11 @@ struct BackupSchedule: AsyncParsableCommand {
   var targetProfile: String?
 
   @OptionGroup var scope: ClusterScope
+  @OptionGroup var exceptions: SiteExceptions
+
+  @Flag(help: "Include the sites that this schedule has left out with --except.")
+  var allSites: Bool = false
+
   @OptionGroup var creation: NewTargetOption
 
   @Option(help: "How often to create a backup (for a new schedule: day).")
@@ -67,7 +79,14 @@ struct BackupSchedule: AsyncParsableCommand {
   @Flag(name: .customLong("remove"), help: "Stop the scheduled backups to this target. Existing backups stay.")
   var removesSchedule = false
 
+  @Flag(help: "Only save the schedule. You must run 'btrpc backup run' regularly, for example from cron.")
+  var noTimer: Bool = false
+
   func validate() throws {
+    try self.exceptions.validate(for: self.scope)
+    guard !self.allSites || self.exceptions.sites.isEmpty else {
+      throw ValidationError("Use either --except or --all-sites.")
+    }
     guard self.target != nil || !self.removesSchedule else { throw ValidationError("Name the target.") }
   }
 
@@ -91,11 +110,14 @@ struct BackupSchedule: AsyncParsableCommand {
       }
       return try CommandOutput.printLine(Terminal.escaped("no more backups to \(text); existing backups stay"))
     }
+    try await self.checkExceptions()
+    var former: BackupPlan?
     var planned: BackupPlan = try self.changed(plan, at: target, among: try BackupPlans.read(directory))
     try await self.createTarget(target, targetProfile: planned.targetProfile)
     try BackupPlans.change(directory) { plans in
       planned = try self.changed(plan, at: target, among: plans)
       if let index = plans.firstIndex(where: planned.hasSameClusterAndTarget) {
+        former = plans[index]
         plans[index] = planned
       } else {
         guard plans.count < BackupPlans.countMax else {
@@ -105,10 +127,27 @@ struct BackupSchedule: AsyncParsableCommand {
       }
     }
     try self.list([planned])
-    if !self.options.json {
-      CommandOutput.printError(
-        "btrpc: to make the backups, 'btrpc backup run' must run every quarter of an hour: systemctl --user enable "
-          + "--now btrpc-backup.timer")
+    // Repeating a command changes nothing, and is how a user tries the timer again.
+    let isChange: Bool = former != nil && (former != planned || self.creation.newTarget)
+    if !self.noTimer, !isChange { try await self.startTimer() }
+  }
+
+  private func startTimer() async throws {
+    let timer: BackupTimer = BackupTimer(profile: self.options.profileDirectory)
+    CommandOutput.flushQuietly()
+    do { try await timer.enable() } catch let error as CommandFailure {
+      throw CommandFailure(
+        "the schedule is saved, but no timer runs it, because \(error.message). Fix that and repeat this command, or "
+          + "add this line with 'crontab -e': \(timer.cronLine)")
+    }
+    if self.options.json { return }
+    try CommandOutput.printLine("started \(timer.name).timer, which looks for due backups within two minutes")
+  }
+
+  private func checkExceptions() async throws {
+    if self.exceptions.sites.isEmpty { return }
+    try await withClient(try self.options.loadProfile(), configuration: self.options.clientConfiguration) { client in
+      _ = try await self.exceptions.checkedDirectories(client)
     }
   }
 
@@ -131,6 +170,8 @@ struct BackupSchedule: AsyncParsableCommand {
     plan.targetProfile = self.targetProfile.map(BackupTarget.absolute) ?? plan.targetProfile
     plan.temporary = self.temporary.map(BackupTarget.absolute) ?? plan.temporary
     (plan.every, plan.trialEvery) = (self.every ?? plan.every, self.verifyEvery ?? plan.trialEvery)
+    if self.allSites { plan.except = nil }
+    if !self.exceptions.sites.isEmpty { plan.except = self.exceptions.sites.map(\.pathInDomain) }
     return plan
   }
 
@@ -167,6 +208,9 @@ struct BackupSchedule: AsyncParsableCommand {
     var trialProblem: String?
     var trialObstacle: String?
     var problem: String?
+    var except: [String]?
+    /// The results of each site that the runs have found; nil if there are none.
+    var sites: [Report]?
 
     init(_ plan: BackupPlan) {
       func time(_ seconds: Int64?) -> String? { seconds.map { "\(Timestamp(seconds: $0, fraction: 0))" } }
@@ -178,13 +222,22 @@ struct BackupSchedule: AsyncParsableCommand {
       self.lastTrial = time(plan.memory.lastTrial)
       (self.trialProblem, self.problem) = (plan.memory.trialProblem, plan.memory.problem)
       self.trialObstacle = plan.memory.trialObstacle
+      self.except = plan.except
+      let sites: [BackupPlan] = plan.sitePlans
+      self.sites = sites.isEmpty ? nil : sites.map { Report($0) }
     }
   }
 
   private func list(_ plans: [BackupPlan]) throws {
     if self.options.json { return try JSONOutput.print(plans.map(Report.init)) }
     if plans.isEmpty { return try CommandOutput.printLine("nothing is scheduled") }
-    for plan in plans { try CommandOutput.printLine(Terminal.escaped(Self.line(plan))) }
+    for plan in plans {
+      try CommandOutput.printLine(Terminal.escaped(Self.line(plan)))
+      for site in plan.sitePlans {
+        let last: String? = site.memory.lastBackup.map { "last \(Format.time(Timestamp(seconds: $0, fraction: 0)))" }
+        try CommandOutput.printLine(Terminal.escaped("  \(site.path ?? "/"): \(last ?? "no backup yet")"))
+      }
+    }
   }
 
   private static func line(_ plan: BackupPlan) -> String {
@@ -194,7 +247,8 @@ struct BackupSchedule: AsyncParsableCommand {
       kept.append("\(count) \(period.rawValue)\(count == 1 ? "" : "s")")
     }
     let last = plan.memory.lastBackup.map { "; last \(Format.time(Timestamp(seconds: $0, fraction: 0)))" } ?? ""
-    return "every \(plan.every.rawValue): \(plan.path ?? "the domain") to \(plan.target), "
+    let except: String = plan.except.map { " except \($0.joined(separator: ", "))" } ?? ""
+    return "every \(plan.every.rawValue): \(plan.path ?? "the domain")\(except) to \(plan.target), "
       + "kept for \(kept.joined(separator: ", "))\(last)"
   }
 }
@@ -209,8 +263,8 @@ struct ScheduledBackupRun: ClientCommand {
         btrpc backup run
         btrpc backup run --metrics /var/lib/prometheus/node-exporter/backups.prom
 
-      Run this from a timer; see 'btrpc help backup schedule'. It does nothing if nothing is due. If one target is \
-      unavailable, the other targets still get their backups. The exit status is 1 if any of the work failed.
+      The timer of 'btrpc backup schedule' runs this, or cron. It does nothing if nothing is due. If a target or a \
+      site is unavailable, the other backups are still made. The exit status is 1 if any of the work failed.
 
       --metrics writes the times of the last backups and test restores to a file for Prometheus's node exporter. The \
       package has alerts for them.
@@ -232,47 +286,9 @@ struct ScheduledBackupRun: ClientCommand {
       CommandOutput.printError("btrpc: no backups are scheduled; see 'btrpc help backup schedule'")
     }
     for plan in scheduled {
-      var memory = plan.memory
-      do {
-        memory = try await self.run(plan, client)
-        if memory.trialProblem != nil || memory.trialObstacle != nil { hasFailed = true }
-      } catch let error as BlocktreeError where error.reason == .locked {
-        try CommandOutput.printLine(Terminal.escaped("\(plan.target): another machine is making this backup"))
-        continue
-      } catch {
-        if error is CancellationError || error is PipeClosed { throw error }
-        let line = ErrorText.sentence(for: error)
-        CommandOutput.printError(Terminal.escaped("btrpc: \(plan.target): ") + line)
-        memory.problem = line
-        hasFailed = true
-      }
-      let seen = memory
-      try BackupPlans.change(directory) { plans in
-        // Find the plan again, because the user may have changed the plans meanwhile.
-        for index in plans.indices where plans[index].hasSameClusterAndTarget(as: plan) {
-          // The run, and readers beside it, have recorded damage already.
-          let damagedStores: Set<String>? = plans[index].memory.damagedStores
-          plans[index].memory = seen
-          plans[index].memory.damagedStores = damagedStores
-        }
-      }
+      if try await !ScheduleRun(plan: plan, client: client, options: self.options).run() { hasFailed = true }
     }
     if let metrics { try BackupMetrics(try BackupPlans.read(directory)).write(to: metrics) }
     if hasFailed { throw ExitCode.failure }
-  }
-
-  private func run(_ plan: BackupPlan, _ client: Client) async throws -> BackupPlan.LastResults {
-    guard let target = BackupTarget(argument: plan.target) else {
-      throw CommandFailure(
-        "\(plan.target) is not a target")
-    }
-    let remembered: RememberedTarget = .init(
-      target, targetProfile: plan.targetProfile, profile: self.options.profileDirectory)
-    let work = BackupPlanRun(plan: plan, target: remembered, now: .now) { line in
-      try? CommandOutput.printLine(Terminal.escaped("\(plan.target): \(line)"))
-    }
-    return try await target.withOpenTarget(client, profile: plan.targetProfile, self.options) { place in
-      try await work.run(client, try await remembered.open(place, for: client.profile.domain, .existing))
-    }
   }
 }

@@ -21,10 +21,11 @@ extension BackupStore {
   /// - Parameters:
   ///   - isReadOnly: whether to leave damaged pieces in place, and the result unrecorded.
   ///   - checksDataWithoutTrial: whether to check the stored data even if the trial cannot run.
+  ///   - checked: the result of a check that the caller has just made. A successful trial does not repeat that check.
   /// - Returns: the damage is nil if the stored data was not checked.
   func verifyAndTestRestore(
     _ id: String, _ backup: StoredBackup, in directory: String?, isReadOnly: Bool = false,
-    checksDataWithoutTrial: Bool, progress: (any WorkProgress)? = nil
+    checksDataWithoutTrial: Bool, checked: Damage? = nil, progress: (any WorkProgress)? = nil
   ) async throws -> (outcome: BackupTrialOutcome, damage: Damage?) {
     var problem: String?
     var obstacle: String?
@@ -43,8 +44,14 @@ extension BackupStore {
       }
       obstacle = reason
     }
-    let damage: Damage = try await self.checkAndQuarantine(
-      isReadOnly: isReadOnly, except: problem == nil && obstacle == nil ? backup : nil, progress: progress)
+    let isRestored: Bool = problem == nil && obstacle == nil
+    let damage: Damage
+    if let checked, isRestored {
+      damage = checked
+    } else {
+      damage = try await self.checkAndQuarantine(
+        isReadOnly: isReadOnly, except: isRestored ? backup : nil, progress: progress)
+    }
     // Damaged pieces explain a failed trial, and the next backup may repair them.
     if damage.backups.contains(id) { (problem, obstacle) = (nil, nil) }
     if let obstacle { return (.couldNotRun(obstacle), damage) }

@@ -63,7 +63,8 @@ struct RememberedTarget: Sendable {
   func retention(of plan: BackupPlan, generation: UInt64) throws -> BackupRetention {
     var retention: BackupRetention = plan.keep
     for other in try BackupPlans.read(self.profile) where self.isTarget(of: other) {
-      if (other.memory.generation ?? generation) == generation { retention = retention.union(other.keep) }
+      let coversSite: Bool = other.sitePlans.contains { $0.hasBackups(of: generation) }
+      if coversSite || (other.memory.generation ?? generation) == generation { retention = retention.union(other.keep) }
     }
     return retention
   }
