@@ -115,6 +115,7 @@ extension Replica {
       // them.
       if commit <= Limits.indexMax { self.requiredLastIndex = max(self.requiredLastIndex, commit) }
       self.violated(.commitBeyondLog, by: sender, into: &effects)
+      self.endTermIfLeaderIsBlocked(into: &effects)
     } else {
       self.advanceCommit(to: commit)
     }

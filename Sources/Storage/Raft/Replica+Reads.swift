@@ -32,7 +32,7 @@ extension Replica {
   mutating func read(_ id: ReadID, into effects: inout [Effect]) {
     if self.role == .leader {
       self.serveOrQueueRead(.local(id), into: &effects)
-    } else if self.leader == nil {
+    } else if self.leader == nil || self.isRolledBack {
       effects.append(.readFailed(id, .noLeader))
     } else if self.unsentReads.count >= self.configuration.pendingReadsMax
       || self.readsSentToLeader.count >= self.configuration.pendingReadsMax

@@ -33,6 +33,8 @@ public struct Replica: Sendable {
   package var lastResortLeaders: Set<MemberID> = []
   /// Whether this member is about to stop, so that it accepts no transfer of leadership.
   package var isStopping: Bool = false
+  /// Whether this member abstains: it sends nothing, and accepts no entries. See `Replica+Rollback`.
+  package internal(set) var isRolledBack: Bool = false
 
   // The values last reported to the driver, so that only changes are reported.
   var lastReportedLeadership: Leadership
@@ -221,6 +223,7 @@ public struct Replica: Sendable {
     // Ignore messages of other incarnations of the cluster.
     guard message.incarnation == self.configuration.incarnation, sender != self.id else { return }
     guard message.term <= Limits.termMax else { return self.violated(.termBeyondLimit, by: sender, into: &effects) }
+    if self.isRolledBack { return self.receiveWhileRolledBack(message, from: sender, into: &effects) }
     self.receiveReport(in: message, from: sender, into: &effects)
 
     // A request for votes does not by itself make the receiver adopt its term: see Replica+Election.
@@ -269,6 +272,7 @@ public struct Replica: Sendable {
   mutating func send(
     _ body: Message.Body, with report: LinkReport = LinkReport(), to member: MemberID, into effects: inout [Effect]
   ) {
+    guard !self.isRolledBack else { return }
     var message = Message(
       incarnation: self.configuration.incarnation, term: self.term, body: body, pause: self.announcedPause(for: body))
     message.report = report

@@ -75,7 +75,9 @@ extension Replica {
   /// member like one that lost its disk. While it lacks these entries, it does not campaign, and votes only for members
   /// that have them. The leader that has its acknowledgement does not send it these entries again, but a later leader
   /// does.
-  public var firstForgotten: LogIndex? { self.requiredLastIndex > self.log.lastIndex ? self.log.lastIndex.next : nil }
+  public var firstForgotten: LogIndex? {
+    self.isRolledBack || self.requiredLastIndex > self.log.lastIndex ? self.log.lastIndex.next : nil
+  }
 
   /// The last entry of the log, committed or not.
   public var last: LogPosition { self.log.last }

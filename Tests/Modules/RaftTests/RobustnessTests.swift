@@ -48,6 +48,24 @@ struct RobustnessTests {
     #expect(subject.replica.commit == 5)
   }
 
+  @Test("A refused member abstains only if its present log lacks the entry")
+  func refused() throws {
+    var subject = try Subject(log: commands(1, 1, 2))
+    var effects: [Effect] = []
+    subject.replica.refused(forLacking: position(3, 2), at: subject.now, into: &effects)
+    #expect(subject.replica.firstForgotten == nil)
+    // The log is longer, but its last entries were replaced.
+    subject.replica.refused(forLacking: position(2, 3), at: subject.now, into: &effects)
+    #expect(subject.replica.isRolledBack && subject.replica.firstForgotten == 4)
+    subject.milliseconds += 1_000
+    #expect(subject.wake().sent.isEmpty)
+    #expect(subject.hear(3, 5, .voteRequest(last: position(9, 4), isTransfer: false)).sent.isEmpty)
+    #expect(subject.hear(3, 5, .append(after: position(3, 2), entries: commands(5), commit: 4)).sent.isEmpty)
+    #expect(subject.hear(3, 5, .heartbeat(round: 1, commit: 3)).sent.isEmpty)
+    #expect(subject.replica.leader == 3 && subject.replica.last == position(3, 2) && subject.replica.commit == 0)
+    #expect(subject.step(.read(1)) == [.readFailed(1, .noLeader)])
+  }
+
   @Test("Committed entries stay, even if a message contradicts them")
   func committed() throws {
     var subject = try Subject(log: commands(1, 2), applied: 2)
