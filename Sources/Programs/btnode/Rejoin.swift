@@ -11,9 +11,8 @@ struct Rejoin: AsyncParsableCommand {
       EXAMPLES:
         btnode rejoin --dir node2 && btnode run --dir node2
 
-      Use this if one node's data is damaged or outdated, for example after you have rolled back its virtual machine, \
-      while the other nodes work. The command renames the node's store, and deletes nothing. At its next start, the \
-      node joins the cluster as a new member.
+      Use this if one node's data is damaged or outdated, while the other nodes work. The command renames the node's \
+      store, and deletes nothing. At its next start, the node joins the cluster as a new member.
 
       The command asks the other members first, and refuses if they answer, but have no quorum without this node. If \
       none answers, or the cluster has only two members, it warns and goes on.

@@ -127,6 +127,7 @@ extension Node {
         identity: { MemberIdentity(of: cluster, run) }, addressesToCheck: member.ownAddresses,
         listeningTransport: server.transport,
         logger: self.logger),
+      AcknowledgementRecording(replica: cluster.replica),
       StaleLockCleanup(cluster: cluster, jobs: jobs, logger: self.logger),
       AbandonedUploadCleanup(cluster: cluster, jobs: jobs, logger: self.logger),
       BackgroundJob(name: "QuotaCounting") { await cluster.quotas.runQuotaCounting(jobs) },

@@ -49,6 +49,7 @@ package final class ReplicaDriver: Sendable {
   struct State {
     var replica: Replica
     var payloads: PayloadCache
+    var acknowledgementRecorder: AcknowledgementRecorder = AcknowledgementRecorder()
     var lastProposalID: UInt64 = 0
     /// Callers that wait for entries proposed by this member as a leader, by index.
     var proposalsByIndex: [UInt64: (term: UInt64, pending: PendingChange)] = [:]

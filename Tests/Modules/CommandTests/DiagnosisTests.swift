@@ -294,6 +294,27 @@ struct DiagnosisTests {
       [(.warning, "/node1 does not answer: no response from 10.0.0.1:7777")])
   }
 
+  @Test("A rolled-back member is named, and without a quorum also the node to start")
+  func rolledBack() {
+    self.expect(
+      Self.diagnosis(
+        Self.members { number, status in
+          status.isRolledBack = number == 2
+          if number == 1 { status.members[1].progress.silenceMs = 60_000 }
+        }), [(.warning, "/node2 does not vote, because its disk was rolled back")])
+    func leaderless(rolledBack: [Int]) -> [DomainFacts.Process] {
+      Self.members { number, status in
+        (status.role, status.leader, status.isRolledBack) = (.follower, .init(), rolledBack.contains(number))
+      }
+    }
+    let waiting = Self.diagnosis([Self.silent(1, .refused)] + leaderless(rolledBack: [2]).dropFirst()).findings.first
+    #expect(waiting?.problem.hasSuffix("/node2 does not vote, because its disk was rolled back") == true)
+    #expect(waiting?.remedy.hasPrefix("start /node1; only if it is lost") == true)
+    #expect(waiting?.command == "btrpc --address 10.0.0.3:7777 cluster recover")
+    let stuck = Self.diagnosis(leaderless(rolledBack: [1, 3])).findings
+    #expect(stuck.map(\.command) == ["btrpc --address 10.0.0.2:7777 cluster recover"])
+  }
+
   @Test("A member that does not know a newer one is named, and keeps its store while no member leads")
   func outdatedMembership() {
     var (old, new): (Status, Status) = (Self.status(2, of: 2), Self.status(3))

@@ -5,6 +5,7 @@ import BlocktreeSchema
 import DaemonClusters
 import EmbeddedClusters
 import Foundation
+import SectorStore
 import SwiftProtobuf
 import TestSupport
 import Testing
@@ -45,6 +46,53 @@ struct RejoinTests {
     }
   }
 
+  /// The index that a stopped node has recorded for a member; 0 if it is unknown.
+  private func acknowledgedIndex(of member: UInt64, in directory: NodeDirectory) -> UInt64 {
+    guard let store = try? SectorStore.open(at: directory.path + "/generation-1", appliesLog: false) else { return 0 }
+    defer { store.stopWithoutCheckpoint() }
+    let bytes: [UInt8] = (try? store.fact("member.acknowledged")) ?? []
+    func number(at start: Int) -> UInt64 { bytes[start..<start + 8].reduce(0) { $0 << 8 | UInt64($1) } }
+    guard let row = stride(from: 0, to: bytes.count, by: 24).first(where: { number(at: $0) == member }) else {
+      return 0
+    }
+    return number(at: row + 16)
+  }
+
+  @Test("A rolled-back member does not help to elect a leader that lacks a write, and gets a new store")
+  func rolledBack() async throws {
+    try await EmbeddedCluster.with(3) { cluster in
+      let (files, directory) = (FileManager.default, cluster.directory(1).path)
+      let id = try await cluster.status(of: 1).member
+      await cluster.stop(1)
+      try files.copyItem(atPath: directory, toPath: directory + ".copy")
+      let copied = try await cluster.status(of: cluster.leader()).lastLogIndex
+      try await cluster.start(1)
+      try await eventually("member 2 has stopped with a later position of member 1") {
+        if !cluster.canAnswer(2) { try await cluster.start(2) }
+        try await cluster.settle()
+        try await cluster.expectAllApplied()
+        await cluster.stop(2)
+        return self.acknowledgedIndex(of: id, in: cluster.directory(2)) > copied
+      }
+      try await retryingOutages("the file is written") {
+        try await withClient(cluster.profile(startingFrom: 0)) { try await $0.write([1], to: "/work") }
+      }
+      for member in [1, 0] { await cluster.stop(member) }
+      try files.removeItem(atPath: directory)
+      try files.moveItem(atPath: directory + ".copy", toPath: directory)
+      for member in [1, 2] { try await cluster.start(member) }
+      try await eventually("member 1 abstains") { try await cluster.status(of: 1).isRolledBack }
+      #expect(try await cluster.status(of: 2).leader.member == 0)
+
+      try await cluster.start(0)
+      try await eventually("member 1 has a new store") { try await cluster.status(of: 1).member != id }
+      try await cluster.settle()
+      try await retryingOutages("the file is read") {
+        _ = try await withClient(cluster.profile(startingFrom: 1)) { try await $0.stat("/work") }
+      }
+    }
+  }
+
   @Test("A member keeps its store if the leader contradicts its committed entries")
   func diverged() async throws {
     try await EmbeddedCluster.with(3) { cluster in
@@ -54,26 +102,25 @@ struct RejoinTests {
         }
       }
       let (files, directory) = (FileManager.default, cluster.directory(1).path)
-      await cluster.stop(1)
+      // Member 2 stops before the copy is made, so it cannot notice the rollback.
+      for member in [2, 1] { await cluster.stop(member) }
       try files.copyItem(atPath: directory, toPath: directory + ".copy")
-      // The rolled-back member forgets its votes. If it elects a second leader for one of member 0's terms, Raft cannot
-      // tell the two leaders' entries apart. So member 2 must know member 0's last term.
-      try await eventually("a write misses member 2, and no election does") {
-        for member in [1, 2] where !cluster.canAnswer(member) { try await cluster.start(member) }
-        try await cluster.transferLeadership(to: 0)
-        try await cluster.settle()
-        let term = try await cluster.status(of: 2).term
-        await cluster.stop(2)
-        try await write("/lost", at: 0)
-        // A read makes the member apply the write.
-        _ = try await withClient(cluster.profile(startingFrom: 0)) { try await $0.stat("/lost") }
-        await cluster.stop(1)
-        return try await cluster.status(of: 0).term == term
+      try await cluster.start(1)
+      for number in 1...20 { try await write("/lost\(number)", at: 0) }
+      // A read makes the member apply the writes.
+      try await retryingOutages("the last write is read") {
+        _ = try await withClient(cluster.profile(startingFrom: 0)) { try await $0.stat("/lost20") }
       }
+      await cluster.stop(1)
+      let term = try await cluster.status(of: 0).term
       await cluster.stop(0)
       try files.removeItem(atPath: directory)
       try files.moveItem(atPath: directory + ".copy", toPath: directory)
       for member in [1, 2] { try await cluster.start(member) }
+      // Raft cannot tell the entries of two leaders of one term apart, so leave the terms that member 0 knows.
+      while try await cluster.status(of: 2).term <= term {
+        for member in [1, 2] { try await cluster.transferLeadership(to: member) }
+      }
       for number in 1...8 { try await write("/new\(number)", at: 2) }
 
       try await cluster.start(0)

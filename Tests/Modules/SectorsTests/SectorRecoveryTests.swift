@@ -78,6 +78,18 @@ struct SectorRecoveryTests {
     #expect(next > 1_000)
   }
 
+  @Test("A recovery forgets the positions that the former members have acknowledged")
+  func forgetsPositions() async throws {
+    let survivor: Survivor = try await Survivor()
+    let store: SectorStore = try survivor.open(appliesLog: true)
+    defer { withExtendedLifetime(survivor) { store.stopWithoutCheckpoint() } }
+    let fact = Change.Fact(key: "member.acknowledged", value: [UInt8](repeating: 1, count: 24))
+    try await UnservedStore.write([fact], to: store, term: 6)
+    #expect(try store.fact(fact.key) != nil)
+    try await ClusterRecovery.makeStoreSoleMember(store, as: path("/node1"), term: 1 << 20, warrant: nil)
+    #expect(try store.fact(fact.key) == nil)
+  }
+
   @Test("A member accepts only a recovery warrant that the root principal signed for it")
   func accepts() async throws {
     let survivor = try await Survivor()

@@ -44,7 +44,9 @@ public struct RecoverySurvey: Sendable {
       objections.append(.leaderKnown(by: own.process, leader: own.leader.process))
     }
     let voters = self.members.filter { $0.member.vote != .learner }
-    let living = answers.count { $0.0.member.vote != .learner && $0.1.incarnation == self.survivor.incarnation }
+    let living = answers.count { member, own in
+      member.member.vote != .learner && own.incarnation == self.survivor.incarnation && !own.isRolledBack
+    }
     if living > voters.count / 2 { objections.append(.majorityAnswers(living, of: voters.count)) }
     for (_, own) in answers where own.member != self.survivor.member {
       if own.incarnation > self.survivor.incarnation {

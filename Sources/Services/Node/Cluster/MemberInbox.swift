@@ -41,6 +41,13 @@ final class MemberInbox: Sendable {
     callbacks.receivedPart = { sender in
       if !self.isRefusedAsLeader(sender) { self.replica.withLock { $0 }?.receivePart(from: sender) }
     }
+    callbacks.lastPosition = { self.replica.withLock { $0 }?.lastPosition ?? .zero }
+    callbacks.checkStream = { sender, run, last in
+      self.replica.withLock { $0 }?.checkStream(from: sender, run: run, endingAt: last)
+    }
+    callbacks.refused = { member, position in
+      if !self.isRefusedAsLeader(member) { self.replica.withLock { $0 }?.reportRefusal(forLacking: position) }
+    }
     return callbacks
   }
 }

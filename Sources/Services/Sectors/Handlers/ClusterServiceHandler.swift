@@ -4,6 +4,7 @@ package import BlocktreeSchema
 internal import FoundationEssentials
 package import GRPCCore
 internal import Inodes
+internal import Replication
 internal import SectorStore
 package import Support
 internal import SwiftProtobuf
@@ -66,6 +67,7 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
     let caller = try self.cluster.roles.caller(context)
     var response = Blocktree_V1_ClusterServiceGetStatusResponse(ClusterStatus(of: self.cluster))
     self.transfers?.addReports(to: &response)
+    response.isRolledBack = self.cluster.replica.isRolledBack
     response.release = self.releaseVersion
     response.disk.filesystemID = Data(self.filesystemID)
     response.disk.disablesMirrorRepair = self.cluster.store.disablesMirrorRepair

@@ -62,6 +62,8 @@ final class IncomingMemberStream: StreamReceiver {
     // Check the caller again: the stream may outlive the credential.
     try self.handler.requireAdmission(
       self.caller, admission: &self.admissionRevision, run: streamSender.run, of: streamSender.member)
+    // Check this second, so that an outdated copy of a running member is still found to be a duplicate.
+    if request.hasHeader { try self.handler.requireAcknowledgedEntries(request.header, of: streamSender.member) }
     defer { self.count.value.store(self.assembler.deliveredMessageCount, ordering: .relaxed) }
     try self.assembler.receive(request) { message, payloads in
       self.handler.callbacks.received(message, payloads, streamSender.member)

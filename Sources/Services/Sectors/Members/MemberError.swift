@@ -21,6 +21,8 @@ package enum MemberError: Error, Hashable, Sendable {
   case staleIncarnation(ClusterIncarnation)
   /// The sender must stop: another process, which started earlier, runs as the same member from a copy of its store.
   case runsTwice
+  /// The sender's log, as its header describes it, lacks this committed entry that the sender has acknowledged.
+  case rolledBack(lacking: LogPosition)
   /// This process has no store yet, or is not serving now.
   case notServing
   /// Too much is being sent to this process, or it is receiving another snapshot. A retry may succeed.
@@ -39,6 +41,15 @@ package enum MemberError: Error, Hashable, Sendable {
 extension MemberError: StatusConvertible {
   static let staleIncarnationReason = "STALE_INCARNATION"
   static let runsTwiceReason = "MEMBER_RUNS_TWICE"
+  private static let rolledBackReason: String = "MEMBER_ROLLED_BACK"
+
+  /// The entry that a refusal with ``rolledBack(lacking:)`` names; nil for other failures.
+  static func lackingPosition(in refusal: StatusDetails) -> LogPosition? {
+    guard refusal.reason == self.rolledBackReason, let term = UInt64(refusal.metadata["term"] ?? ""),
+      let index = UInt64(refusal.metadata["index"] ?? "")
+    else { return nil }
+    return LogPosition(index: Raft.LogIndex(index), term: Term(term))
+  }
 
   package var status: GoogleRPCStatus {
     switch self {
@@ -59,6 +70,10 @@ extension MemberError: StatusConvertible {
     case .runsTwice:
       .init(
         .failedPrecondition, "Another node runs as the same member.", reason: Self.runsTwiceReason)
+    case .rolledBack(let position):
+      .init(
+        .failedPrecondition, "The sender lacks log entries that it has acknowledged.", reason: Self.rolledBackReason,
+        ["term": "\(position.term.rawValue)", "index": "\(position.index.rawValue)"])
     case .notServing: SectorError.notServing.status
     case .busy: SectorError.busy.status
     case .invalid(let field): SectorError.invalid(field: field).status

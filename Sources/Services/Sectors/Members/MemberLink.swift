@@ -214,9 +214,24 @@ final class MemberLink: Sendable {
     }
     defer { connection.close() }
     guard isWanted else { return }
-    try await connection.makeDirectCall(Blocktree_V1_MemberService.Method.Deliver.descriptor) { port in
-      MemberSender(self, port, self.header)
+    do {
+      try await connection.makeDirectCall(Blocktree_V1_MemberService.Method.Deliver.descriptor) { port in
+        MemberSender(self, port, self.presentHeader)
+      }
+    } catch {
+      if let position = MemberError.lackingPosition(in: StatusDetails(describing: error)) {
+        self.callbacks.refused(self.peer.id, position)
+      }
+      throw error
     }
+  }
+
+  private var presentHeader: Blocktree_V1_DeliverHeader {
+    let last: LogPosition = self.callbacks.lastPosition()
+    var header: Blocktree_V1_DeliverHeader = self.header
+    header.lastLogTerm = last.term.rawValue
+    header.lastLogIndex = last.index.rawValue
+    return header
   }
 
   // MARK: For the sender

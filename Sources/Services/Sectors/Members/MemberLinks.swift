@@ -47,6 +47,18 @@ package struct MemberCallbacks: Sendable {
   /// The member's process has ended: a stream to it broke, and its machine refuses new connections.
   package var processEnded: @Sendable (MemberID) -> Void
 
+  /// Returns the end of this member's log, for the header of a new stream.
+  package var lastPosition: @Sendable () -> LogPosition = { .zero }
+
+  /// Called when a member opens a stream, with its run and the end of its log. Returns an entry that the member has
+  /// acknowledged and lacks, to refuse the stream.
+  package var checkStream: @Sendable (_ from: MemberID, _ run: UInt64, _ last: LogPosition) -> LogPosition? = {
+    _, _, _ in nil
+  }
+
+  /// Called when a member has refused a stream, because its header showed a log without this acknowledged entry.
+  package var refused: @Sendable (_ by: MemberID, _ lacking: LogPosition) -> Void = { _, _ in }
+
   package init(
     received: @escaping @Sendable (_ message: Raft.Message, _ payloads: [LogPayload?], _ from: MemberID) -> Void,
     unreachable: @escaping @Sendable (MemberID) -> Void, ended: @escaping @Sendable (MemberID) -> Void

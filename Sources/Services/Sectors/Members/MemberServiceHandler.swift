@@ -135,6 +135,12 @@ package struct MemberServiceHandler: Blocktree_V1_MemberService.SimpleServicePro
     else { throw .runsTwice }
   }
 
+  /// Throws if the sender's log lacks a committed entry that the sender has acknowledged.
+  func requireAcknowledgedEntries(_ header: Blocktree_V1_DeliverHeader, of member: MemberID) throws(MemberError) {
+    let last: LogPosition = LogPosition(index: Raft.LogIndex(header.lastLogIndex), term: Term(header.lastLogTerm))
+    if let position = self.callbacks.checkStream(member, header.run, last) { throw .rolledBack(lacking: position) }
+  }
+
   private func caller(_ context: ServerContext) throws(MemberError) -> VerifiedCredential {
     guard case .credential(let credential) = context.caller, credential.kind == .process,
       self.dependencies.admits(credential)

@@ -55,6 +55,8 @@ package struct ClusterRecovery: Sendable {
     var change = Change(term: term)
     change.facts = [
       SectorStore.membershipFact(membership.bytes), ClusterMembers.memberFact(MemberID(id), path: process),
+      // The positions describe the former history, so they must accuse no member of the new one.
+      Change.Fact(key: ReplicaDriver.acknowledgedPositionsFactKey, value: []),
     ]
     if let warrant { change.facts.append(ClusterIncarnation.fact(warrant)) }
     if FencingTokens.areStored(in: term) {

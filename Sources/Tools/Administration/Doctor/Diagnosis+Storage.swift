@@ -10,6 +10,7 @@ extension Diagnosis {
 
   static func leaderless(_ facts: DomainFacts, _ clusters: [DomainFacts.Cluster]) -> [Finding] {
     clusters.filter { !$0.hasLeader }.map { cluster in
+      if let finding = self.quorumLostByRollback(cluster) { return finding }
       let count = "\(cluster.reachableVoters.count) of its \(cluster.voters.count) nodes"
       let scope = self.pathOption(cluster.directory)
       if cluster.spareCount < 0, cluster.voters.map(\.process).contains(where: facts.nodesToUpgrade.contains) {
@@ -62,6 +63,7 @@ extension Diagnosis {
   static func laggingMembers(_ clusters: [DomainFacts.Cluster]) -> [Finding] {
     clusters.filter(\.hasLeader).flatMap { cluster in
       cluster.view.members.filter { $0.hasProgress && $0.member != cluster.view.member }.compactMap { member in
+        if cluster.isRolledBack(member.member) { return nil }
         let command = "btrpc cluster status\(self.pathOption(cluster.directory))"
         let (name, leader) = (member.process.isEmpty ? "a member" : member.process, cluster.view.process)
         let (silence, lag) = (member.progress.silenceMs, member.progress.lag)
@@ -217,6 +219,8 @@ extension Diagnosis {
             Finding(
               .critical, [name], problem, "stop it, and salvage its store, which names the files that are lost",
               "btnode restore --dir DIR --from DIR/generation-\(status.generation) --accept-loss"))
+        // A rolled-back member has a finding of its own.
+        case .needsNewStore where status.isRolledBack: break
         default: findings.append(Finding(.warning, [name], problem, "retry the repair", again))
         }
       } else if scrub.omittedDamages > 0 || scrub.last.healed < scrub.last.found {

@@ -95,6 +95,7 @@ package struct Diagnosis: Sendable {
       ("recovery.md#one-node-is-bad", self.formerIncarnations(facts, clusters)),
       ("recovery.md#one-node-is-bad", self.outdatedMemberships(facts, clusters)),
       ("recovery.md#most-nodes-are-lost", self.leaderless(facts, clusters)),
+      ("recovery.md#a-node-was-rolled-back", self.rolledBackMembers(clusters)),
       ("clusters.md#node-failure", self.unresponsive(facts, clusters)),
       ("recovery.md#restore", self.silentDomain(facts)),
       ("recovery.md#one-node-is-bad", self.failedStores(facts)),

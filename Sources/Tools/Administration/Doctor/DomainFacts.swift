@@ -50,6 +50,8 @@ package struct DomainFacts: Sendable {
     let reachableVoters: [Blocktree_V1_ClusterMember]
     /// The ids of the members that have answered here.
     let answeringMemberIDs: Set<UInt64>
+    /// The statuses of the members that do not vote, because their disks were rolled back.
+    let rolledBackMembers: [Blocktree_V1_ClusterServiceGetStatusResponse]
 
     /// Whether the cluster has a leader. Possibly only the other members can reach it.
     var hasLeader: Bool { self.view.role == .leader || self.view.leader.member != 0 }
@@ -147,8 +149,9 @@ package struct DomainFacts: Sendable {
         return member.member == view.member || member.progress.silenceMs <= limit
       }
       return Cluster(
-        directory: directory, view: view, voters: voters, reachableVoters: heard, answeringMemberIDs: answeringMemberIDs
-      )
+        directory: directory, view: view, voters: voters, reachableVoters: heard,
+        answeringMemberIDs: answeringMemberIDs,
+        rolledBackMembers: statuses.filter { $0.isRolledBack && $0.incarnation == view.incarnation })
     }
   }
 

@@ -220,6 +220,15 @@ struct RecoverySurveyTests {
     #expect(survey.processesWithUnknownLogs == ["/n0", "/n1", "/n2"])
   }
 
+  @Test("A rolled-back member does not count for a majority")
+  func rolledBack() {
+    var members = self.survey([Log(), Log(), nil]).members
+    var status = self.status(1, Log())
+    status.isRolledBack = true
+    members[1] = .init(members[1].member, own: .success(status))
+    #expect(RecoverySurvey(survivor: self.status(0, Log()), members: members, known: 1).objections == [])
+  }
+
   @Test("The only survivor of three members may recover, from the latest known incarnation")
   func alone() {
     let survey = self.survey([Log(), nil, nil])
