@@ -212,7 +212,7 @@ extension BlocktreeError {
     if self.followsLostAnswer { return false }
     return switch self.reason {
     case .busy, .notLeader, .staleIncarnation, .redirected, .parentUnreachable, .generationFrozen, .callNotBegun: true
-    case .notServing: self.metadata["cause"] == "REMOVED" || self.isOlderRelease
+    case .notServing: self.metadata["cause"] == "REMOVED" || self.isOlderRelease || self.isLeftOutByRestore
     default: false
     }
   }
@@ -234,6 +234,10 @@ extension BlocktreeError {
 
   /// Whether a node has an older protocol than this client. The metadata `process` names it. Nothing was done.
   package var isOlderRelease: Bool { self.reason == .notServing && self.metadata["cause"] == "RELEASE" }
+
+  /// Whether a node keeps its store from before a restore, and does not serve. The metadata `process` names it, and
+  /// `restored` the restored node. Nothing was done.
+  package var isLeftOutByRestore: Bool { self.reason == .notServing && self.metadata["cause"] == "RESTORED" }
 
   /// A file changed between two reads that must belong together.
   static func changedDuringRead(_ path: String) -> BlocktreeError {

@@ -47,13 +47,12 @@ struct Restore: AsyncParsableCommand {
       If the node's directory still exists, the command uses it, along with the root key if that is still there. If it \
       contains a store, add --set-aside.
 
-      The cluster's other nodes may have changes that the backup lacks. The command names those that still answer, and \
-      refuses to salvage a store while one does. With the root key, the restored node begins a new incarnation of the \
-      cluster: the other nodes set their data aside as soon as they reach it, and rejoin. Without the root key, you \
-      must run 'btnode rejoin' for all other nodes before you start the restored one.
+      The cluster's other members may have changes that the backup lacks. So the command needs the root key if there \
+      are any, and refuses while one of them answers, unless you add --force. When such a member meets the restored \
+      node, it stops serving, and keeps its store. Then run 'btnode rejoin' on it, or give up the restore. Its log and \
+      'btrpc doctor' explain both. --apart works only in the existing directory of a cluster's only member.
 
-      To test a backup while the cluster is running, use 'btrpc backup verify', or restore it on a machine that cannot \
-      reach the cluster. --apart works only in a node's existing directory.
+      To test a backup, use 'btrpc backup verify'.
 
       A backup still contains the users, devices and nodes that were removed or got new keys later. The command keeps \
       them locked out if the node's existing directory or the newest backup in the same folder records that. It names \
@@ -78,6 +77,9 @@ struct Restore: AsyncParsableCommand {
 
   @Flag(help: "If DIR has a store, keep that under another name.")
   var setAside: Bool = false
+
+  @Flag(help: "Restore although other members answer. They stop serving when they meet the restored node.")
+  var force: Bool = false
 
   @Option(
     help: ArgumentHelp("A file with the root key or the recovery code; - asks for the code.", valueName: "file"),
@@ -177,7 +179,7 @@ struct Restore: AsyncParsableCommand {
     try await journal.end()
   }
 
-  /// All options that affect the restored node. `--set-aside` does not.
+  /// All options that affect the restored node. `--set-aside` and `--force` do not.
   private var decidingOptions: [String] {
     let single: [String?] = [
       self.from, self.backup, self.rootKey, self.ownerProfile, self.listen.map { "\($0)" },
@@ -214,6 +216,7 @@ struct Restore: AsyncParsableCommand {
     restoration.skipsDamage = self.skipsDamage
     restoration.keyDirectories = self.keyDirectories
     restoration.setsStoreAside = self.setAside
+    restoration.isForced = self.force
     let progress: ProgressLine? = .forWork()
     defer { progress?.finish() }
     restoration.progress = progress

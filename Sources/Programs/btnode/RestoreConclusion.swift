@@ -3,6 +3,7 @@
 internal import BlocktreeClient
 internal import Node
 internal import Transport
+internal import Trees
 internal import Trust
 
 /// The steps that follow when a restored store is in place: the report, the owner's profile, and advice. The restore's
@@ -26,6 +27,10 @@ struct RestoreConclusion: Codable {
   private let report: [String]
   private let owner: Owner?
   private let newNode: NewNode?
+  /// The arguments of `btrpc login add` for each web login of the backup. Nil in a journal without this list.
+  private let logins: [String]?
+
+  private static let listedLoginCountMax: Int = 1_000
 
   /// - Parameter profile: where to move the owner's profile, if the restore has made one.
   init(_ result: ClusterRestoration.Result, options: [String], profile: OwnerProfileInstaller.Destination?) {
@@ -37,12 +42,23 @@ struct RestoreConclusion: Codable {
     self.newNode = result.recreatedProcess.map {
       NewNode(path: "\(result.process)", listen: "\($0.listen)", address: "\($0.address)")
     }
+    // An owner who gets new keys loses all logins.
+    let replacedOwner: TreePath? = result.recreatedOwner?.hasFormerKeys == false ? result.recreatedOwner?.path : nil
+    self.logins = result.principals.compactMap { (principal: ClusterRestoration.PrincipalInBackup) -> String? in
+      guard let login = principal.login, principal.invalidation == nil || login.person == replacedOwner else {
+        return nil
+      }
+      let device: String = login.name == "web" ? "" : " --device \(ShellWord.quoted(login.name))"
+      return ShellWord.quoted("\(login.person)") + device
+    }
   }
 
   /// Idempotent.
   func perform(in directory: NodeDirectory, storeSetAside: String?, unit: SystemdUnit?) async {
     for line in self.report { Output.line(line) }
-    if let storeSetAside { Output.line("the former store is in \(storeSetAside); delete it when all is well") }
+    if let storeSetAside {
+      Output.line("the former store is in \(storeSetAside); keep it until you are sure that you miss no newer file")
+    }
     Output.line("")
     if let node = self.newNode {
       Output.line(
@@ -78,13 +94,23 @@ struct RestoreConclusion: Codable {
       Look around:         \(btrpc) ls /
       Resume backups:      \(btrpc) backup schedule FOLDER\(unless)
       Back up now:         \(btrpc) backup create FOLDER
+      Surviving nodes:     btnode rejoin --dir DIR, on each other member of this cluster, while it is stopped
       Lost for good:       \(btrpc) node remove PATH, for each other node
       """)
-    guard let node = self.newNode else { return }
+    if let node = self.newNode {
+      Output.line(
+        """
+        Other users:         btrpc profile address \(node.address)
+        In others' hands:    \(btrpc) rekey /, if a stranger may have the lost machine
+        """)
+    }
+    guard let logins = self.logins, !logins.isEmpty else { return }
+    Output.line("")
     Output.line(
-      """
-      Other users:         btrpc --address \(node.address) ls /, or that address in their profile.json
-      In others' hands:    \(btrpc) rekey /, if a stranger may have the lost machine
-      """)
+      "Backups have no web passwords. If the web server's machine is lost, replace the logins on the new one:")
+    for login in logins.prefix(Self.listedLoginCountMax) {
+      Output.line(Terminal.escaped("  \(btrpc) login add \(login) --replace"))
+    }
+    if logins.count > Self.listedLoginCountMax { Output.line("  and \(logins.count - Self.listedLoginCountMax) more") }
   }
 }

@@ -23,8 +23,7 @@ struct RestoreReport {
     self.lines.append(
       "restored \(result.process) from log entry \(backup.index): \(backup.recordCount) records; "
         + "it is the only node of its cluster now"
-        + (result.incarnation.map { ", in incarnation \($0)" }
-          ?? "; make sure that no other node runs with its old store"))
+        + (result.incarnation.map { ", in incarnation \($0)" } ?? ""))
     let hours: Int64 = max(Timestamp.now.seconds - Timestamp(nanoseconds: backup.nanoseconds).seconds, 0) / 3_600
     let age: String = hours < 1 ? "within the last hour" : hours < 48 ? "\(hours) h ago" : "\(hours / 24) days ago"
     let event: String = result.source.isStore ? "was last changed" : "was made"
@@ -37,8 +36,8 @@ struct RestoreReport {
     }
     for member in result.answeringMembers {
       self.lines.append(
-        "warning: \(member) still answers, and may accept changes that the restored node lacks; stop it, and run "
-          + "'btnode rejoin' for it")
+        "warning: \(member) still answers, and may accept changes that the restored node lacks; stop it before you use "
+          + "the restored node" + (member == result.process ? "" : ", and run 'btnode rejoin' for it"))
     }
     for warning in result.warnings + result.storeWarnings { self.lines.append("warning: \(warning)") }
     if !backup.damagedFiles.isEmpty {

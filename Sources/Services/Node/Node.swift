@@ -216,8 +216,8 @@ package struct Node: Sendable {
   private static let generationClaimRetryInterval = Duration.seconds(1)
 
   /// Reports that the process waits for other processes before it can serve, which may take any time.
-  func reportWaiting(_ message: Logger.Message, metadata: Logger.Metadata) {
-    self.logger.notice(message, metadata: metadata)
+  func reportWaiting(_ message: Logger.Message, level: Logger.Level = .notice, metadata: Logger.Metadata) {
+    self.logger.log(level: level, message, metadata: metadata)
     self.reportStarted(message.description)
   }
 

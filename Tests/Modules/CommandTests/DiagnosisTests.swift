@@ -348,9 +348,10 @@ struct DiagnosisTests {
     for (fault, problem, command) in faults {
       let diagnosis = Self.diagnosis([Self.silent(1, fault)]) { $0.profileDirectory = "my profile" }
       let isDown = [.refused, .timedOut, .noRoute].contains(fault)
-      #expect(diagnosis.findings.map(\.severity) == [.critical] + (isDown ? [.info] : []), "\(fault)")
+      #expect(diagnosis.findings.map(\.severity) == [.critical] + (isDown ? [.info, .info] : []), "\(fault)")
       #expect(diagnosis.findings.first?.problem.contains(problem) == true, "\(diagnosis.lines)")
       #expect(diagnosis.findings.first?.command == command, "\(diagnosis.lines)")
+      #expect(diagnosis.findings.contains { $0.command == "btrpc profile address HOST:PORT" } == isDown)
     }
     let named = Self.diagnosis([]) { $0.dnsProblem = "no node is known" }
     self.expect(named, [(.critical, "no node is found by DNS: no node is known")])
@@ -598,7 +599,43 @@ struct DiagnosisTests {
     let diagnosis = Self.diagnosis(processes)
     #expect(diagnosis.findings.map(\.severity) == [.critical, .info])
     #expect(diagnosis.findings.first?.command?.contains("--from COPY/generation-1.diverged-1") == true)
-    #expect(diagnosis.findings.last?.command == "rm -r DIR/generation-1.replaced-1")
+    #expect(diagnosis.findings.last?.command?.contains("--from COPY/generation-1.replaced-1") == true)
+  }
+
+  @Test("Only a damaged store is offered for deletion", arguments: ["damaged", "replaced", "superseded"])
+  func setAsideStore(_ kind: String) {
+    let processes = Self.members { number, status in
+      if number == 1 { status.storesSetAside = ["generation-1.\(kind)-1"] }
+    }
+    let command: String? = Self.diagnosis(processes).findings.last?.command
+    #expect(command?.hasPrefix("rm ") == (kind == "damaged"))
+  }
+
+  @Test("A node that a restore has left out gets both ways on")
+  func leftOut() {
+    let refusal = BlocktreeError(
+      code: .unavailable, reason: .notServing, message: "",
+      metadata: ["cause": "RESTORED", "restored": "/node1", "generation": "1"])
+    let examination = ProcessExamination(
+      process: "/node2", way: .dialled, certificateEnd: Self.now,
+      certificateNotice: Timestamp(seconds: Self.now.seconds + Self.day, fraction: 0), clock: nil,
+      status: .failure(refusal))
+    let node = DomainFacts.Process(path: "/node2", addresses: ["10.0.0.2:7777"], answer: .success(examination))
+    let findings = Self.diagnosis([node]).findings
+    #expect(findings.map(\.command) == ["btnode rejoin --dir DIR"])
+    #expect(findings.first?.remedy.contains("DIR/warrant-1") == true)
+  }
+
+  @Test("If only storage-only nodes answer, the diagnosis names the steps to the files", arguments: [false, true])
+  func keylessSurvivor(_ isRecovered: Bool) {
+    var status = isRecovered ? Self.status(1, of: 1) : Self.status(3)
+    if !isRecovered { status.clearLeader() }
+    status.members[status.members.count - 1].isStorageOnly = true
+    var survivor = Self.process(status)
+    survivor.services = ["sector"]
+    let remedy: String = Self.diagnosis([survivor]).findings.first?.remedy ?? ""
+    #expect(remedy.contains("cluster backup saved.backup") && remedy.contains("btnode restore"))
+    #expect(remedy.contains("cluster recover") != isRecovered)
   }
 
   @Test("Damage that a process does not list is not taken for repaired")

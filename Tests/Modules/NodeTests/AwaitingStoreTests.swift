@@ -73,7 +73,11 @@ struct AwaitingStoreTests {
     #expect(try await test.waiting.run(restore).status == 1)
     #expect(test.waiting.logText.contains("\(test.waiting.directory) is in use"), "\(test.waiting.logText)")
     try await test.process.stop()
-    #expect(try await test.waiting.run(restore).status == 0, "\(test.waiting.logText)")
+    // The backup has another member.
+    #expect(try await test.waiting.run(restore).status == 1)
+    #expect(test.waiting.logText.contains("add --root-key"), "\(test.waiting.logText)")
+    let withKey = restore + ["--root-key", "\(test.only.directory)/root-key.pem"]
+    #expect(try await test.waiting.run(withKey).status == 0, "\(test.waiting.logText)")
   }
 
   private enum Call: CaseIterable {

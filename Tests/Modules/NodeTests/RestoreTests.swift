@@ -130,7 +130,7 @@ struct RestoreTests {
     #expect(generation == nil)
   }
 
-  @Test("a member that still answers is named, and prevents a salvage")
+  @Test("an only member that still answers is named, and prevents a salvage")
   func answeringMember() async throws {
     let node = try await NodeUnderTest.initialized()
     let (target, copy) = (node.scratch.path + "/backups", node.scratch.path + "/copy")

@@ -75,7 +75,7 @@ final class DomainBackup: DomainChange {
     guard let period = self.period.withLock({ $0 }), self.cluster.canGrow else { return }
     let event = self.transcript.begin("lose the disks, and restore the backup", by: "check", on: "cluster")
     try await self.supervisor.restartAll {
-      // Without its data, a process joins the restored one. With its data, it must discard them first.
+      // Without its data, a process joins the restored one. With its data, it needs a rejoin.
       for member in 0..<SimulatedCluster.memberCount where member == 0 || self.random.chance(50) {
         self.cluster.emptyStore(of: member)
       }

@@ -182,11 +182,14 @@ final class SimulatedCluster: Sendable {
     rmdir(path)
   }
 
-  /// Gives a member that has no store the data of a backup.
+  /// Gives a member that has no store the data of a backup, and lets the others rejoin. No member may run.
   func restore(_ member: Int, from backup: String) throws {
     try Self.run(
       [self.program, "restore", "--dir", Self.name(member), "--backup", backup, "--root-key", "root-key.pem"],
       at: Self.addresses(of: member)[0])
+    for other in 0..<Self.memberCount where other != member && access(Self.store(of: other), F_OK) == 0 {
+      try Self.run([self.program, "rejoin", "--dir", Self.name(other), "--force"], at: Self.addresses(of: other)[0])
+    }
   }
 
   /// Damages data of a member, unless it has none.

@@ -341,7 +341,8 @@ package final class DaemonCluster: LiveCluster {
   /// No member may run. The process is then the only member.
   package func restore(_ backup: String, at member: Int) async throws {
     guard self.members.allSatisfy({ !self.isRunning($0) }) else { throw TestError("a member runs") }
-    try await self.btnode("restore", "--dir", self.directory(member), "--backup", backup)
+    try await self.btnode(
+      "restore", "--dir", self.directory(member), "--backup", backup, "--root-key", "\(self.directory(0))/root-key.pem")
     self.state.withLock { $0.members = [member] }
     try await self.start(member)
   }

@@ -266,30 +266,6 @@ struct ClusterRecoveryTests {
     }
   }
 
-  @Test("members set newer changes aside when a backup was restored with the root principal's key")
-  func restored() async throws {
-    try await DaemonCluster.with(3) { cluster in
-      let backup = "\(cluster.directory(0))/backup"
-      try await cluster.withClient { _ = try await $0.makeDirectory("/before") }
-      try await cluster.btrpc("cluster", "backup", backup)
-      try await cluster.withClient { _ = try await $0.makeDirectory("/after") }
-      for member in cluster.members { await cluster.kill(member) }
-      let store = "\(cluster.directory(0))/generation-1"
-      try FileManager.default.moveItem(atPath: store, toPath: store + ".lost")
-      try await Program.succeed("btnode", ["restore", "--dir", cluster.directory(0), "--backup", backup])
-      // The other members still have changes from after the backup, and would go on with them.
-      for member in cluster.members { try await cluster.start(member) }
-      try await cluster.settle()
-      try await cluster.expectIncarnation(2)
-      try await cluster.withClient { client in
-        _ = try await client.stat("/before")
-        await Self.expect(.notFound) { _ = try await client.stat("/after") }
-      }
-      for member in [1, 2] { #expect(try cluster.supersededStores(of: member).count == 1, "member \(member)") }
-      try await cluster.expectAllApplied()
-    }
-  }
-
   @Test("the credential of a cluster's last process cannot be removed")
   func lastProcess() async throws {
     try await DaemonCluster.with(1) { cluster in

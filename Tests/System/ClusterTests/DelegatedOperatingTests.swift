@@ -71,7 +71,8 @@ struct DelegatedOperatingTests {
         // The parent may still have names for the numbers that were allocated after the backup.
         #expect(try await client.stat("/site/new").id.inode > 1_000_000)
       }
-      // Former members that come back follow the restored cluster.
+      // Former members follow the restored cluster after a rejoin.
+      for member in site { try await cluster.btnode("rejoin", "--dir", cluster.directory(member), "--force") }
       for member in site { try await cluster.start(member) }
       try await cluster.settle("/site")
       try await cluster.withClient { client in

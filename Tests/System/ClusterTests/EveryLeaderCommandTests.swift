@@ -78,9 +78,10 @@ struct EveryLeaderCommandTests {
       btrpc user list $d | grep -q ann
       """#),
     Case(
-      ["profile dns", "profile renew"],
+      ["profile address", "profile dns", "profile renew"],
       #"""
       cp -r "$BLOCKTREE_PROFILE" copied && btrpc --profile copied profile dns domain.invalid &&
+      btrpc --profile copied profile address "$(grep -Eo '[0-9.]+:[0-9]+' copied/profile.json | head -n 1)" &&
       btrpc --profile copied profile dns --remove && btrpc --profile copied profile renew && rm -r copied
       """#),
     Case(["grant"], #"btrpc grant $d/file $d/ann --permission r && btrpc grant $d $d/ann --key"#),

@@ -25,4 +25,9 @@ struct RestoredKeyTests {
 
   @Test("the root key stays off the node, a check names what it cannot open, and doctor explains a split")
   func split() async throws { try await self.run("split.py") }
+
+  @Test(
+    "a restore keeps the newer data of other members, and each printed way on works",
+    arguments: ["accept", "give_up", "storage_only"])
+  func leftOut(_ scenario: String) async throws { try await self.run("left_out.py", scenario) }
 }

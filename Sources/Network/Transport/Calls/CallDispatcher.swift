@@ -94,7 +94,9 @@ final class CallDispatcher: Sendable {
       }
       if let target = stream.head.proxyTarget { return self.passOn(stream, to: target, connection, executor) }
       guard let method = methods[stream.head.path] else {
-        let message = "This node does not serve \(stream.head.path.prefix(200))."
+        let service: String = String(stream.head.path.dropFirst().prefix { $0 != "/" })
+        let message: String =
+          self.callHooks.unservedMessages[service] ?? "This node does not serve \(stream.head.path.prefix(200))."
         let status = CallStatus(Status(code: .unimplemented, message: message))
         return stream.sendStatus(status, self.callHooks.answerMetadata)
       }

@@ -33,6 +33,8 @@ package struct ServerCallHooks: Sendable {
   /// Methods that take a stream whose valid messages have few fields. They are decoded on the event loop, so a message
   /// with more than ``TransportLimits/maxEventLoopFieldCount`` fields is refused.
   package var methodsWithFewFields: Set<MethodDescriptor> = []
+  /// The messages for calls of services that the server lacks, by the services' full names.
+  package var unservedMessages: [String: String] = [:]
   package var observer: (any CallObserver)?
   /// Routes the calls that are for exposed servers; nil to refuse them.
   package var proxyRouter: (any ProxyRouter)?

@@ -207,8 +207,15 @@ final class MembershipKeeper: ServiceLifecycle.Service {
     } catch {
       self.incarnations.checkRefusal(error)
       self.logger.debug("a node does not answer", metadata: ["process": "\(path)", "error": "\(error)"])
+      let isRefused: Bool = (error as? ConnectionError)?.isOwnCertificateRejected == true
+      if isRefused {
+        await RestoreNotice(
+          cluster: self.cluster, incarnations: self.incarnations, run: self.ownRun, dialer: self.dialer
+        )
+        .send(to: path)
+      }
       self.state.withLock { _ = $0.runningIdentityQueries.remove(path) }
-      await self.handOver(ifRefused: (error as? ConnectionError)?.isOwnCertificateRejected == true, by: path)
+      await self.handOver(ifRefused: isRefused, by: path)
     }
   }
 

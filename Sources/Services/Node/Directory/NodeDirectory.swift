@@ -15,7 +15,7 @@ internal import Trust
 /// | `credential` | this process's credential file |
 /// | `node.json` | the stored state of the node, and settings |
 /// | `generation-1` | the store of the sectors; for another generation, with its number |
-/// | `warrant-1` | the latest recovery warrant that the process knows, if there was one |
+/// | `warrant-1` | the warrant of the latest recovery or restore that the process has heard of |
 /// | `former-1` | the credentials that the cluster has removed or replaced, which a restored store does not know |
 /// | `restore.json` | the journal of a restore that was killed in its last steps |
 /// | `members.json` | the other members of the cluster, in case the store is damaged |

@@ -18,10 +18,9 @@ package import Trust
 /// complete and verified, so a failure leaves the directory as it was, except for an ``UnfinishedRestore``. The
 /// ``RestoreJournal`` covers the last steps. Root works with the rights of the directory's owner.
 ///
-/// All changes after the backup are lost. The other processes of the cluster must not continue with their stores, which
-/// belong to another history. With the root principal's key, the restored store begins another incarnation of the
-/// cluster, and the other processes give up their stores when they meet it. Without the key, only a jump of the term
-/// separates the two histories, so their stores must be set aside first. Without stores they join again by themselves.
+/// The restored store lacks all changes after the backup, which other members may still have. So a restore is refused
+/// while one of them answers, and needs the root principal's key if there are any. With that key, the store begins
+/// another incarnation of the cluster. The other members stop serving when they meet it, and keep their stores.
 ///
 /// In the backup, credentials that were removed or replaced later are still valid. The node's directory and
 /// ``LaterBackups`` record removals, which are applied, so that these credentials stay invalid. The operator must
@@ -37,6 +36,8 @@ package struct ClusterRestoration: Sendable {
   package var skipsDamage: Bool = false
   /// Whether to rename a store that is in the node's directory, instead of failing.
   package var setsStoreAside: Bool = false
+  /// Whether to go on although other members answer.
+  package var isForced: Bool = false
   /// Profiles and directories of processes, whose keys may open cut-off directories.
   package var keyDirectories: [String] = []
   package var progress: (any WorkProgress)?
@@ -89,6 +90,8 @@ package struct ClusterRestoration: Sendable {
     package let kind: VerifiedCredential.PrincipalKind
     /// Milliseconds since 1970 UTC, by the issuer's clock.
     package let issued: UInt64
+    /// Nil unless the principal is a login of a web server.
+    package let login: DeviceClaim?
     /// Why the credential is not valid; nil when it is.
     package let invalidation: CredentialInvalidationDetails?
   }
@@ -233,7 +236,7 @@ package struct ClusterRestoration: Sendable {
       throw NodeError.restoreFailed("\(taken) exists; to keep it under another name, add --set-aside")
     }
     // Ask now, too, so that a refusal does not come after hours.
-    if source.isStore { _ = try await self.answeringMembers(among: MemberListFile.read(directory), source, node) }
+    _ = try await self.answeringMembers(among: MemberListFile.read(directory), source, node)
     let temporary: String = location.restoringStorePath
     do {
       let (result, reissued): (Result, CredentialReissue.Outcome?) = try await self.build(source, at: temporary, node)
@@ -343,7 +346,7 @@ package struct ClusterRestoration: Sendable {
     let review: ImportedStoreReview = try await .run(at: place, imported, home: node.home.path)
     let answering: [TreePath] = try await self.answeringMembers(
       among: review.members + MemberListFile.read(node.directory), source, node)
-    if source.isStore, node.rootKeys == nil { try self.requireSingleHistory(review, node) }
+    if node.rootKeys == nil { try self.requireSingleHistory(review, node) }
     let later: LaterBackups = try await self.reading(source) {
       await LaterBackups(than: source, imported.summary, root: node.root)
     }
@@ -406,26 +409,36 @@ package struct ClusterRestoration: Sendable {
     ]
   }
 
-  /// Refuses a salvage in the same incarnation if other nodes may know a newer state. Only a new incarnation makes
-  /// them give it up, and that takes the root key.
+  /// Refuses a restore in the same incarnation if other nodes may know a newer state. Only a new incarnation stops
+  /// them, and that takes the root key.
   private func requireSingleHistory(_ review: ImportedStoreReview, _ node: Destination) throws {
     // Nodes that an earlier restore has left behind keep their credentials, but are not members.
     if MemberListFile.listsNoOtherMember(node.directory), review.hasOneMember { return }
-    if let other = review.members.first(where: { $0.path != node.identity?.credential.path }) {
+    let members: [KnownProcess] = review.members + MemberListFile.read(node.directory)
+    if let other = members.first(where: { $0.path != node.identity?.credential.path }) {
       throw NodeError.restoreFailed(
         "\(other.path) is a member, too, and may have newer data; start the other nodes, and run 'btnode rejoin' here; "
           + "if they are all lost, add --root-key FILE")
     }
   }
 
+  /// Returns the members that answer, and throws if the restore would stop them.
   private func answeringMembers(
     among members: [KnownProcess], _ source: RestoreSource, _ node: Destination
   ) async throws -> [TreePath] {
+    if members.isEmpty { return [] }
     let answering: [TreePath] = try await FormerMemberSearch.answering(among: members, root: node.root)
-    guard source.isStore, let first = answering.first else { return answering }
+    var paths: Set<TreePath> = Set(members.map(\.path))
+    if let own = node.identity?.credential.path { paths.insert(own) }
+    // The copy of an only member calls no other node, so the original keeps serving.
+    guard let first = answering.first, !self.isForced, source.isStore || paths.count > 1 else { return answering }
+    let remedy: String =
+      node.identity == nil
+      ? "add this machine as a new node with 'btrpc node invite', or run 'btnode rejoin' if it still has its directory"
+      : "run 'btnode rejoin' here"
     throw NodeError.restoreFailed(
-      "\(first) still answers, and would give up its newer data; run 'btnode rejoin' to copy the data from the "
-        + "cluster instead, or 'btrpc cluster recover' if it has no leader")
+      "\(first) still answers, and may have newer data; to copy the data from the cluster instead, \(remedy); if the "
+        + "cluster has no quorum, see 'btrpc doctor'; to roll the cluster back on purpose, add --force")
   }
 
   /// Stores the generation in `node.json`. After a crash just before, the node gets the generation from the parent

@@ -82,8 +82,11 @@ struct CredentialReissue {
     let isOwnerLockedOut: Bool = ownerEntry.map { self.isLockedOut($0, by: former) } ?? false
     if identity != nil, !isOwnerLockedOut { return nil }
     let entry: CredentialEntry = try self.process(toReplace: credentials, maker: source.summary.process)
+    // The header has the addresses of the node that made the backup.
+    let header: Blocktree_V1_BackupHeader =
+      entry.path.description == source.summary.process ? source.header : Blocktree_V1_BackupHeader()
     let addresses: ProcessAddresses = try RestoredAddresses.choose(
-      self.isNew ? self.restoration.processSettings : .init(), in: self.directory, source.header, entry.credential)
+      self.isNew ? self.restoration.processSettings : .init(), in: self.directory, header, entry.credential)
     let verifier: ChainVerifier = ChainVerifier(root: self.root.root)
     if identity == nil {
       let keys: PrincipalKeys = OwnerOnlyFiles.exists(self.directory.key) ? try self.directory.keys() : PrincipalKeys()
@@ -136,12 +139,16 @@ struct CredentialReissue {
     return (caller.keys, profile.authority)
   }
 
-  /// The node keeps its name if the backup has it. Otherwise, it takes the place of the one that made the backup.
+  /// The node keeps its name if the backup has it. Otherwise, it takes the place of a member with keys, if possible the
+  /// one that made the backup. A storage-only node may have survived, and needs its name to rejoin.
   private func process(toReplace credentials: CredentialIndex, maker: String) throws(NodeError) -> CredentialEntry {
     let all: [CredentialEntry] = credentials.processes(in: .root)
-    let named: CredentialEntry? =
-      all.first { $0.path == self.present?.credential.path } ?? all.first { $0.path.description == maker }
-    guard let entry = named ?? all.first else {
+    if let own = all.first(where: { $0.path == self.present?.credential.path }) { return own }
+    let withKeys: [CredentialEntry] = all.filter { entry in
+      entry.credential.claims.services.contains(.sector) && entry.credential.claims.services.contains(.filesystem)
+    }
+    let candidates: [CredentialEntry] = withKeys.isEmpty ? all : withKeys
+    guard let entry = candidates.first(where: { $0.path.description == maker }) ?? candidates.first else {
       throw .restoreFailed("the backup has no node in the root directory")
     }
     return entry

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import BlocktreeClient
 internal import Filesystem
 internal import FoundationEssentials
 private import Glibc
@@ -8,22 +9,31 @@ internal import Logging
 internal import NIOPosix
 internal import SectorStore
 internal import Sectors
+internal import ServiceLifecycle
 internal import Support
 internal import Trust
 
 extension Node {
+  /// The store's relation to the latest known incarnation.
+  enum StoreStanding {
+    case current(SectorStore)
+    /// A restore has left the store out. It stays in place, because it may have newer data.
+    case leftOut(by: RecoveryWarrant)
+    /// The store was set aside, or was rolled back and other members have newer data.
+    case ended
+  }
+
   /// Opens the store, if it belongs to the latest incarnation of the cluster that this process knows of.
   ///
-  /// A warrant that names this very store begins the next incarnation with it, but only once. After any other warrant
-  /// the store is set aside, and the process returns as a new member.
-  ///
-  /// - Returns: nil when the store was set aside, or was rolled back and other members have newer data.
-  func openStoreOfLatestIncarnation(_ context: NodeContext, _ storage: MemberStorage) async throws -> SectorStore? {
+  /// A warrant that names this very store begins the next incarnation with it, but only once. After the recovery of
+  /// another member, the store is set aside, and the process returns as a new member.
+  func openStoreOfLatestIncarnation(_ context: NodeContext, _ storage: MemberStorage) async throws -> StoreStanding {
     let store = try await self.openExistingStore(storage.generation, context.pool)
     let (member, own) = (store.configuration.presetMemberID, context.identity.credential.path)
     let record: IncarnationRecord = .init(
       self.directory, root: context.identity.root, generation: storage.generation.rawValue)
     let warrant: RecoveryWarrant?
+    let isLeftOut: Bool
     do {
       try RestoreJournal(self.directory).discard()
       let present = try ClusterIncarnation(of: store, root: context.identity.root)
@@ -32,21 +42,23 @@ extension Node {
       try? record.note(present.warrant)
       let known = ClusterIncarnation(try storage.warrantFile.read())
       warrant = known.supersedes(present) ? known.warrant : nil
+      isLeftOut = try warrant?.leavesOut(store, root: context.identity.root) ?? false
     } catch {
       store.stopWithoutCheckpoint()
       throw error
     }
-    guard let warrant else { return store }
+    guard let warrant else { return .current(store) }
     store.stopWithoutCheckpoint()
+    if isLeftOut { return .leftOut(by: warrant) }
     guard warrant.process == own, warrant.member == member else {
       let path = try storage.storeLocation.setStoreAside("superseded")
       self.logger.critical(
         """
         the cluster was recovered without this store: it is set aside, and the node joins again as a new member; \
-        remove the store when you do not need it
+        the store may have changes that the cluster lacks
         """,
         metadata: Self.metadata(warrant, ["store": "\(path)"]))
-      return nil
+      return .ended
     }
     let completed = try StoredNodeState(readingFrom: self.directory.stateFile).completedRecovery
     guard completed != IncarnationRecord.digest(of: warrant) else {
@@ -61,12 +73,26 @@ extension Node {
       }
       // The other members of the new incarnation have continued since then, so it must not begin again.
       context.end.request(.storeRolledBack)
-      return nil
+      return .ended
     }
     try await self.recover(warrant, context, storage)
     self.noteCompletedRecovery(warrant)
     try? record.note(warrant)
-    return try await self.openExistingStore(storage.generation, context.pool)
+    return .current(try await self.openExistingStore(storage.generation, context.pool))
+  }
+
+  /// Refuses all calls until the node must end. Only the operator can choose between the restore and this store.
+  func waitAsLeftOut(by warrant: RecoveryWarrant, _ context: NodeContext, _ storage: MemberStorage) async throws {
+    var components: ServerComponents = ServerComponents(health: HealthState())
+    components.refusal = LeftOutService(process: context.identity.credential.path, warrant: warrant)
+    let services: [any ServiceLifecycle.Service] = try self.makeServices(components, context)
+    let advice: String =
+      "the cluster was restored without this node, which keeps its store, and does not serve; to accept the restore, "
+      + "stop this node, run 'btnode rejoin --dir \(ShellWord.quoted(self.directory.path))', and start it again; to "
+      + "give up the restore, stop \(warrant.process) and the nodes that have rejoined it for good, delete the file "
+      + "\(storage.warrantFile.path), and restart this node"
+    self.reportWaiting("\(advice)", level: .critical, metadata: Self.metadata(warrant))
+    try await self.run(services)
   }
 
   /// Stores outside of the store that its recovery is complete. If that fails, the next start tries again.
@@ -114,6 +140,16 @@ extension Node {
   }
 }
 
+extension RecoveryWarrant {
+  /// Whether the warrant ends a store's incarnation with a member that the store has never known, as a restore does.
+  func leavesOut(_ store: SectorStore, root: RootCertificate) throws(StoreError) -> Bool {
+    guard self.member != store.configuration.presetMemberID,
+      self.supersedes(try ClusterIncarnation(of: store, root: root).warrant)
+    else { return false }
+    return try !ClusterRecovery.hasRecorded(member: self.member, in: store)
+  }
+}
+
 /// Handles recovery warrants while a node serves: it stores them, and restarts the node.
 struct RecoveryWarrantHandler: Sendable {
   let warrantFile: RecoveryWarrantFile
@@ -143,7 +179,7 @@ struct RecoveryWarrantHandler: Sendable {
     }
     self.logger.critical(
       """
-      the cluster was recovered without this node, which is no longer a member
+      the cluster was recovered or restored without this node, which is no longer a member
       """,
       metadata: Node.metadata(warrant))
     self.health.set(isServing: false)

@@ -16,12 +16,14 @@ package enum Rejoining {
     let identity: NodeDirectory.Identity = try directory.identity(at: WallClock.date())
     let lock: CInt = try OwnerOnlyFiles.lock(directory: directory.path)
     defer { OwnerOnlyFiles.unlock(lock) }
-    guard !MemberListFile.listsNoOtherMember(directory) else {
+    let node: StoppedMember = try StoppedMember(identity, in: directory)
+    // The restored cluster does not count on this store.
+    if await node.isLeftOut() { return try node.location.vacate() }
+    guard isForced || !MemberListFile.listsNoOtherMember(directory) else {
       throw NodeError.restoreFailed(
         "\(identity.credential.path) is the only member of its cluster, so no other node has its data; use 'btnode "
-          + "restore'")
+          + "restore', or add --force if you have restored the cluster on another node")
     }
-    let node: StoppedMember = try StoppedMember(identity, in: directory)
     if node.others.count == 1 {
       warn("if the cluster has only one other member, that has no quorum: run 'btrpc cluster recover' there")
     } else if node.others.count > 1, !isForced, node.location.hasStore {

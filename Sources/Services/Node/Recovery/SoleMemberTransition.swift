@@ -149,8 +149,10 @@ enum SoleMemberTransition {
       let marks = entry.credential.claims
       let kind: VerifiedCredential.PrincipalKind? = try? entry.credential.verifyAsOfIssue(with: verifier).credential
         .kind
+      let login: DeviceClaim? = entry.device?.isLogin == true ? entry.device : nil
       return ClusterRestoration.PrincipalInBackup(
         path: entry.path, kind: kind ?? (marks.services.isEmpty ? .user : .process), issued: marks.issuedAtMilliseconds,
+        login: login,
         invalidation: former.contains(marks)
           ? former[entry.path].map {
             ClusterRestoration.CredentialInvalidationDetails(time: $0.removedAtNanoseconds, isReplaced: $0.isReplaced)

@@ -18,6 +18,7 @@ struct StoppedMember: Sendable {
   /// The other members that the node last knew.
   let others: [KnownProcess]
   private let state: StoredNodeState
+  private let warrantFile: RecoveryWarrantFile
 
   init(_ identity: NodeDirectory.Identity, in directory: NodeDirectory) throws {
     self.identity = identity
@@ -25,6 +26,20 @@ struct StoppedMember: Sendable {
     self.generation = self.state.ownGeneration(in: try DelegatedHome(self.state, of: identity.credential.path)) ?? .root
     self.location = StoreLocation(directory.store(generation: self.generation.rawValue), files: HostFiles())
     self.others = MemberListFile.read(directory)
+    self.warrantFile = RecoveryWarrantFile(
+      path: directory.warrant(generation: self.generation.rawValue), root: identity.root,
+      generation: self.generation.rawValue)
+  }
+
+  /// Whether the node has heard of a restore that leaves its store out. False if that cannot be read.
+  func isLeftOut() async -> Bool {
+    guard self.location.hasStore, let warrant = try? self.warrantFile.read(),
+      let store = try? SectorStore.open(at: self.location.path, appliesLog: false)
+    else { return false }
+    let isLeftOut: Bool? = try? warrant.leavesOut(store, root: self.identity.root)
+    // Nothing was changed, and the disk may be full.
+    try? await store.close()
+    return isLeftOut ?? false
   }
 
   /// Runs `body` with a dialer that uses the node's credential, and reaches other nodes through relays, too.

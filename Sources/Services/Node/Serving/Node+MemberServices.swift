@@ -31,6 +31,9 @@ extension Node {
     configuration.release = { path, member in
       try await cluster.storeReleases.permitDamagedStoreRelease(path, member: member)
     }
+    let notice: RestoreNotice = RestoreNotice(
+      cluster: cluster, incarnations: parts.incarnations, run: context.run, dialer: parts.dialer)
+    configuration.checkRestore = { await notice.receive(warrant: $0, credentialFile: $1) }
     // A revoked member may still send messages, but no snapshot that would replace this process's store.
     var snapshots = configuration
     snapshots.admits = { cluster.roles.isMember($0) && !inbox.isRefusedAsLeader(cluster.members.member(at: $0.path)) }

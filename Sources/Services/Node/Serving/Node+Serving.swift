@@ -16,8 +16,11 @@ internal import Trust
 extension Node {
   /// Serves until the node must end.
   func serveAsMember(_ context: NodeContext, _ storage: MemberStorage) async throws {
-    guard let store = try await self.openStoreOfLatestIncarnation(context, storage) else {
-      return context.end.request(.warrantReceived)
+    let store: SectorStore
+    switch try await self.openStoreOfLatestIncarnation(context, storage) {
+    case .current(let opened): store = opened
+    case .leftOut(let warrant): return try await self.waitAsLeftOut(by: warrant, context, storage)
+    case .ended: return context.end.request(.warrantReceived)
     }
     let services: [any ServiceLifecycle.Service]
     do {

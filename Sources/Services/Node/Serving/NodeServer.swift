@@ -32,6 +32,8 @@ struct ServerComponents {
   var gateway: Node.GatewayComponents?
   /// Nil while the process waits for a store.
   var clients: ClientFacingComponents?
+  /// Answers clients if ``clients`` is nil.
+  var refusal: any RegistrableRPCService = AwaitingStoreService()
   /// The services for other members of the cluster.
   var memberHandlers: [any RegistrableRPCService] = []
   /// Whether to accept a peer whose certificate is valid. If not, the handshake fails.
@@ -120,6 +122,7 @@ extension Node {
       let confirmation: CallerConfirmation = CallerConfirmation(principals: principals)
       policy.makeCallerCheck = { confirmation.check(of: $0, calling: $1) }
     }
+    policy.unservedMessages = Self.missingServiceMessages(components, of: context.identity.credential.path)
     let sectors = components.member?.sectors
     policy.answerMetadata = IncarnationHeader.metadata(
       sectors?.incarnation.warrant, generation: sectors?.generation.rawValue ?? 0)
@@ -127,12 +130,33 @@ extension Node {
     return policy
   }
 
+  /// Why this kind of node lacks some gRPC services, by their full names.
+  private static func missingServiceMessages(_ components: ServerComponents, of path: TreePath) -> [String: String] {
+    // The message is sent in a header.
+    let node: String = String(path.description.prefix(200))
+    var messages: [String: String] = [:]
+    if components.member != nil, components.filesystem == nil {
+      for service in [Blocktree_V1_FilesystemService.descriptor, Blocktree_V1_WebLinkService.descriptor] {
+        messages[service.fullyQualifiedService] =
+          "The node \(node) only stores data, and lacks the service 'filesystem'."
+      }
+    } else if components.gateway != nil {
+      for service in [
+        Blocktree_V1_SectorService.descriptor, Blocktree_V1_ClusterService.descriptor,
+        Blocktree_V1_BackupService.descriptor,
+      ] {
+        messages[service.fullyQualifiedService] = "The node \(node) is a gateway, and lacks the service 'sector'."
+      }
+    }
+    return messages
+  }
+
   /// Makes health and reflection. A process that waits for a store has only health, and refuses the calls of clients.
   private func standardHandlers(
     describing handlers: [any RegistrableRPCService], _ components: ServerComponents
   ) throws -> [any RegistrableRPCService] {
     guard components.clients != nil else {
-      return [HealthService(state: components.health, services: []), AwaitingStoreService()]
+      return [HealthService(state: components.health, services: []), components.refusal]
     }
     var router: RPCRouter<NodeServerTransport> = RPCRouter()
     for handler in handlers { handler.registerMethods(with: &router) }

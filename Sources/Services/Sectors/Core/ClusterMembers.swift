@@ -106,7 +106,7 @@ package final class ClusterMembers: Sendable {
     self.credentials.entry(path)?.credential.addresses?.addresses.addresses ?? []
   }
 
-  private static func memberFactKey(_ member: MemberID) -> String {
+  static func memberFactKey(_ member: MemberID) -> String {
     SectorStore.clusterMemberFactPrefix + String(member.rawValue, radix: 16)
   }
 

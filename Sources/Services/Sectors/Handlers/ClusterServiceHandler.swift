@@ -4,6 +4,7 @@ package import BlocktreeSchema
 internal import FoundationEssentials
 package import GRPCCore
 internal import Inodes
+internal import Raft
 internal import Replication
 internal import SectorStore
 package import Support
@@ -68,6 +69,9 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
     var response = Blocktree_V1_ClusterServiceGetStatusResponse(ClusterStatus(of: self.cluster))
     self.transfers?.addReports(to: &response)
     response.isRolledBack = self.cluster.replica.isRolledBack
+    for (index, member) in response.members.enumerated() {
+      response.members[index].isStorageOnly = self.cluster.members.lacksKeys(MemberID(member.member))
+    }
     response.release = self.releaseVersion
     response.disk.filesystemID = Data(self.filesystemID)
     response.disk.disablesMirrorRepair = self.cluster.store.disablesMirrorRepair

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import BlocktreeSchema
+internal import FoundationEssentials
 package import GRPCCore
 package import Raft
 package import SectorStore
@@ -42,6 +43,8 @@ package struct MemberServiceHandler: Blocktree_V1_MemberService.SimpleServicePro
     /// Lets the member at a path give up its damaged store; nil if this process is not a member yet. Unlike the other
     /// functions, this one may wait.
     package var release: (@Sendable (TreePath, MemberID?) async throws -> Void)?
+    /// Checks an anonymous caller's claim that the cluster was restored. Neither argument is verified. May wait.
+    package var checkRestore: (@Sendable (_ warrant: [UInt8], _ credentialFile: [UInt8]) async -> Void)?
 
     package init(
       generation: UInt64, store: StoreConfiguration, identity: @escaping @Sendable () -> MemberIdentity?,
@@ -79,6 +82,9 @@ package struct MemberServiceHandler: Blocktree_V1_MemberService.SimpleServicePro
   package func introduce(
     request: Blocktree_V1_IntroduceRequest, context: ServerContext
   ) async throws -> Blocktree_V1_IntroduceResponse {
+    if context.caller.credential == nil, !request.restoredCredential.isEmpty {
+      await self.dependencies.checkRestore?(Array(request.caller.warrant), Array(request.restoredCredential))
+    }
     _ = try self.caller(context)
     guard request.hasCaller else { throw MemberError.invalid(field: "caller") }
     let other = try MemberIdentity(request.caller)

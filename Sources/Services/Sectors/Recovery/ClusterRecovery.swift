@@ -35,6 +35,18 @@ package struct ClusterRecovery: Sendable {
     return warrant
   }
 
+  /// Whether a store has recorded a member, now or earlier, even if only in its log. A recovery continues with such a
+  /// member. A restore makes a new store, and so a member that no earlier store knows.
+  package static func hasRecorded(member: UInt64, in store: SectorStore) throws(StoreError) -> Bool {
+    if try store.fact(ClusterMembers.memberFactKey(MemberID(member))) != nil { return true }
+    var memberships: [[UInt8]] = []
+    if let applied = try store.membership() { memberships.append(applied.bytes) }
+    for entry in store.recoveredLog.unappliedEntries {
+      if case .membership(let bytes) = entry.kind { memberships.append(bytes) }
+    }
+    return memberships.contains { Membership(bytes: $0)?.contains(MemberID(member)) == true }
+  }
+
   /// Makes a store the only member of its cluster. Records the member's process and the warrant that permits this. All
   /// of this is one log entry, which has reached the index on return. After a crash the log alone does not show that
   /// the entry is valid, so the caller must repeat this at the next start. Repeating does no harm.

@@ -11,6 +11,26 @@ extension Diagnosis {
     }
   }
 
+  /// Members that have stopped serving because of a restore. One finding for each directory.
+  static func leftOutNodes(_ facts: DomainFacts) -> [Finding] {
+    let nodes: [DomainFacts.Process] = facts.processes.filter { $0.leftOutRefusal != nil }
+    let groups: [String: [DomainFacts.Process]] = Dictionary(grouping: nodes, by: \.directory)
+    return groups.keys.sorted().map { (directory: String) -> Finding in
+      let names: [String] = (groups[directory] ?? []).map(\.name)
+      let metadata: [String: String] = groups[directory]?.first?.leftOutRefusal?.metadata ?? [:]
+      let restored: String = metadata["restored"] ?? "another node"
+      let it: String = names.count == 1 ? "it" : "each"
+      let problem: String =
+        "the restore of \(restored) has left out \(self.list(names)): \(it) keeps its store, which may have newer "
+        + "files, and does not serve"
+      let remedy: String =
+        "to give up the restore, stop \(restored) and the nodes that have rejoined it for good, delete the file "
+        + "DIR/warrant-\(metadata["generation"] ?? "1") on each node that was left out, and restart it; to accept the "
+        + "restore, stop \(it), run this, and start it again"
+      return Finding(.critical, names, problem, remedy, self.rejoinCommand)
+    }
+  }
+
   /// Members that have not heard of a restore or recovery. Together, they may still accept changes.
   static func formerIncarnations(_ facts: DomainFacts, _ clusters: [DomainFacts.Cluster]) -> [Finding] {
     // Warrants tell the sides apart more reliably, but nodes behind NAT cannot be asked for them.

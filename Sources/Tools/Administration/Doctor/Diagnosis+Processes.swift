@@ -19,7 +19,7 @@ extension Diagnosis {
     let explained: [String] =
       facts.staleAddresses.filter { $0.source == .profile }.map(\.process) + facts.splits.flatMap(\.former)
       + facts.nodesToUpgrade
-    for process in facts.processes where !explained.contains(process.name) {
+    for process in facts.processes where !explained.contains(process.name) && process.leftOutRefusal == nil {
       guard let fault = self.fault(of: process, facts) else { continue }
       // If one process refuses the caller, all processes do. Report this only once.
       let kind = FaultGroup(directory: fault == .callerRefused ? "/" : process.directory, fault: fault)
@@ -179,8 +179,12 @@ extension Diagnosis {
     guard isSilent, !facts.processes.isEmpty, facts.staleAddresses.isEmpty else { return [] }
     return [
       Finding(
+        .info, [], "the profile may lack the address of a running node",
+        "if a node has moved, or was restored, or only stores data, save its address", "btrpc profile address HOST:PORT"
+      ),
+      Finding(
         .info, [], "no node answers; one that cannot start names the next step in its log",
-        "only if no node has its data any more, restore a backup", self.restoreCommand)
+        "only if no node has its data any more, restore a backup", self.restoreCommand),
     ]
   }
 

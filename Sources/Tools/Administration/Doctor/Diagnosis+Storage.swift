@@ -245,14 +245,20 @@ extension Diagnosis {
         let hasDamage: Bool = facts.processes.contains {
           $0.directory == process.directory && $0.status?.scrub.damages.isEmpty == false
         }
-        findings.append(
-          Finding(
-            abandoned.count > 2 ? .warning : .info, [name],
-            "\(name) has set stores aside: \(self.list(abandoned))",
-            hasDamage
-              ? "keep them while data is damaged, because they may have its last good copy"
-              : "look at its disk, and remove them on its machine",
-            hasDamage ? again : "rm -r DIR/\(ShellWord.quoted(abandoned[0]))"))
+        var finding: Finding = Finding(
+          abandoned.count > 2 ? .warning : .info, [name], "\(name) has set stores aside: \(self.list(abandoned))",
+          "look at its disk, and remove them on its machine", "rm -r DIR/\(ShellWord.quoted(abandoned[0]))")
+        if hasDamage {
+          finding.remedy = "keep them while data is damaged, because they may have its last good copy"
+          finding.command = again
+        } else if let store = abandoned.first(where: { $0.contains(".replaced-") || $0.contains(".superseded-") }) {
+          finding.remedy =
+            "after a restore or recovery, they may have files that the cluster lacks; before you delete one, look into "
+            + "it with a copy of the node's directory, on a machine that cannot reach the cluster"
+          finding.command =
+            "btnode restore --dir COPY --from COPY/\(ShellWord.quoted(store)) --set-aside --accept-loss --root-key FILE"
+        }
+        findings.append(finding)
       }
       return findings
     }

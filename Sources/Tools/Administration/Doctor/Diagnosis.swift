@@ -92,6 +92,8 @@ package struct Diagnosis: Sendable {
         "firewalls.md#when-an-address-changes",
         facts.staleAddresses.map { $0.finding(profileDirectory: facts.profileDirectory) }
       ),
+      ("recovery.md#a-restore-has-left-a-node-out", self.leftOutNodes(facts)),
+      ("recovery.md#only-storage-only-nodes-survive", KeylessSurvivors.findings(facts, clusters)),
       ("recovery.md#one-node-is-bad", self.formerIncarnations(facts, clusters)),
       ("recovery.md#one-node-is-bad", self.outdatedMemberships(facts, clusters)),
       ("recovery.md#most-nodes-are-lost", self.leaderless(facts, clusters)),

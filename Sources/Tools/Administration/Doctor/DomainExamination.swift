@@ -63,7 +63,7 @@ package struct DomainExamination: Sendable {
     facts.backupFilesystemIDs = await Self.filesystemIDs(of: folders, within: self.queryTimeout)
     async let looked = self.lookForProcesses()
     // Query the profile's processes even if no other process can be found.
-    let known = await self.examine(Self.startingPoints(self.client.profile))
+    let known: [DomainFacts.Process] = await self.examineKnownProcesses()
     let (found, gap, dnsProblem, keyless, search) = await looked
     async let stored: (credentials: [VerifiedCredential], gap: String?) = self.storedCredentials(search)
     facts.keylessDirectories = keyless
@@ -201,9 +201,18 @@ package struct DomainExamination: Sendable {
     var services: [String] = []
   }
 
-  private static func startingPoints(_ profile: Profile) -> [QueryTarget] {
+  /// The profile's processes. If none answers, also the remembered members that do, such as storage-only nodes.
+  private func examineKnownProcesses() async -> [DomainFacts.Process] {
+    let listed: [DomainFacts.Process] = await self.examine(Self.targets(self.client.profile.startingPoints))
+    guard listed.allSatisfy({ $0.examination == nil }) else { return listed }
+    let remembered: [QueryTarget] = Self.targets(MemberMemory(self.client.profile)?.remembered ?? [])
+    let others: [DomainFacts.Process] = await self.examine(remembered.filter { !Self.contains(listed, $0) })
+    return listed + others.filter { $0.examination != nil }
+  }
+
+  private static func targets(_ points: [Profile.StartingPoint]) -> [QueryTarget] {
     var places: [QueryTarget] = []
-    for point in profile.startingPoints {
+    for point in points {
       let path = point.path?.description
       if path != nil, let index = places.firstIndex(where: { Self.haveEqualBytes($0.path, path) }) {
         places[index].addresses.append("\(point.address)")

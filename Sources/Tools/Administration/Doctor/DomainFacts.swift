@@ -32,6 +32,11 @@ package struct DomainFacts: Sendable {
     var examination: ProcessExamination? { try? self.answer.get() }
     /// Its status as a member of its cluster.
     var status: Blocktree_V1_ClusterServiceGetStatusResponse? { try? self.examination?.status.get() }
+    /// Its refusal, if a restore has left it out.
+    var leftOutRefusal: BlocktreeError? {
+      guard case .failure(let error)? = self.examination?.status, error.isLeftOutByRestore else { return nil }
+      return error
+    }
 
     static func directory(of path: String) -> String {
       let end = path.utf8.lastIndex(of: UInt8(ascii: "/")) ?? path.utf8.startIndex

@@ -82,7 +82,8 @@ package struct StaleAddress: Sendable {
       Finding(
         .critical, [self.process],
         "\(self.process) runs on this machine, which no longer has the address \(self.address) in your profile",
-        "add \"\(self.loopback)\" to its addresses in \(profileDirectory)/profile.json")
+        "save its local address",
+        "btrpc --profile \(ShellWord.quoted(profileDirectory)) profile address \(ShellWord.quoted(self.loopback))")
     case .process:
       Finding(
         self.mayBeForwarded ? .info : .warning, [self.process],

@@ -177,6 +177,9 @@ package enum ErrorText {
     case .peerUnreachable: "\(error.message); is the node running there, and is the address right?"
     case .peerNotTrusted: "\(error.message); does the address belong to a node of this domain?"
     case .notServing where error.isOlderRelease: error.message
+    case .notServing where error.isLeftOutByRestore:
+      "\(error.metadata["process"] ?? "the node") does not serve, because the restore of "
+        + "\(error.metadata["restored"] ?? "its cluster") has left it out; 'btrpc doctor' says how to go on"
     case .notLeader: "the cluster has no leader at the moment; check that most of its nodes run, and try again"
     case .staleIncarnation:
       "\(error.metadata["process"] ?? "the node") has the data from before a recovery or restore of "
@@ -268,13 +271,16 @@ package enum ErrorText {
   private static func fallback(_ error: BlocktreeError) -> String {
     let details = error.metadata.isEmpty && error.reason == nil ? "" : " (\(self.details(error)))"
     let message = error.message.hasSuffix(".") ? String(error.message.dropLast()) : error.message
+    let clause: String =
+      message.isEmpty
+      ? "the node does not serve this call" : message.prefix(1).lowercased() + String(message.dropFirst())
     return switch error.code {
     case .deadlineExceeded:
       "no answer\(error.metadata["address"].map { " from \($0)" } ?? "") in time; if you asked for a change, "
         + "it may have been made; see --timeout, and 'btrpc cluster status' for failed nodes"
     case .unimplemented where error.metadata["directory"] != nil:
-      "some nodes cannot be reached, and the others do not serve this call; see 'btrpc doctor'"
-    case .unimplemented: "the node does not serve this call; use another node, or see 'btrpc doctor'"
+      "\(clause); other nodes cannot be reached; see 'btrpc doctor'"
+    case .unimplemented: "\(clause); use another node, or see 'btrpc doctor'"
     case .unavailable: "the node does not answer: \(message)\(details); try again"
     case .internalError, .unknown: "the node failed: \(message)\(details); see its log"
     default: "\(message)\(details)"

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Administration
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
@@ -21,6 +22,9 @@ struct ClusterRecover: ClientCommand {
       First run the command without --root-key. It then changes nothing, and shows the remaining nodes. Choose the one \
       with the longest Raft log, and run the command again with the recovery code or the root key. Every confirmed \
       change was stored by a quorum, so with that node you lose only the changes that no remaining node has.
+
+      Storage-only nodes cannot serve files by themselves. If only such nodes remain, the command prints the steps \
+      that bring the files back.
 
       DETAILS:
       If other nodes come back, they discard their data as soon as one of them reaches the recovered node, and copy \
@@ -48,6 +52,7 @@ struct ClusterRecover: ClientCommand {
     var best: String
     var members: [RecoveryTable.Row]
     var objections: [String]
+    var nextSteps: [String]?
   }
 
   private struct Recovered: Encodable {
@@ -55,6 +60,7 @@ struct ClusterRecover: ClientCommand {
     var incarnation: UInt64
     var term: UInt64
     var lastLogIndex: UInt64
+    var nextSteps: [String]?
   }
 
   func run(_ client: Client) async throws {
@@ -62,16 +68,19 @@ struct ClusterRecover: ClientCommand {
     if let path: String = self.rootKey { try await LocalFile.onThread { try AuthoritySource.prepareRootKey(path) } }
     let survey = try await client.cluster.recoverySurvey()
     let table = RecoveryTable(survey)
+    let steps: [String]? = self.stepsWithoutKeys(survey)
     guard let rootKey else {
       if self.options.json {
         return try JSONOutput.print(
           Survey(
-            survivor: survey.survivor.process, best: survey.best, members: table.rows, objections: table.objections))
+            survivor: survey.survivor.process, best: survey.best, members: table.rows, objections: table.objections,
+            nextSteps: steps))
       }
       for line in table.lines { try CommandOutput.printLine(line) }
-      return try CommandOutput.printLine(
+      try CommandOutput.printLine(
         Terminal.escaped(
           "nothing was changed; to make \(survey.survivor.process) the only node of the cluster, add --root-key"))
+      return try Self.printSteps(steps)
     }
     if !self.options.json { for line in table.lines { try CommandOutput.printLine(line) } }
     guard table.objections.isEmpty || self.acceptLoss else {
@@ -88,11 +97,31 @@ struct ClusterRecover: ClientCommand {
       return try JSONOutput.print(
         Recovered(
           process: status.process, incarnation: status.incarnation, term: status.term,
-          lastLogIndex: status.lastLogIndex))
+          lastLogIndex: status.lastLogIndex, nextSteps: steps))
     }
     try CommandOutput.printLine(
       Terminal.escaped(
         "\(status.process) is the only node of its cluster now, in incarnation \(status.incarnation)"))
+    try Self.printSteps(steps)
+  }
+
+  /// The steps that remain after this command; nil unless only storage-only members of the root cluster answer.
+  private func stepsWithoutKeys(_ survey: RecoverySurvey) -> [String]? {
+    let answering: [ClusterOverview.Member] = survey.members.filter { (try? $0.own.get()) != nil }
+    guard survey.survivor.generation == 1, !answering.isEmpty, answering.allSatisfy({ $0.member.isStorageOnly }) else {
+      return nil
+    }
+    let published: String? = answering.first { $0.member.member == survey.survivor.member }?.member.addresses.first
+    let address: String? = self.options.address.count == 1 ? self.options.address.first : published
+    return KeylessSurvivors(at: address, needsRecovery: self.rootKey == nil && !survey.survivor.hasLeader).steps
+  }
+
+  private static func printSteps(_ steps: [String]?) throws {
+    guard let steps else { return }
+    try CommandOutput.printLine("")
+    try CommandOutput.printLine(
+      "Only storage-only members answer, and they cannot decrypt files. If all nodes with keys are lost for good:")
+    for step in steps { try CommandOutput.printLine(Terminal.escaped(step)) }
   }
 
   private static func explained(_ error: BlocktreeError, _ process: String) -> any Error {

@@ -21,7 +21,7 @@ struct ProfileCommand: AsyncParsableCommand {
       """,
     subcommands: [
       ProfileShow.self, ProfileRequest.self, ProfileJoin.self, ProfileRenew.self, ProfileRecover.self,
-      SetProfileDNSName.self,
+      SaveProfileAddress.self, SetProfileDNSName.self,
     ])
 }
 
