@@ -20,6 +20,19 @@ struct DataFilesTests {
     #expect(try !disk.open("/store/reserve-1", create: false).isSparse)
   }
 
+  @Test("Where allocating takes no disk space, the reserve is filled with bytes that do not repeat")
+  func writtenReserve() throws {
+    let disk = SimulatedDisk(seed: 1)
+    disk.allocateHoles()
+    try disk.makeDirectory("/store")
+    DiskReserve(files: disk, directory: "/store", byteCount: 4 << 14).refill(leaving: 0)
+    #expect(disk.usedBytes == 4 << 14)
+    let bytes: [UInt8] = (0..<4).flatMap { disk.bytes("/store/reserve-\($0)") }
+    let blocks: [[UInt8]] = stride(from: 0, to: bytes.count, by: 512).map { Array(bytes[$0..<($0 + 512)]) }
+    #expect(Set(blocks).count == 128)
+    #expect(DiskReserve(files: disk, directory: "/store", byteCount: 4 << 14).isFull)
+  }
+
   @Test("Free slots that have lost their disk space take no more of a quota than they can use")
   func quota() throws {
     let disk = SimulatedDisk(seed: 1)

@@ -46,6 +46,7 @@ package final class SimulatedDisk: FileLayer, Sendable {
     var capacity = Int.max
     var quota = Int.max
     var shortWrites = false
+    var allocatesHoles = false
     var scrubMicroseconds: UInt32 = 0
     var hanging: Target?
     var refused: Target?
@@ -91,6 +92,8 @@ package final class SimulatedDisk: FileLayer, Sendable {
   package func limitCapacity(_ bytes: Int) { self.state.withLock { $0.capacity = bytes } }
   /// Limits the bytes in files without an effect on `freeBytes`, like the quota of a user.
   package func limitQuota(_ bytes: Int) { self.state.withLock { $0.quota = bytes } }
+  /// Makes allocations extend a file without taking disk space, as on ZFS.
+  package func allocateHoles() { self.state.withLock { $0.allocatesHoles = true } }
   package var usedBytes: Int { self.state.withLock { $0.usedBytes } }
   /// Delays each block that a scrub reads.
   package func slowScrubs(microseconds: UInt32) { self.state.withLock { $0.scrubMicroseconds = microseconds } }
@@ -346,6 +349,9 @@ package final class SimulatedDisk: FileLayer, Sendable {
       state.contents[file.id]?.holes.subtract(filled)
       guard growth > 0 else { return }
       state.contents[file.id]?.bytes.resize(range.upperBound)
+      if state.allocatesHoles {
+        state.contents[file.id]?.holes.formUnion(Self.sectors(contents.bytes.count..<range.upperBound))
+      }
       state.contents[file.id]?.isSizeDirty = true
     }
   }

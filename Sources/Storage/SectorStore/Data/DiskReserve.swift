@@ -5,8 +5,8 @@ internal import Support
 internal import struct Synchronization.Atomic
 
 /// Disk space that a store has allocated in advance. On a full disk, it allows removing files from the domain, and
-/// opening and closing the store. It consists of files of one size that contain no data, `reserve-0` and so on, beside
-/// the store's own files. When a necessary write finds no space, one of them is removed.
+/// opening and closing the store. It consists of files of one size whose content is never read, `reserve-0` and so on,
+/// beside the store's own files. When a necessary write finds no space, one of them is removed.
 final class DiskReserve: Sendable {
   /// The file layer without the reserve.
   let files: any FileLayer
@@ -20,6 +20,7 @@ final class DiskReserve: Sendable {
 
   static let prefix = "reserve-"
   private static let partCountMax = 4
+  private static let fillChunkBytes: Int = 1 << 20
 
   /// Finds the existing parts, and removes those that have holes. Does not allocate any.
   ///
@@ -77,7 +78,9 @@ final class DiskReserve: Sendable {
         }
         do throws(FileError) {
           // Not synced: a part that is lost in a power failure is allocated again.
-          try self.files.open(self.path(number), create: true).allocate(0..<UInt64(self.partBytes))
+          let file: any StoreFile = try self.files.open(self.path(number), create: true)
+          try file.allocate(0..<UInt64(self.partBytes))
+          if file.isSparse { try self.fill(file) }
           parts.insert(number)
           self.existingPartCount.store(parts.count, ordering: .relaxed)
         } catch {
@@ -86,6 +89,26 @@ final class DiskReserve: Sendable {
         }
       }
     }
+  }
+
+  /// Takes disk space by writing, for filesystems such as ZFS on which allocating only sets the size. The bytes are
+  /// random, so that neither compression nor deduplication saves space. Some filesystems take it only at the sync.
+  private func fill(_ file: any StoreFile) throws(FileError) {
+    // Xorshift, because the system's generator makes a system call for each number.
+    var state: UInt64 = UInt64.random(in: 1...UInt64.max)
+    for offset in stride(from: 0, to: self.partBytes, by: Self.fillChunkBytes) {
+      var chunk: [UInt8] = [UInt8](repeating: 0, count: min(Self.fillChunkBytes, self.partBytes - offset))
+      chunk.withUnsafeMutableBytes { (bytes: UnsafeMutableRawBufferPointer) -> Void in
+        for word in 0..<(bytes.count / 8) {
+          state ^= state << 13
+          state ^= state >> 7
+          state ^= state << 17
+          bytes.storeBytes(of: state, toByteOffset: word * 8, as: UInt64.self)
+        }
+      }
+      try file.writeAll(chunk, at: UInt64(offset))
+    }
+    try file.sync()
   }
 
   /// Retries `body` while it fails for lack of space, removing a part of the reserve each time.
