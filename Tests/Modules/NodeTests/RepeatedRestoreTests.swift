@@ -92,6 +92,24 @@ struct RepeatedRestoreTests {
     try await self.run("\(command); if cmp killed/generation-1/store node/generation-1/store; then exit 1; fi")
   }
 
+  @Test("root restores with the groups of the directory's owner, and says if the owner is shut out", .needs("root"))
+  func ownersGroups() async throws {
+    try await self.run(
+      """
+      chmod 755 .; install -d -g 61003 -m 770 pool; cp -a node pool; chown -R 61001:61001 pool/node
+      { cat /etc/passwd; echo keeper:x:61001:61001::/:/bin/sh; } > passwd
+      restore() {
+        { cat /etc/group; echo "storage:x:61003:$1"; } > group
+        unshare --mount sh -ec 'mount --bind passwd /etc/passwd; mount --bind group /etc/group
+          exec btnode restore --dir pool/node --from backups --set-aside'
+      }
+      if restore '' 2> said; then exit 1; fi
+      grep 'Permission denied' said
+      restore keeper
+      test -z "$(find pool/node ! -uid 61001)"
+      """)
+  }
+
   @Test("root reads private backups and keys, and writes as the directory's owner", .needs("root"))
   func otherUser() async throws {
     try await self.run(

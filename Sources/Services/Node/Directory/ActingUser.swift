@@ -30,11 +30,18 @@ package struct ActingUser: Sendable {
   /// Nil for the caller.
   package var otherUserID: UInt32? { self.other?.user }
 
-  /// Gives the whole process this user's rights while `body` runs. No other task may use files meanwhile.
+  /// Gives the whole process this user's rights and groups while `body` runs. No other task may use files meanwhile.
   package func perform<Result>(_ body: () async throws -> Result) async throws -> Result {
     guard let other else { return try await body() }
     let group: gid_t = getegid()
-    try Self.require(setgroups(0, nil), other.user)
+    let groups: [gid_t] = Self.supplementaryGroups()
+    defer { _ = setgroups(groups.count, groups) }
+    // The user may reach the directory only through one of its groups.
+    if let name = getpwuid(other.user)?.pointee.pw_name {
+      try Self.require(initgroups(String(cString: name), other.group), other.user)
+    } else {
+      try Self.require(setgroups(0, nil), other.user)
+    }
     try Self.require(setgid(other.group), other.user)
     defer { setgid(group) }
     return try await Self.run(as: other.user, thenAs: 0, body)
@@ -56,6 +63,19 @@ package struct ActingUser: Sendable {
   func performOnThread<Result>(_ body: () throws -> Result) throws -> Result {
     guard let other else { return try body() }
     return try Self.runOnThread(as: other.user, thenAs: 0, body)
+  }
+
+  /// Inside ``perform(_:)``, fails if this user may not enter a directory, whose files would then seem to be missing.
+  func requireAccess(to directory: String) throws(NodeError) {
+    guard access(directory + "/.", F_OK) != 0, errno == EACCES else { return }
+    let user: String = self.other.map { "its owner, user \($0.user)," } ?? "this user"
+    throw .restoreFailed("\(directory): Permission denied; let \(user) enter it and the directories above it")
+  }
+
+  private static func supplementaryGroups() -> [gid_t] {
+    let count: CInt = max(getgroups(0, nil), 0)
+    var groups: [gid_t] = [gid_t](repeating: 0, count: Int(count))
+    return getgroups(count, &groups) == count ? groups : []
   }
 
   private static func run<Result>(as user: uid_t, thenAs next: uid_t, _ body: () async throws -> Result) async throws

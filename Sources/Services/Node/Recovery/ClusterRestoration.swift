@@ -172,6 +172,7 @@ package struct ClusterRestoration: Sendable {
   }
 
   private func runAsOwner(_ source: RestoreSource) async throws -> Result {
+    try self.user.requireAccess(to: self.directory.path)
     var inNewDirectory: Result?
     if !OwnerOnlyFiles.exists(self.directory.credential) {
       guard self.rootKeyPath != nil else {
