@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import BlocktreeClient
+package import Trust
 
 /// A directory of a domain that contains backups.
 package struct DomainBackupLocation: BackupLocation {
@@ -117,6 +118,22 @@ package struct DomainBackupLocation: BackupLocation {
         try await body()
       }
     }
+  }
+
+  /// The id of the location's domain, without `bt://`.
+  package var domain: String { self.client.profile.domain }
+
+  /// The location's path as it was given, and the path without symbolic links of its part that exists.
+  package func paths() async throws -> [TreePath] {
+    let given: TreePath = try TreePath(parsing: self.storePath)
+    var next: TreePath? = given
+    while let path = next {
+      if let report = try await Self.unlessMissing({ try await self.client.access(to: path.description) }) {
+        return [given, try TreePath(parsing: report.path)]
+      }
+      next = path.parent
+    }
+    return [given]
   }
 
   package func storingCluster() async throws -> (domain: String, generation: UInt64)? {

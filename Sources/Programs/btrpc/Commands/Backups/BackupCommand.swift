@@ -19,8 +19,9 @@ struct BackupCommand: AsyncParsableCommand {
         btrpc backup create /mnt/disk/backups
         btrpc backup get /mnt/disk/backups /home/ann/letter.txt --at yesterday
 
-      Backups go to a target: a folder on this machine, or a directory in another domain or cluster. They are \
-      incremental, so unchanged data is neither sent nor stored again. Each backup can still be restored on its own.
+      Backups go to a target: a folder on this machine, or a directory in another domain. A site's backups can also go \
+      to a directory outside the site. Backups are incremental, so unchanged data is neither sent nor stored again. \
+      Each backup can still be restored on its own.
 
       To restore some files, use 'btrpc backup get'. To restore a whole domain, use 'btnode restore'.
       """,
@@ -103,11 +104,11 @@ struct BackupCreate: ClientCommand {
   func run(_ client: Client) async throws {
     let exceptions: [TreePath] = try await self.exceptions.checkedDirectories(client)
     let cluster = try await self.scope.cluster(client)
-    let (domain, generation) = (client.profile.domain, try await cluster.status().generation)
+    let domain: String = client.profile.domain
     let attempts: [Attempt]
     do {
       attempts = try await self.target.target.withOpenTarget(client, profile: self.target.targetProfile, self.options) {
-        try await BackupStore.requireOtherCluster($0, isOutside: domain, generation: generation)
+        try await BackupTargetRule(protecting: [cluster], of: domain).admit($0)
         let target: RememberedTarget = self.target.remembered(self.options)
         let store: BackupStore = try await target.open($0, for: domain, self.creation.admission)
         return try await store.withLock { try await self.backUp(cluster, except: exceptions, to: store, client) }

@@ -113,7 +113,8 @@ struct BackupSchedule: AsyncParsableCommand {
     try await self.checkExceptions()
     var former: BackupPlan?
     var planned: BackupPlan = try self.changed(plan, at: target, among: try BackupPlans.read(directory))
-    try await self.createTarget(target, targetProfile: planned.targetProfile)
+    let isScheduled: Bool = try BackupPlans.read(directory).contains(where: planned.hasSameClusterAndTarget)
+    try await self.createTarget(target, targetProfile: planned.targetProfile, isScheduled: isScheduled)
     try BackupPlans.change(directory) { plans in
       planned = try self.changed(plan, at: target, among: plans)
       if let index = plans.firstIndex(where: planned.hasSameClusterAndTarget) {
@@ -177,7 +178,7 @@ struct BackupSchedule: AsyncParsableCommand {
 
   /// Creates the target now, while the user can see errors. A scheduled run never creates a target: it would mistake
   /// the empty mount point of a missing disk for a new target.
-  private func createTarget(_ target: BackupTarget, targetProfile: String?) async throws {
+  private func createTarget(_ target: BackupTarget, targetProfile: String?, isScheduled: Bool) async throws {
     let remembered: RememberedTarget = .init(
       target, targetProfile: targetProfile, profile: self.options.profileDirectory)
     let profile = try self.options.loadProfile()
@@ -188,9 +189,9 @@ struct BackupSchedule: AsyncParsableCommand {
       }
     }
     try await withClient(profile, configuration: self.options.clientConfiguration) { client in
-      let generation = try await self.scope.cluster(client).status().generation
+      let cluster: ClusterClient = try await self.scope.cluster(client)
       try await target.withOpenTarget(client, profile: targetProfile, self.options) { place in
-        try await BackupStore.requireOtherCluster(place, isOutside: profile.domain, generation: generation)
+        try await BackupTargetRule(protecting: [cluster], of: profile.domain).admit(place, isScheduled: isScheduled)
         _ = try await remembered.open(place, for: profile.domain, self.creation.admission)
       }
     }
