@@ -8,11 +8,12 @@ private let statFilesystem: (@convention(c) (CInt, UnsafeMutablePointer<CLong>) 
   return dlsym(nil, "fstatfs").map { unsafeBitCast($0, to: Function.self) }
 }()
 
-/// The filesystems that need special handling, with their numbers from <linux/magic.h>.
+/// The filesystems that need special handling, with the numbers that statfs(2) reports.
 package enum FilesystemType: CLong, Sendable {
   case ext4 = 0xEF53
   case xfs = 0x5846_5342
   case btrfs = 0x9123_683E
+  case zfs = 0x2FC1_2FC1
   case tmpfs = 0x0102_1994
   case ramfs = 0x8584_58F6
 

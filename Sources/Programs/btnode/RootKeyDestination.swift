@@ -57,7 +57,7 @@ struct RootKeyDestination: ParsableArguments {
     if FilesystemType.isInMemory(path) {
       return "\nWarning: the key is only in memory, and a restart deletes it. Copy it now. Was the stick mounted?"
     }
-    guard let disk = FilesystemID.of(path), disk == FilesystemID.of(directory.path) else { return "" }
+    guard DiskSet(holding: path).overlaps(DiskSet(holding: directory.path)) else { return "" }
     return "\nWarning: the key is on the node's own disk. Was the stick mounted?"
   }
 }

@@ -137,14 +137,14 @@ struct DiagnosisTests {
   func backupsBesideStore() {
     func diagnosis(_ disks: [UInt8], lostFiles: [String]? = nil) -> Diagnosis {
       var status = Self.status(1, of: 1)
-      status.disk.filesystemID = Data([1])
+      status.disk.deviceHashes = [Data([9]), Data([1])]
       return Self.diagnosis([Self.process(status)]) { facts in
         facts.backups = disks.map { disk in
           var plan = BackupPlan(target: "/\(disk)", since: Self.now.seconds)
           (plan.memory.generation, plan.memory.lastBackup, plan.memory.lostFiles) = (1, Self.now.seconds, lostFiles)
           return plan
         }
-        for disk in disks { facts.backupFilesystemIDs["/\(disk)"] = [disk] }
+        for disk in disks { facts.backupDisks["/\(disk)"] = DiskSet(hashes: [[8], [disk]]) }
       }
     }
     self.expect(diagnosis([1]), [(.info, "all backups of / are on the same disk as the store of /node1")])

@@ -346,6 +346,47 @@ struct StoredBackupTests {
     try await process.stop()
   }
 
+  @Test("a new target below the protected cluster is refused, but one in use goes on and fails the doctor")
+  func targetBelowCluster() async throws {
+    let process = try await self.node.start()
+    try await self.shell.succeed(
+      """
+      trap 'kill $(jobs -p)' EXIT
+      site() {
+        btrpc mkdir /$1
+        btnode request --dir $1 --listen \(NodeUnderTest.newHost()):$2 > request
+        btrpc node add /$1/nas --services sector,filesystem --request request > join
+        btnode join --dir $1 --credential join
+        btnode run --dir $1 > $1.out 2> $1.log &
+        until grep -q ^ready $1.out; do kill -0 $!; sleep 0.1; done
+        until btrpc mkdir -p /$1/work; do kill -0 $!; sleep 0.1; done
+      }
+      refused() { if btrpc "$@" &> said; then return 1; fi; grep 'cannot be read without' said; }
+      site a 7781; site b 7782
+      refused backup create bt:///b/kept
+      refused backup schedule --no-timer bt:///b/kept
+      btrpc ln -s /a/work /link
+      refused backup create --path /a bt:///link/kept
+      if btrpc stat /b/kept || btrpc stat /a/work/kept; then exit 1; fi
+
+      # Another site may use the target, which is still new for the root cluster.
+      btrpc backup schedule --no-timer --path /a bt:///b/kept
+      btrpc backup run
+      btrpc doctor > said || test -s said
+      if grep 'cannot be read without' said; then exit 1; fi
+      refused backup create bt:///b/kept
+
+      btrpc backup create --path / kept
+      btrpc put -r kept /b/work
+      btrpc backup create --path / bt:///b/work/kept 2> said
+      grep 'warning: .* cannot be read without' said
+      btrpc backup schedule --no-timer --path / bt:///b/work/kept
+      btrpc backup run
+      refused doctor
+      """)
+    try await process.stop()
+  }
+
   @Test("backups can be stored in another domain, but not in the domain that they protect")
   func elsewhere() async throws {
     let process = try await self.node.start()

@@ -45,6 +45,8 @@ eventually sh -c 'journalctl --unit btnode@home --priority info --output json | 
 
 step 'It is confined'
 systemd-analyze security --no-pager --threshold=20 btnode@home | grep Overall
+# Without the boot id, the doctor cannot tell that backups are on the node's disk.
+grep . "/proc/$(main_pid home)/root/proc/sys/kernel/random/boot_id"
 btnode init --dir $data/other --listen 127.0.0.1:443 --root-key-to /root/other.pem > /dev/null
 mkdir /etc/systemd/system/btnode@other.service.d
 cat > /etc/systemd/system/btnode@other.service.d/override.conf << END

@@ -49,7 +49,7 @@ package struct MachineNetwork: Sendable {
   }
 
   private static func readTable(_ name: String) -> String {
-    // The systemd unit hides `/proc/net`, but not `/proc/self/net`.
+    // The web server's systemd unit hides `/proc/net`, but not `/proc/self/net`.
     let file: Int32 = open("/proc/self/net/\(name)", O_RDONLY | O_CLOEXEC)
     guard file >= 0 else { return "" }
     defer { close(file) }

@@ -25,7 +25,7 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
   private let reportKeys: KeyReport
   private let outdatedNodes: OutdatedNodes?
   private let releaseVersion: String
-  private let filesystemID: [UInt8]
+  private let disks: DiskSet
   private let nowMilliseconds: @Sendable () -> UInt64
 
   /// Adds the keys that are in wrong places to a status for an owner.
@@ -57,7 +57,7 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
     self.transfers = transfers
     self.jobs = jobs
     self.releaseVersion = release
-    self.filesystemID = FilesystemID.of(cluster.store.directory) ?? []
+    self.disks = DiskSet(holding: cluster.store.directory)
     self.nowMilliseconds = clock
     self.performRecovery = recovered
   }
@@ -73,7 +73,7 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
       response.members[index].isStorageOnly = self.cluster.members.lacksKeys(MemberID(member.member))
     }
     response.release = self.releaseVersion
-    response.disk.filesystemID = Data(self.filesystemID)
+    response.disk.deviceHashes = self.disks.hashes.map { Data($0) }
     response.disk.disablesMirrorRepair = self.cluster.store.disablesMirrorRepair
     response.clockMs = Int64(clamping: self.nowMilliseconds())
     if let maintenance {

@@ -4,6 +4,7 @@ internal import Trees
 internal import BlocktreeClient
 internal import BlocktreeSchema
 internal import FoundationEssentials
+internal import Trust
 
 /// Findings about the profile's scheduled backups, based on their last known state.
 extension Diagnosis {
@@ -23,14 +24,13 @@ extension Diagnosis {
     return problems + self.unscheduledClusters(plans, facts) + self.backupsBesideStores(perCluster, facts)
   }
 
-  /// The clusters whose backups all share a filesystem with one of their stores.
+  /// The clusters whose backups all share a disk with one of their stores.
   private static func backupsBesideStores(_ plans: [BackupPlan], _ facts: DomainFacts) -> [Finding] {
     facts.processes.compactMap { process -> Finding? in
       guard let status = process.status else { return nil }
       let own: [BackupPlan] = plans.filter { $0.hasBackups(of: status.generation) }
-      guard !own.isEmpty,
-        own.allSatisfy({ facts.backupFilesystemIDs[$0.target]?.elementsEqual(status.disk.filesystemID) == true })
-      else { return nil }
+      let disks: DiskSet = DiskSet(hashes: status.disk.deviceHashes.map { [UInt8]($0) })
+      guard !own.isEmpty, own.allSatisfy({ facts.backupDisks[$0.target]?.overlaps(disks) == true }) else { return nil }
       return Finding(
         .info, own.map(\.target),
         "all backups of \(process.directory) are on the same disk as the store of \(process.name)",

@@ -111,6 +111,7 @@ package struct Diagnosis: Sendable {
       ("disks.md#btrfs", self.unprotectedStores(facts)),
       ("quotas.md#at-the-limit", self.exceededSpaceLimits(facts)),
       ("quotas.md#the-trash-makes-room", self.earlyDeletions(facts)),
+      ("backups.md#choose-a-target", facts.dependentBackupTargets),
       ("backups.md#when-a-backup-fails", self.backups(facts)),
       ("reads.md", self.wrongClocks(facts)),
       ("clusters.md#cluster-status", self.laggingMembers(clusters)),

@@ -60,7 +60,9 @@ package struct DomainExamination: Sendable {
       omissions.append("backups were not checked: \(ErrorText.sentence(for: error))")
     }
     let folders: [String] = (facts.backups ?? []).map(\.target).filter { $0.hasPrefix("/") }
-    facts.backupFilesystemIDs = await Self.filesystemIDs(of: folders, within: self.queryTimeout)
+    facts.backupDisks = await Self.disks(of: folders, within: self.queryTimeout)
+    let scheduledPlans: [BackupPlan] = facts.backups ?? []
+    async let dependentTargets: [Finding] = BackupTargetRule.findings(in: scheduledPlans, self.client)
     async let looked = self.lookForProcesses()
     // Query the profile's processes even if no other process can be found.
     let known: [DomainFacts.Process] = await self.examineKnownProcesses()
@@ -105,6 +107,7 @@ package struct DomainExamination: Sendable {
     facts.tasks = tasks.items
     (facts.splits, facts.isolatedKeylessSites) = await (splits, isolated)
     facts.staleAddresses = await stale
+    facts.dependentBackupTargets = await dependentTargets
     facts.storageOnlyNodesBesideServices = await besideServices
     facts.isOpenToAnonymous = await root?.anonymous.mayEnter ?? false
     facts.spaceLimits = await spaceLimits.items ?? []
@@ -175,19 +178,19 @@ package struct DomainExamination: Sendable {
   }
 
   /// Does not wait for a folder on a network disk that hangs.
-  private static func filesystemIDs(of folders: [String], within limit: Duration) async -> [String: [UInt8]] {
+  private static func disks(of folders: [String], within limit: Duration) async -> [String: DiskSet] {
     if folders.isEmpty { return [:] }
-    let (results, continuation) = AsyncStream.makeStream(of: [String: [UInt8]].self)
+    let (results, continuation) = AsyncStream.makeStream(of: [String: DiskSet].self)
     let timer: Task<Void, any Error> = Task {
       try await Task.sleep(for: limit)
       continuation.finish()
     }
     defer { timer.cancel() }
     Task {
-      let ids: [String: [UInt8]]? = try? await LocalFile.onThread {
-        folders.reduce(into: [:]) { $0[$1] = FilesystemID.of($1) }
+      let disks: [String: DiskSet]? = try? await LocalFile.onThread {
+        folders.reduce(into: [:]) { $0[$1] = DiskSet(holding: $1) }
       }
-      continuation.yield(ids ?? [:])
+      continuation.yield(disks ?? [:])
     }
     return await results.first { _ in true } ?? [:]
   }

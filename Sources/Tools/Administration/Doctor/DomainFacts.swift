@@ -95,8 +95,10 @@ package struct DomainFacts: Sendable {
   package var profileHome: TreePath = .root
   /// The profile's scheduled backups with their last known state; nil if they cannot be read.
   package var backups: [BackupPlan]?
-  /// The filesystems of the targets that are folders of this machine, and can be reached.
-  package var backupFilesystemIDs: [String: [UInt8]] = [:]
+  /// The disks of the targets that are folders of this machine.
+  package var backupDisks: [String: DiskSet] = [:]
+  /// The schedules whose targets cannot be read without a cluster that they protect.
+  var dependentBackupTargets: [Finding] = []
   /// Why the domain's DNS name cannot be used; nil if it can be, or if a process answers without it.
   package var dnsProblem: String?
   /// Whether callers without a credential may enter `/`.
