@@ -262,6 +262,8 @@ struct DiagnosisTests {
       diagnosis.lines == [
         "1. /node3 does not answer: nothing listens at 10.0.0.3:7777; / stops if it loses another node",
         "   start it on its machine: btnode run --dir DIR", "   see docs/clusters.md#node-failure",
+        "- /node3 needs a replacement if it is lost for good",
+        "  add a node with 'btrpc node invite /NAME', and remove the lost one: btrpc node remove /node3",
       ])
     #expect(!diagnosis.isWell && diagnosis.findings.first?.severity == .warning)
     // The other members hear it: it is unreachable only from here.
@@ -551,8 +553,19 @@ struct DiagnosisTests {
           .warning,
           "/node3 does not answer: nothing listens at 10.0.0.3:7777, and has not for 3 days; "
             + "/ stops if it loses another node"
-        )
+        ),
+        (.info, "/node3 needs a replacement if it is lost for good"),
       ])
+  }
+
+  @Test("If all nodes of one cluster are down, a remark says how to restore it, beginning with the root")
+  func lostCluster() {
+    let site = Self.diagnosis(Self.members() + [Self.silent(1, .refused, in: "/site")]).findings.last
+    #expect(site?.problem == "no node of /site answers")
+    #expect(site?.remedy.contains("'btrpc node invite /site/node1 --replace'") == true)
+    let survivor = Self.process(Self.status(1, of: 1, in: "/other"))
+    let root = Self.diagnosis([Self.silent(1, .refused), survivor, Self.silent(1, .refused, in: "/site")])
+    #expect(root.findings.filter { $0.command?.hasPrefix("btnode restore") == true }.map(\.about) == [["/"]])
   }
 
   @Test("Lost data is distinguished from damage that will be retried or was repaired")

@@ -113,7 +113,14 @@ struct DoctorTests {
       let start = "start it on its machine: btnode run --dir DIR"
       let page = "see docs/clusters.md#node-failure"
       let lost = "\(cluster.path(of: site[0])) does not answer: nothing listens at \(siteAddress)"
-      try await Self.eventuallySays(cluster, status: 1, ["1. \(lost)", "   \(start)", "   \(page)"] + unkept)
+      let restore: [String] = [
+        "- no node of /site answers",
+        "  only if none of them has its data any more, run 'btrpc node invite \(cluster.path(of: site[0])) --replace', "
+          + "enter the code in 'btnode setup --dir DIR --no-start' on a new machine, and restore a backup there: "
+          + "btnode restore --dir DIR --from BACKUPS --root-key -",
+      ]
+      let remarks: [String] = restore + unkept
+      try await Self.eventuallySays(cluster, status: 1, ["1. \(lost)", "   \(start)", "   \(page)"] + remarks)
       let list = try await Program.run(
         "btrpc", ["--profile", cluster.profileDirectory, "--json", "--timeout", "10", "node", "list"])
       #expect(list.status == 1 && list.errors.contains(#""path":"/site""#), "\(list)")
@@ -129,7 +136,10 @@ struct DoctorTests {
           "1. \(lost)", "   \(start)", "   \(page)",
           "2. \(DaemonCluster.path(first)) does not answer: nothing listens at \(firstAddress); "
             + "/ stops if it loses another node", "   \(start)", "   \(page)",
-        ] + unkept)
+          "- \(DaemonCluster.path(first)) needs a replacement if it is lost for good",
+          "  add a node with 'btrpc node invite /NAME', and remove the lost one: "
+            + "btrpc node remove \(DaemonCluster.path(first))",
+        ] + remarks)
 
       // Lose the majority. No process can list the members any more, but the members know each other.
       await cluster.kill(second)

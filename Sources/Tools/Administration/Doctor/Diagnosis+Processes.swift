@@ -142,7 +142,7 @@ extension Diagnosis {
       return finding(
         why,
         "see its log; if it has no store, and no other node has the data, put the store back or restore a backup",
-        self.restoreCommand)
+        "btnode restore --dir DIR --from BACKUPS --root-key FILE")
     case .other(let why)
     where processes.first?.directory != "/" && facts.clusters.contains(where: { $0.directory == "/" && $0.hasLeader }):
       // A site refuses outside callers while it cannot ask its parent about them.
@@ -166,16 +166,9 @@ extension Diagnosis {
     }
   }
 
-  private static let restoreCommand: String = "btnode restore --dir DIR --from BACKUPS --root-key FILE"
-
   /// The way back if no process runs.
   static func silentDomain(_ facts: DomainFacts) -> [Finding] {
-    let isSilent: Bool = facts.processes.allSatisfy { process in
-      switch process.answer {
-      case .failure(.refused), .failure(.timedOut), .failure(.noRoute): true
-      default: false
-      }
-    }
+    let isSilent: Bool = facts.processes.allSatisfy { LostNodes.isDown($0) }
     guard isSilent, !facts.processes.isEmpty, facts.staleAddresses.isEmpty else { return [] }
     return [
       Finding(
@@ -184,7 +177,7 @@ extension Diagnosis {
       ),
       Finding(
         .info, [], "no node answers; one that cannot start names the next step in its log",
-        "only if no node has its data any more, restore a backup", self.restoreCommand),
+        "only if no node has its data any more, restore a backup", LostNodes.rootRestoreCommand),
     ]
   }
 

@@ -204,10 +204,12 @@ package struct DomainExamination: Sendable {
     var services: [String] = []
   }
 
-  /// The profile's processes. If none answers, also the remembered members that do, such as storage-only nodes.
+  /// The profile's processes. If none of its own cluster answers, also the remembered members that do, such as
+  /// storage-only nodes.
   private func examineKnownProcesses() async -> [DomainFacts.Process] {
     let listed: [DomainFacts.Process] = await self.examine(Self.targets(self.client.profile.startingPoints))
-    guard listed.allSatisfy({ $0.examination == nil }) else { return listed }
+    let home: String = self.client.cluster.home.description
+    if listed.contains(where: { $0.examination != nil && $0.directory == home }) { return listed }
     let remembered: [QueryTarget] = Self.targets(MemberMemory(self.client.profile)?.remembered ?? [])
     let others: [DomainFacts.Process] = await self.examine(remembered.filter { !Self.contains(listed, $0) })
     return listed + others.filter { $0.examination != nil }
