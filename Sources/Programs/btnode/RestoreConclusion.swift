@@ -29,8 +29,13 @@ struct RestoreConclusion: Codable {
   private let newNode: NewNode?
   /// The arguments of `btrpc login add` for each web login of the backup. Nil in a journal without this list.
   private let logins: [String]?
+  /// The directory of the restored cluster, if that is a site.
+  private let site: String?
+  /// The sites directly below the restored cluster. Nil in a journal without this list.
+  private let sitesBelow: [String]?
 
   private static let listedLoginCountMax: Int = 1_000
+  private static let listedSiteCountMax: Int = 20
 
   /// - Parameter profile: where to move the owner's profile, if the restore has made one.
   init(_ result: ClusterRestoration.Result, options: [String], profile: OwnerProfileInstaller.Destination?) {
@@ -42,6 +47,11 @@ struct RestoreConclusion: Codable {
     self.newNode = result.recreatedProcess.map {
       NewNode(path: "\(result.process)", listen: "\($0.listen)", address: "\($0.address)")
     }
+    let home: TreePath = result.process.parent ?? .root
+    self.site = home.isRoot ? nil : home.description
+    let nodes: [ClusterRestoration.PrincipalInBackup] = result.principals.filter { $0.storesData }
+    let directories: Set<TreePath> = Set(nodes.compactMap { $0.path.parent })
+    self.sitesBelow = directories.filter { home.isAncestor(of: $0) }.sorted().map { $0.description }
     // An owner who gets new keys loses all logins.
     let replacedOwner: TreePath? = result.recreatedOwner?.hasFormerKeys == false ? result.recreatedOwner?.path : nil
     self.logins = result.principals.compactMap { (principal: ClusterRestoration.PrincipalInBackup) -> String? in
@@ -97,6 +107,10 @@ struct RestoreConclusion: Codable {
       Surviving nodes:     btnode rejoin --dir DIR, on each other member of this cluster, while it is stopped
       Lost for good:       \(btrpc) node remove PATH, for each other node
       """)
+    if let site = self.site {
+      let command: String = "\(btrpc) check --remove \(ShellWord.quoted(site))"
+      Output.line(Terminal.escaped("Names of lost files: \(command), before you create files there"))
+    }
     if let node = self.newNode {
       Output.line(
         """
@@ -104,6 +118,7 @@ struct RestoreConclusion: Codable {
         In others' hands:    \(btrpc) rekey /, if a stranger may have the lost machine
         """)
     }
+    self.printSiteSteps(btrpc: btrpc)
     guard let logins = self.logins, !logins.isEmpty else { return }
     Output.line("")
     Output.line(
@@ -112,5 +127,17 @@ struct RestoreConclusion: Codable {
       Output.line(Terminal.escaped("  \(btrpc) login add \(login) --replace"))
     }
     if logins.count > Self.listedLoginCountMax { Output.line("  and \(logins.count - Self.listedLoginCountMax) more") }
+  }
+
+  private func printSiteSteps(btrpc: String) {
+    guard let sites = self.sitesBelow, !sites.isEmpty else { return }
+    let listed: String = sites.prefix(Self.listedSiteCountMax).joined(separator: ", ")
+    let more: String = sites.count > Self.listedSiteCountMax ? " and others" : ""
+    Output.line("")
+    Output.line(Terminal.escaped("This restore does not include the sites \(listed)\(more)."))
+    Output.line("If a site is lost, too, start this node, and follow the steps of '\(btrpc) doctor'.")
+    let address: String = self.newNode?.address ?? "HOST:PORT"
+    Output.line("If this node's address has changed, add this to node.json on the sites' nodes, and restart them:")
+    Output.line("  \"cluster\": {\"seeds\": [\"\(address)\"]}")
   }
 }

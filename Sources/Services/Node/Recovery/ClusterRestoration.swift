@@ -92,6 +92,8 @@ package struct ClusterRestoration: Sendable {
     package let issued: UInt64
     /// Nil unless the principal is a login of a web server.
     package let login: DeviceClaim?
+    /// Whether the principal is a node that stores the cluster of its directory.
+    package let storesData: Bool
     /// Why the credential is not valid; nil when it is.
     package let invalidation: CredentialInvalidationDetails?
   }

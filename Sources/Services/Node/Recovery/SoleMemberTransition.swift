@@ -152,7 +152,7 @@ enum SoleMemberTransition {
       let login: DeviceClaim? = entry.device?.isLogin == true ? entry.device : nil
       return ClusterRestoration.PrincipalInBackup(
         path: entry.path, kind: kind ?? (marks.services.isEmpty ? .user : .process), issued: marks.issuedAtMilliseconds,
-        login: login,
+        login: login, storesData: marks.services.contains(.sector),
         invalidation: former.contains(marks)
           ? former[entry.path].map {
             ClusterRestoration.CredentialInvalidationDetails(time: $0.removedAtNanoseconds, isReplaced: $0.isReplaced)
