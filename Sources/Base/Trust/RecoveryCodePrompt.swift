@@ -52,6 +52,7 @@ package struct RecoveryCodePrompt: Sendable {
 
   /// Asks for a code until it is well-formed; nil if the user gives up.
   func ask() -> RecoveryCode? {
+    self.show("If you have the root key in a file instead of a code, press Ctrl-C, and use --root-key FILE.\n")
     for _ in 0..<Self.attemptCountMax {
       guard let line: String = self.readHiddenLine(after: "Recovery code (not shown): ") else { return nil }
       do throws(RecoveryCode.Fault) {

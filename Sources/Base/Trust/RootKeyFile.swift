@@ -10,6 +10,8 @@ package enum RootKeyFile {
 
   /// The path that stands for standard input.
   package static let standardInput: String = "-"
+  /// The clause for a command that needs the root key, and was given none.
+  package static let optionAdvice: String = "add --root-key FILE, or '--root-key -' to type the recovery code"
   private static let searchedNameCountMax: Int = 256
 
   /// A pipe can be read only once, and a user should be asked only once.

@@ -345,7 +345,7 @@ struct DiagnosisTests {
       (.otherProcess("/node9"), "/node9 is at 10.0.0.1:7777", "btrpc node remove /node1"),
       (.notInDomain, "is not a node of this domain", nil),
       (.noAddress, "no address is known", "btnode run --dir DIR"),
-      (.other("it is odd"), "it is odd", "btnode restore --dir DIR --from BACKUPS --root-key FILE"),
+      (.other("it is odd"), "it is odd", "btnode restore --dir DIR --from BACKUPS --root-key -"),
     ]
     for (fault, problem, command) in faults {
       let diagnosis = Self.diagnosis([Self.silent(1, fault)]) { $0.profileDirectory = "my profile" }

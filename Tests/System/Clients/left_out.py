@@ -106,7 +106,7 @@ class Household(Domain):
         at = ["--address", self.address("/node3")]
         survey = eventually("no leader is known", lambda: self.steps(self.said("btrpc", *at, "cluster", "recover")))
         expect_equal(self.steps(self.said("btrpc", *at, "doctor")), survey)
-        words = {"FILE": self.key, "PROFILE": self.profile, "DIR": self._directory("/node1")}
+        words = {"-": self.key, "PROFILE": self.profile, "DIR": self._directory("/node1")}
         words["saved.backup"] = self._folder / "saved.backup"
         recover, back_up, restore = ([words.get(word, word) for word in shlex.split(step)[1:]] for step in survey[:3])
         self.btrpc(*recover)

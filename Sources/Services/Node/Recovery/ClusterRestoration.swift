@@ -179,8 +179,7 @@ package struct ClusterRestoration: Sendable {
     if !OwnerOnlyFiles.exists(self.directory.credential) {
       guard self.rootKeyPath != nil else {
         throw NodeError.restoreFailed(
-          "\(self.directory.path) has no credential of a node; to issue one, name the root key with "
-            + "--root-key FILE")
+          "\(self.directory.path) has no credential of a node; to issue one, \(RootKeyFile.optionAdvice)")
       }
       if try OwnerOnlyFiles.list(self.directory.path).map(InPlaceDirectoryCreation.isVacant) ?? true {
         // The next step reports a failure.
@@ -275,7 +274,7 @@ package struct ClusterRestoration: Sendable {
         // Only the parent cluster can issue the credential of a site's node.
         let generation: UInt64? = try StoredNodeState(readingFrom: directory.stateFile).generation
         guard generation ?? 1 == Generation.root.rawValue else { throw error }
-        if rootKeys == nil { throw NodeError.restoreFailed("\(error); to replace it, add --root-key FILE") }
+        if rootKeys == nil { throw NodeError.restoreFailed("\(error); to replace it, \(RootKeyFile.optionAdvice)") }
       default: throw error
       }
     }
@@ -421,7 +420,7 @@ package struct ClusterRestoration: Sendable {
     if let other = members.first(where: { $0.path != node.identity?.credential.path }) {
       throw NodeError.restoreFailed(
         "\(other.path) is a member, too, and may have newer data; start the other nodes, and run 'btnode rejoin' here; "
-          + "if they are all lost, add --root-key FILE")
+          + "if they are all lost, \(RootKeyFile.optionAdvice)")
     }
   }
 

@@ -42,7 +42,7 @@ struct IncarnationRecord: Sendable {
   /// Throws if the cluster cannot continue in the incarnation of a backup or store.
   func requireCurrent(_ source: ClusterIncarnation) throws(NodeError) {
     let recorded: RecoveryWarrant?
-    do { recorded = try self.recorded.read() } catch { throw .restoreFailed("\(error); add --root-key FILE") }
+    do { recorded = try self.recorded.read() } catch { throw .restoreFailed("\(error); \(RootKeyFile.optionAdvice)") }
     let known: [RecoveryWarrant] = try [recorded, self.received.read()].compactMap(\.self)
     // The record can have only the digest of the warrant.
     let completed: Data? = try StoredNodeState(readingFrom: self.directory.stateFile).completedRecovery
@@ -51,8 +51,8 @@ struct IncarnationRecord: Sendable {
       isUnknown || (known + [self.laterWarrant].compactMap(\.self)).contains(where: { $0.supersedes(source.warrant) })
     else { return }
     throw .restoreFailed(
-      "this data is older than the last recovery or restore of the cluster, so clients would refuse it; add "
-        + "--root-key FILE")
+      "this data is older than the last recovery or restore of the cluster, so clients would refuse it; "
+        + RootKeyFile.optionAdvice)
   }
 
   static func digest(of warrant: RecoveryWarrant) -> Data { Data(Digest32(sha256: warrant.bytes).bytes) }

@@ -142,7 +142,7 @@ extension Diagnosis {
       return finding(
         why,
         "see its log; if it has no store, and no other node has the data, put the store back or restore a backup",
-        "btnode restore --dir DIR --from BACKUPS --root-key FILE")
+        "btnode restore --dir DIR --from BACKUPS --root-key -")
     case .other(let why)
     where processes.first?.directory != "/" && facts.clusters.contains(where: { $0.directory == "/" && $0.hasLeader }):
       // A site refuses outside callers while it cannot ask its parent about them.

@@ -238,7 +238,7 @@ extension Diagnosis {
             + "node was probably rolled back",
           "to save the files, restore a copy of the node's directory on a machine that cannot reach the cluster, as "
             + "\"A node has a diverged store\" in the manual's recovery.md shows; then delete that store",
-          "btnode restore --dir COPY --from COPY/\(ShellWord.quoted(store)) --set-aside --accept-loss --root-key FILE")
+          "btnode restore --dir COPY --from COPY/\(ShellWord.quoted(store)) --set-aside --accept-loss --root-key -")
       }
       let abandoned: [String] = status.storesSetAside.filter { !status.divergedStores.contains($0) }
       if !abandoned.isEmpty {
@@ -256,7 +256,7 @@ extension Diagnosis {
             "after a restore or recovery, they may have files that the cluster lacks; before you delete one, look into "
             + "it with a copy of the node's directory, on a machine that cannot reach the cluster"
           finding.command =
-            "btnode restore --dir COPY --from COPY/\(ShellWord.quoted(store)) --set-aside --accept-loss --root-key FILE"
+            "btnode restore --dir COPY --from COPY/\(ShellWord.quoted(store)) --set-aside --accept-loss --root-key -"
         }
         findings.append(finding)
       }

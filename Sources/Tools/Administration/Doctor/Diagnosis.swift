@@ -144,7 +144,7 @@ package struct Diagnosis: Sendable {
     var finding: Finding = Finding(.critical, [error.path], "the profile cannot be used", error.description)
     if error.problem == .missing {
       finding.remedy += "; if the owner's profile is lost, make another"
-      finding.command = "btrpc profile recover --root-key FILE --address HOST:PORT PROFILE"
+      finding.command = "btrpc profile recover --root-key - --address HOST:PORT PROFILE"
     }
     self.isRestricted = false
     self.findings = [finding]

@@ -37,6 +37,6 @@ struct KeylessDirectory: Sendable {
     return Finding(
       .critical, [self.path], "\(self.path) is key-isolated, and its nodes have lost its key",
       "copy its files with 'btrpc backup get', or restore again with the former keys of one of "
-        + Diagnosis.list(holders), "btnode restore --dir DIR --backup FILE --root-key KEY --key-from PROFILE")
+        + Diagnosis.list(holders), "btnode restore --dir DIR --backup FILE --root-key - --key-from PROFILE")
   }
 }

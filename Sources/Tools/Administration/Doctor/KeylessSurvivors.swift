@@ -20,10 +20,10 @@ package struct KeylessSurvivors: Sendable {
   /// The numbered steps.
   package var steps: [String] {
     var steps: [String] = []
-    if self.needsRecovery { steps.append("run 'btrpc --address \(self.address) cluster recover --root-key FILE'") }
+    if self.needsRecovery { steps.append("run 'btrpc --address \(self.address) cluster recover --root-key -'") }
     steps += [
       "run 'btrpc --address \(self.address) cluster backup saved.backup'",
-      "on a machine that you trust, run 'btnode restore --dir DIR --from saved.backup --root-key FILE "
+      "on a machine that you trust, run 'btnode restore --dir DIR --from saved.backup --root-key - "
         + "--profile PROFILE --force', and start that node",
       "stop each storage-only node, run 'btnode rejoin --dir DIR --force' there, and start it again",
     ]

@@ -79,7 +79,7 @@ struct ClusterRecover: ClientCommand {
       for line in table.lines { try CommandOutput.printLine(line) }
       try CommandOutput.printLine(
         Terminal.escaped(
-          "nothing was changed; to make \(survey.survivor.process) the only node of the cluster, add --root-key"))
+          "nothing was changed; to make \(survey.survivor.process) the only node of the cluster, add '--root-key -'"))
       return try Self.printSteps(steps)
     }
     if !self.options.json { for line in table.lines { try CommandOutput.printLine(line) } }
