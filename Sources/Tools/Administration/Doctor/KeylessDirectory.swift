@@ -27,6 +27,12 @@ struct KeylessDirectory: Sendable {
         .critical, [self.path], "\(self.path) has no fitting key, because only its site or the parent was restored",
         "restore both from backups of one time, or copy its files", "btrpc backup get TARGET PATH FOLDER")
     }
+    if !facts.processes.contains(where: { holders.contains($0.name) }), facts.gaps.isEmpty, !facts.isRestricted {
+      return Finding(
+        .info, [self.path], "no node has the key of the key-isolated directory \(self.path), so it cannot be changed",
+        "unless that is intended, copy its files with a profile that has the key, and put them into a new directory",
+        "btrpc get -r --sealed \(ShellWord.quoted(self.path)) FOLDER")
+    }
     let above: [DomainFacts.Process] = facts.processes.filter {
       $0.examination != nil && $0.services.contains("filesystem")
         && ($0.directory == "/" || self.path.hasPrefix($0.directory + "/"))

@@ -204,7 +204,9 @@ package enum ErrorText {
     case .noBackups: error.message.hasSuffix(".") ? String(error.message.dropLast()) : error.message
     case .localFile, .profile: error.message
     case .noKey where error.metadata["path"] != nil: error.message
-    case .noKey: "the nodes there have no key for this: the directory is key-isolated, or has a new key"
+    case .noKey:
+      "the nodes there have no key for this: the directory is key-isolated, or has a new key; if you have its key, "
+        + "'btrpc get --sealed' reads it"
     case .generationFrozen: "this is being moved to another cluster; try again in a moment"
     case .drainRefused: Self.drainRefusal(error.metadata["cause"], error.metadata["processes"])
     case .backupDamaged:
