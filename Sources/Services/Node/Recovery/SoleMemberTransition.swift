@@ -25,8 +25,8 @@ enum SoleMemberTransition {
   private static func warnings(_ report: RestoredKeys.Report) -> [String] {
     var warnings: [String] = report.closedDirectories.map { directory in
       let holders: String = directory.holders.map(\.description).joined(separator: ", ")
-      return "the cut-off directory \(directory.id) stays closed; restore again with --key-from and the former profile "
-        + "or directory of one of these: \(holders)"
+      return "the key-isolated directory \(directory.id) stays closed; restore again with --key-from and the former "
+        + "profile or directory of one of these: \(holders)"
     }
     if report.dependentCount > 0 {
       warnings.append(
