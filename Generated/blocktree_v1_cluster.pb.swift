@@ -256,6 +256,13 @@ public nonisolated struct Blocktree_V1_ClusterServiceGetStatusRequest: Sendable 
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
+  /// Whether to list `sites`. Only for callers who may back up the cluster; others get PERMISSION_DENIED.
+  public var listsSites: Bool = false
+
+  /// Lists only the sites after this path, which is the last one of the previous response. Empty for the first page. A
+  /// malformed path is an INVALID_REQUEST.
+  public var sitesAfter: String = String()
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -444,7 +451,7 @@ public nonisolated struct Blocktree_V1_ClusterServiceGetStatusResponse: @uncheck
     set {_uniqueStorage()._strayKeys = newValue}
   }
 
-  /// Whether the answering member has `root-key.pem` in its directory. Only for owners.
+  /// Whether the answering member has the root key or the recovery code in its directory. Only for owners.
   public var hasRootKey_p: Bool {
     get {_storage._hasRootKey_p}
     set {_uniqueStorage()._hasRootKey_p = newValue}
@@ -457,11 +464,47 @@ public nonisolated struct Blocktree_V1_ClusterServiceGetStatusResponse: @uncheck
     set {_uniqueStorage()._nodesToUpgrade = newValue}
   }
 
+  /// For `lists_sites`: the directories that this cluster stores, and that have a cluster of their own, as far as the
+  /// answering member knows. Sorted by path. At most 256.
+  public var sites: [Blocktree_V1_ClusterSite] {
+    get {_storage._sites}
+    set {_uniqueStorage()._sites = newValue}
+  }
+
+  /// Whether further sites follow the last one in `sites`.
+  public var omitsSites: Bool {
+    get {_storage._omitsSites}
+    set {_uniqueStorage()._omitsSites = newValue}
+  }
+
+  /// Whether the answering member does not vote, because another member has shown that its disk was rolled back.
+  public var isRolledBack: Bool {
+    get {_storage._isRolledBack}
+    set {_uniqueStorage()._isRolledBack = newValue}
+  }
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 
   fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+/// A directory with a cluster of its own, as its parent cluster knows it.
+public nonisolated struct Blocktree_V1_ClusterSite: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The path of the directory.
+  public var path: String = String()
+
+  /// The generation that the site's cluster stores.
+  public var generation: UInt64 = 0
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
 }
 
 /// A key pair that has readcaps in a cluster, but belongs to no valid credential.
@@ -562,38 +605,56 @@ public nonisolated struct Blocktree_V1_ClusterLeader: Sendable {
 }
 
 /// A member of a cluster.
-public nonisolated struct Blocktree_V1_ClusterMember: Sendable {
+public nonisolated struct Blocktree_V1_ClusterMember: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   /// The member id, drawn at random when the member's store was created.
-  public var member: UInt64 = 0
+  public var member: UInt64 {
+    get {_storage._member}
+    set {_uniqueStorage()._member = newValue}
+  }
 
   /// The path of the member's node. Empty if unknown.
-  public var process: String = String()
+  public var process: String {
+    get {_storage._process}
+    set {_uniqueStorage()._process = newValue}
+  }
 
   /// The addresses that the node has published, as `host:port`. At most 16.
-  public var addresses: [String] = []
+  public var addresses: [String] {
+    get {_storage._addresses}
+    set {_uniqueStorage()._addresses = newValue}
+  }
 
   /// Whether the member votes.
-  public var vote: Blocktree_V1_ClusterVote = .unspecified
+  public var vote: Blocktree_V1_ClusterVote {
+    get {_storage._vote}
+    set {_uniqueStorage()._vote = newValue}
+  }
 
   /// The progress of the member. Only from the leader.
   public var progress: Blocktree_V1_ClusterProgress {
-    get {_progress ?? Blocktree_V1_ClusterProgress()}
-    set {_progress = newValue}
+    get {_storage._progress ?? Blocktree_V1_ClusterProgress()}
+    set {_uniqueStorage()._progress = newValue}
   }
   /// Returns true if `progress` has been explicitly set.
-  public var hasProgress: Bool {self._progress != nil}
+  public var hasProgress: Bool {_storage._progress != nil}
   /// Clears the value of `progress`. Subsequent reads from it will return its default value.
-  public mutating func clearProgress() {self._progress = nil}
+  public mutating func clearProgress() {_uniqueStorage()._progress = nil}
+
+  /// Whether the member lacks the service "filesystem", and so has no keys. False if its credential is unknown.
+  public var isStorageOnly: Bool {
+    get {_storage._isStorageOnly}
+    set {_uniqueStorage()._isStorageOnly = newValue}
+  }
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 
-  fileprivate var _progress: Blocktree_V1_ClusterProgress? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 /// The progress of a member, as the leader sees it. For the leader itself, the progress of its own disk.
@@ -684,14 +745,13 @@ public nonisolated struct Blocktree_V1_ClusterDisk: Sendable {
   /// Size of the log, including segments that are kept for reuse.
   public var logBytes: UInt64 = 0
 
-  /// Identifies the filesystem that holds the store, until the machine restarts: the first 16 bytes of the SHA-256 of
-  /// Linux's boot id, followed by the device number in decimal, or on btrfs by the 16 bytes of its UUID. Empty if
-  /// unknown.
-  public var filesystemID: Data = Data()
-
   /// Whether the store is on btrfs with redundant data, such as a mirror, but has copy-on-write turned off. btrfs then
   /// has no checksums, and cannot repair one copy from another.
   public var disablesMirrorRepair: Bool = false
+
+  /// Identify the filesystem that holds the store, and each whole disk below it, until the machine restarts. Two stores
+  /// with a common value share a disk. At most 64 values of 16 bytes; none if the devices are unknown.
+  public var deviceHashes: [Data] = []
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -1042,18 +1102,34 @@ nonisolated extension Blocktree_V1_ClusterDamageCause: SwiftProtobuf._ProtoNameP
 
 nonisolated extension Blocktree_V1_ClusterServiceGetStatusRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ClusterServiceGetStatusRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap()
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lists_sites\0\u{3}sites_after\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    // Load everything into unknown fields
-    while try decoder.nextFieldNumber() != nil {}
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBoolField(value: &self.listsSites) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.sitesAfter) }()
+      default: break
+      }
+    }
   }
 
   public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.listsSites != false {
+      try visitor.visitSingularBoolField(value: self.listsSites, fieldNumber: 1)
+    }
+    if !self.sitesAfter.isEmpty {
+      try visitor.visitSingularStringField(value: self.sitesAfter, fieldNumber: 2)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_ClusterServiceGetStatusRequest, rhs: Blocktree_V1_ClusterServiceGetStatusRequest) -> Bool {
+    if lhs.listsSites != rhs.listsSites {return false}
+    if lhs.sitesAfter != rhs.sitesAfter {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1061,7 +1137,7 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusRequest: SwiftProtobuf
 
 nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ClusterServiceGetStatusResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}member\0\u{1}process\0\u{1}role\0\u{1}term\0\u{1}leader\0\u{3}commit_index\0\u{3}applied_index\0\u{3}last_log_index\0\u{3}persisted_index\0\u{1}members\0\u{3}membership_index\0\u{3}membership_is_changing\0\u{1}disk\0\u{3}is_writable\0\u{3}store_failure\0\u{3}transfer_target\0\u{1}incarnation\0\u{3}last_log_term\0\u{1}scrub\0\u{3}stores_set_aside\0\u{3}clock_ms\0\u{1}release\0\u{4}\u{4}nearer_member\0\u{3}failing_jobs\0\u{3}stray_keys\0\u{3}has_root_key\0\u{3}nodes_to_upgrade\0\u{b}format_level\0\u{b}supported_format_level\0\u{b}capabilities\0\u{c}\u{18}\u{3}")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}member\0\u{1}process\0\u{1}role\0\u{1}term\0\u{1}leader\0\u{3}commit_index\0\u{3}applied_index\0\u{3}last_log_index\0\u{3}persisted_index\0\u{1}members\0\u{3}membership_index\0\u{3}membership_is_changing\0\u{1}disk\0\u{3}is_writable\0\u{3}store_failure\0\u{3}transfer_target\0\u{1}incarnation\0\u{3}last_log_term\0\u{1}scrub\0\u{3}stores_set_aside\0\u{3}clock_ms\0\u{1}release\0\u{4}\u{4}nearer_member\0\u{3}failing_jobs\0\u{3}stray_keys\0\u{3}has_root_key\0\u{3}nodes_to_upgrade\0\u{1}sites\0\u{3}omits_sites\0\u{3}is_rolled_back\0\u{b}format_level\0\u{b}supported_format_level\0\u{b}capabilities\0\u{c}\u{18}\u{3}")
 
   fileprivate class _StorageClass {
     var _generation: UInt64 = 0
@@ -1092,6 +1168,9 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
     var _strayKeys: [Blocktree_V1_ClusterStrayKey] = []
     var _hasRootKey_p: Bool = false
     var _nodesToUpgrade: [String] = []
+    var _sites: [Blocktree_V1_ClusterSite] = []
+    var _omitsSites: Bool = false
+    var _isRolledBack: Bool = false
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -1130,6 +1209,9 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
       _strayKeys = source._strayKeys
       _hasRootKey_p = source._hasRootKey_p
       _nodesToUpgrade = source._nodesToUpgrade
+      _sites = source._sites
+      _omitsSites = source._omitsSites
+      _isRolledBack = source._isRolledBack
     }
   }
 
@@ -1176,6 +1258,9 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
         case 29: try { try decoder.decodeRepeatedMessageField(value: &_storage._strayKeys) }()
         case 30: try { try decoder.decodeSingularBoolField(value: &_storage._hasRootKey_p) }()
         case 31: try { try decoder.decodeRepeatedStringField(value: &_storage._nodesToUpgrade) }()
+        case 32: try { try decoder.decodeRepeatedMessageField(value: &_storage._sites) }()
+        case 33: try { try decoder.decodeSingularBoolField(value: &_storage._omitsSites) }()
+        case 34: try { try decoder.decodeSingularBoolField(value: &_storage._isRolledBack) }()
         default: break
         }
       }
@@ -1272,6 +1357,15 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
       if !_storage._nodesToUpgrade.isEmpty {
         try visitor.visitRepeatedStringField(value: _storage._nodesToUpgrade, fieldNumber: 31)
       }
+      if !_storage._sites.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._sites, fieldNumber: 32)
+      }
+      if _storage._omitsSites != false {
+        try visitor.visitSingularBoolField(value: _storage._omitsSites, fieldNumber: 33)
+      }
+      if _storage._isRolledBack != false {
+        try visitor.visitSingularBoolField(value: _storage._isRolledBack, fieldNumber: 34)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -1309,10 +1403,48 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
         if _storage._strayKeys != rhs_storage._strayKeys {return false}
         if _storage._hasRootKey_p != rhs_storage._hasRootKey_p {return false}
         if _storage._nodesToUpgrade != rhs_storage._nodesToUpgrade {return false}
+        if _storage._sites != rhs_storage._sites {return false}
+        if _storage._omitsSites != rhs_storage._omitsSites {return false}
+        if _storage._isRolledBack != rhs_storage._isRolledBack {return false}
         return true
       }
       if !storagesAreEqual {return false}
     }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_ClusterSite: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".ClusterSite"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}generation\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.path) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.generation) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.path.isEmpty {
+      try visitor.visitSingularStringField(value: self.path, fieldNumber: 1)
+    }
+    if self.generation != 0 {
+      try visitor.visitSingularUInt64Field(value: self.generation, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_ClusterSite, rhs: Blocktree_V1_ClusterSite) -> Bool {
+    if lhs.path != rhs.path {return false}
+    if lhs.generation != rhs.generation {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1494,53 +1626,104 @@ nonisolated extension Blocktree_V1_ClusterLeader: SwiftProtobuf.Message, SwiftPr
 
 nonisolated extension Blocktree_V1_ClusterMember: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ClusterMember"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}member\0\u{1}process\0\u{1}addresses\0\u{1}vote\0\u{1}progress\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}member\0\u{1}process\0\u{1}addresses\0\u{1}vote\0\u{1}progress\0\u{4}\u{b}is_storage_only\0")
+
+  fileprivate class _StorageClass {
+    var _member: UInt64 = 0
+    var _process: String = String()
+    var _addresses: [String] = []
+    var _vote: Blocktree_V1_ClusterVote = .unspecified
+    var _progress: Blocktree_V1_ClusterProgress? = nil
+    var _isStorageOnly: Bool = false
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _member = source._member
+      _process = source._process
+      _addresses = source._addresses
+      _vote = source._vote
+      _progress = source._progress
+      _isStorageOnly = source._isStorageOnly
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularFixed64Field(value: &self.member) }()
-      case 2: try { try decoder.decodeSingularStringField(value: &self.process) }()
-      case 3: try { try decoder.decodeRepeatedStringField(value: &self.addresses) }()
-      case 4: try { try decoder.decodeSingularEnumField(value: &self.vote) }()
-      case 5: try { try decoder.decodeSingularMessageField(value: &self._progress) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularFixed64Field(value: &_storage._member) }()
+        case 2: try { try decoder.decodeSingularStringField(value: &_storage._process) }()
+        case 3: try { try decoder.decodeRepeatedStringField(value: &_storage._addresses) }()
+        case 4: try { try decoder.decodeSingularEnumField(value: &_storage._vote) }()
+        case 5: try { try decoder.decodeSingularMessageField(value: &_storage._progress) }()
+        case 16: try { try decoder.decodeSingularBoolField(value: &_storage._isStorageOnly) }()
+        default: break
+        }
       }
     }
   }
 
   public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    if self.member != 0 {
-      try visitor.visitSingularFixed64Field(value: self.member, fieldNumber: 1)
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      if _storage._member != 0 {
+        try visitor.visitSingularFixed64Field(value: _storage._member, fieldNumber: 1)
+      }
+      if !_storage._process.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._process, fieldNumber: 2)
+      }
+      if !_storage._addresses.isEmpty {
+        try visitor.visitRepeatedStringField(value: _storage._addresses, fieldNumber: 3)
+      }
+      if _storage._vote != .unspecified {
+        try visitor.visitSingularEnumField(value: _storage._vote, fieldNumber: 4)
+      }
+      try { if let v = _storage._progress {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
+      } }()
+      if _storage._isStorageOnly != false {
+        try visitor.visitSingularBoolField(value: _storage._isStorageOnly, fieldNumber: 16)
+      }
     }
-    if !self.process.isEmpty {
-      try visitor.visitSingularStringField(value: self.process, fieldNumber: 2)
-    }
-    if !self.addresses.isEmpty {
-      try visitor.visitRepeatedStringField(value: self.addresses, fieldNumber: 3)
-    }
-    if self.vote != .unspecified {
-      try visitor.visitSingularEnumField(value: self.vote, fieldNumber: 4)
-    }
-    try { if let v = self._progress {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
-    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_ClusterMember, rhs: Blocktree_V1_ClusterMember) -> Bool {
-    if lhs.member != rhs.member {return false}
-    if lhs.process != rhs.process {return false}
-    if lhs.addresses != rhs.addresses {return false}
-    if lhs.vote != rhs.vote {return false}
-    if lhs._progress != rhs._progress {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._member != rhs_storage._member {return false}
+        if _storage._process != rhs_storage._process {return false}
+        if _storage._addresses != rhs_storage._addresses {return false}
+        if _storage._vote != rhs_storage._vote {return false}
+        if _storage._progress != rhs_storage._progress {return false}
+        if _storage._isStorageOnly != rhs_storage._isStorageOnly {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1667,7 +1850,7 @@ nonisolated extension Blocktree_V1_ClusterCatchUp: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Blocktree_V1_ClusterDisk: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ClusterDisk"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}used_bytes\0\u{3}allocated_bytes\0\u{3}free_bytes\0\u{3}log_bytes\0\u{3}filesystem_id\0\u{3}disables_mirror_repair\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}used_bytes\0\u{3}allocated_bytes\0\u{3}free_bytes\0\u{3}log_bytes\0\u{4}\u{2}disables_mirror_repair\0\u{3}device_hashes\0\u{b}filesystem_id\0\u{c}\u{5}\u{1}")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1679,8 +1862,8 @@ nonisolated extension Blocktree_V1_ClusterDisk: SwiftProtobuf.Message, SwiftProt
       case 2: try { try decoder.decodeSingularUInt64Field(value: &self.allocatedBytes) }()
       case 3: try { try decoder.decodeSingularUInt64Field(value: &self.freeBytes) }()
       case 4: try { try decoder.decodeSingularUInt64Field(value: &self.logBytes) }()
-      case 5: try { try decoder.decodeSingularBytesField(value: &self.filesystemID) }()
       case 6: try { try decoder.decodeSingularBoolField(value: &self.disablesMirrorRepair) }()
+      case 7: try { try decoder.decodeRepeatedBytesField(value: &self.deviceHashes) }()
       default: break
       }
     }
@@ -1699,11 +1882,11 @@ nonisolated extension Blocktree_V1_ClusterDisk: SwiftProtobuf.Message, SwiftProt
     if self.logBytes != 0 {
       try visitor.visitSingularUInt64Field(value: self.logBytes, fieldNumber: 4)
     }
-    if !self.filesystemID.isEmpty {
-      try visitor.visitSingularBytesField(value: self.filesystemID, fieldNumber: 5)
-    }
     if self.disablesMirrorRepair != false {
       try visitor.visitSingularBoolField(value: self.disablesMirrorRepair, fieldNumber: 6)
+    }
+    if !self.deviceHashes.isEmpty {
+      try visitor.visitRepeatedBytesField(value: self.deviceHashes, fieldNumber: 7)
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -1713,8 +1896,8 @@ nonisolated extension Blocktree_V1_ClusterDisk: SwiftProtobuf.Message, SwiftProt
     if lhs.allocatedBytes != rhs.allocatedBytes {return false}
     if lhs.freeBytes != rhs.freeBytes {return false}
     if lhs.logBytes != rhs.logBytes {return false}
-    if lhs.filesystemID != rhs.filesystemID {return false}
     if lhs.disablesMirrorRepair != rhs.disablesMirrorRepair {return false}
+    if lhs.deviceHashes != rhs.deviceHashes {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

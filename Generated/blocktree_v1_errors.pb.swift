@@ -107,7 +107,8 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
 
   /// UNAVAILABLE: the node is starting or stopping, its disk has failed, or it has just stopped leading. Retry later, or
   /// at another node. With the metadata "cause", nothing was done: REMOVED means that the node was removed from the
-  /// domain, and RELEASE that the caller is a node with another protocol number.
+  /// domain, RELEASE that the caller is a node with another protocol number, and RESTORED that a restore has left the
+  /// node out. RESTORED comes with "process", the node's path; "restored", that of the restored node; and "generation".
   case notServing // = 23
 
   /// UNAVAILABLE: another member leads the cluster, or none does. Nothing was done. Metadata, if known: "leader" (its
@@ -275,6 +276,11 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
   /// earlier. The caller must stop.
   case memberRunsTwice // = 64
 
+  /// FAILED_PRECONDITION: the log of a member that opens a stream lacks a committed entry that the member has
+  /// acknowledged. Metadata: "term" and "index" of that entry. The caller reconnects if its log has the entry by now.
+  /// Otherwise its disk was rolled back, and it must not vote until it has a new store.
+  case memberRolledBack // = 95
+
   /// FAILED_PRECONDITION: a commit with `spares_open` would remove files that are open, or may be. Nothing was done.
   /// Metadata: "files", at most 64, separated by commas. Only filesystem services get this error.
   case fileOpen // = 65
@@ -423,6 +429,7 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
     case 90: self = .lastOwner
     case 91: self = .leaderWithoutKeys
     case 92: self = .siteUnconfirmed
+    case 95: self = .memberRolledBack
     default: self = .UNRECOGNIZED(rawValue)
     }
   }
@@ -507,6 +514,7 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
     case .lastOwner: return 90
     case .leaderWithoutKeys: return 91
     case .siteUnconfirmed: return 92
+    case .memberRolledBack: return 95
     case .UNRECOGNIZED(let i): return i
     }
   }
@@ -578,6 +586,7 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
     .moreReaders,
     .formerPrincipal,
     .memberRunsTwice,
+    .memberRolledBack,
     .fileOpen,
     .noSuchAttribute,
     .outOfOrder,
@@ -598,5 +607,5 @@ public nonisolated enum Blocktree_V1_Reason: SwiftProtobuf.Enum, Swift.CaseItera
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
 
 nonisolated extension Blocktree_V1_Reason: SwiftProtobuf._ProtoNameProviding {
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0REASON_UNSPECIFIED\0\u{1}REASON_INVALID_REQUEST\0\u{1}REASON_INVALID_PATH\0\u{1}REASON_TOO_LARGE\0\u{1}REASON_INTEGRITY_MISMATCH\0\u{1}REASON_BAD_SIGNATURE\0\u{1}REASON_PERMISSION_DENIED\0\u{1}REASON_NOT_FOUND\0\u{1}REASON_ALREADY_EXISTS\0\u{1}REASON_NOT_DIRECTORY\0\u{1}REASON_IS_DIRECTORY\0\u{1}REASON_NOT_EMPTY\0\u{1}REASON_LOOP\0\u{1}REASON_CROSS_GENERATION\0\u{1}REASON_WRONG_TYPE\0\u{1}REASON_WRONG_GENERATION\0\u{1}REASON_CONFLICT\0\u{1}REASON_OPERATION_TOO_OLD\0\u{1}REASON_SESSION_UNKNOWN\0\u{1}REASON_VERSION_GONE\0\u{1}REASON_DATA_LOSS\0\u{1}REASON_NO_SPACE\0\u{1}REASON_BUSY\0\u{1}REASON_NOT_SERVING\0\u{1}REASON_NOT_LEADER\0\u{1}REASON_FENCED\0\u{1}REASON_UNSUPPORTED_VERSION\0\u{1}REASON_INTERNAL\0\u{1}REASON_LIMIT_REACHED\0\u{1}REASON_OUT_OF_RANGE\0\u{1}REASON_PEER_UNREACHABLE\0\u{1}REASON_PEER_HANDSHAKE_FAILED\0\u{1}REASON_PEER_NOT_TRUSTED\0\u{1}REASON_TOO_MANY_CONNECTIONS\0\u{1}REASON_SHUTTING_DOWN\0\u{1}REASON_MESSAGE_TOO_LARGE\0\u{1}REASON_TOO_MUCH_AT_ONCE\0\u{1}REASON_WRONG_MEMBER\0\u{1}REASON_NOT_NEEDED\0\u{1}REASON_TRANSFER_FAILED\0\u{1}REASON_STALE_INCARNATION\0\u{1}REASON_RECOVERY_REFUSED\0\u{1}REASON_LAST_PROCESS\0\u{1}REASON_RELEASE_REFUSED\0\u{1}REASON_PROCESS_NEEDED\0\u{1}REASON_REDIRECTED\0\u{1}REASON_PARENT_UNREACHABLE\0\u{1}REASON_DELEGATED\0\u{1}REASON_GENERATION_UNKNOWN\0\u{1}REASON_NO_KEY\0\u{1}REASON_GENERATION_FROZEN\0\u{1}REASON_DRAIN_REFUSED\0\u{1}REASON_NO_SUCH_SERVICE\0\u{1}REASON_MAILBOX_FULL\0\u{1}REASON_MESSAGE_EXPIRED\0\u{1}REASON_ACTOR_STOPPED\0\u{1}REASON_MESSAGE_REFUSED\0\u{1}REASON_OFFER_REFUSED\0\u{1}REASON_PROCESS_NOT_CONNECTED\0\u{1}REASON_CONNECTION_NOT_MADE\0\u{1}REASON_NO_SUCH_ACTOR\0\u{1}REASON_LOCKED\0\u{1}REASON_MORE_READERS\0\u{1}REASON_FORMER_PRINCIPAL\0\u{1}REASON_MEMBER_RUNS_TWICE\0\u{1}REASON_FILE_OPEN\0\u{1}REASON_NO_SUCH_ATTRIBUTE\0\u{1}REASON_OUT_OF_ORDER\0\u{1}REASON_FILE_CHANGED\0\u{2}\u{2}REASON_OPERATION_REUSED\0\u{1}REASON_UPLOAD_INCOMPLETE\0\u{1}REASON_NOT_EXPOSED\0\u{1}REASON_EXPOSED_CALL_BROKEN\0\u{1}REASON_SHARE_REFUSED\0\u{2}\u{7}REASON_UPLOAD_GONE\0\u{2}\u{9}REASON_LAST_OWNER\0\u{1}REASON_LEADER_WITHOUT_KEYS\0\u{1}REASON_SITE_UNCONFIRMED\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0REASON_UNSPECIFIED\0\u{1}REASON_INVALID_REQUEST\0\u{1}REASON_INVALID_PATH\0\u{1}REASON_TOO_LARGE\0\u{1}REASON_INTEGRITY_MISMATCH\0\u{1}REASON_BAD_SIGNATURE\0\u{1}REASON_PERMISSION_DENIED\0\u{1}REASON_NOT_FOUND\0\u{1}REASON_ALREADY_EXISTS\0\u{1}REASON_NOT_DIRECTORY\0\u{1}REASON_IS_DIRECTORY\0\u{1}REASON_NOT_EMPTY\0\u{1}REASON_LOOP\0\u{1}REASON_CROSS_GENERATION\0\u{1}REASON_WRONG_TYPE\0\u{1}REASON_WRONG_GENERATION\0\u{1}REASON_CONFLICT\0\u{1}REASON_OPERATION_TOO_OLD\0\u{1}REASON_SESSION_UNKNOWN\0\u{1}REASON_VERSION_GONE\0\u{1}REASON_DATA_LOSS\0\u{1}REASON_NO_SPACE\0\u{1}REASON_BUSY\0\u{1}REASON_NOT_SERVING\0\u{1}REASON_NOT_LEADER\0\u{1}REASON_FENCED\0\u{1}REASON_UNSUPPORTED_VERSION\0\u{1}REASON_INTERNAL\0\u{1}REASON_LIMIT_REACHED\0\u{1}REASON_OUT_OF_RANGE\0\u{1}REASON_PEER_UNREACHABLE\0\u{1}REASON_PEER_HANDSHAKE_FAILED\0\u{1}REASON_PEER_NOT_TRUSTED\0\u{1}REASON_TOO_MANY_CONNECTIONS\0\u{1}REASON_SHUTTING_DOWN\0\u{1}REASON_MESSAGE_TOO_LARGE\0\u{1}REASON_TOO_MUCH_AT_ONCE\0\u{1}REASON_WRONG_MEMBER\0\u{1}REASON_NOT_NEEDED\0\u{1}REASON_TRANSFER_FAILED\0\u{1}REASON_STALE_INCARNATION\0\u{1}REASON_RECOVERY_REFUSED\0\u{1}REASON_LAST_PROCESS\0\u{1}REASON_RELEASE_REFUSED\0\u{1}REASON_PROCESS_NEEDED\0\u{1}REASON_REDIRECTED\0\u{1}REASON_PARENT_UNREACHABLE\0\u{1}REASON_DELEGATED\0\u{1}REASON_GENERATION_UNKNOWN\0\u{1}REASON_NO_KEY\0\u{1}REASON_GENERATION_FROZEN\0\u{1}REASON_DRAIN_REFUSED\0\u{1}REASON_NO_SUCH_SERVICE\0\u{1}REASON_MAILBOX_FULL\0\u{1}REASON_MESSAGE_EXPIRED\0\u{1}REASON_ACTOR_STOPPED\0\u{1}REASON_MESSAGE_REFUSED\0\u{1}REASON_OFFER_REFUSED\0\u{1}REASON_PROCESS_NOT_CONNECTED\0\u{1}REASON_CONNECTION_NOT_MADE\0\u{1}REASON_NO_SUCH_ACTOR\0\u{1}REASON_LOCKED\0\u{1}REASON_MORE_READERS\0\u{1}REASON_FORMER_PRINCIPAL\0\u{1}REASON_MEMBER_RUNS_TWICE\0\u{1}REASON_FILE_OPEN\0\u{1}REASON_NO_SUCH_ATTRIBUTE\0\u{1}REASON_OUT_OF_ORDER\0\u{1}REASON_FILE_CHANGED\0\u{2}\u{2}REASON_OPERATION_REUSED\0\u{1}REASON_UPLOAD_INCOMPLETE\0\u{1}REASON_NOT_EXPOSED\0\u{1}REASON_EXPOSED_CALL_BROKEN\0\u{1}REASON_SHARE_REFUSED\0\u{2}\u{7}REASON_UPLOAD_GONE\0\u{2}\u{9}REASON_LAST_OWNER\0\u{1}REASON_LEADER_WITHOUT_KEYS\0\u{1}REASON_SITE_UNCONFIRMED\0\u{2}\u{3}REASON_MEMBER_ROLLED_BACK\0")
 }

@@ -111,6 +111,7 @@ extension Blocktree_V1_MemberService {
         /// > - WRONG_MEMBER: the sender or receiver is another member than the header says.
         /// > - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
         /// > - MEMBER_RUNS_TWICE: another node runs as the same member, from a copy of its store, and was started earlier.
+        /// > - MEMBER_ROLLED_BACK: the log in the header lacks a committed entry that the sender has acknowledged.
         /// > - NOT_SERVING: the node has no store yet, or is stopping.
         /// > 
         /// > For nodes only; changes state.
@@ -207,6 +208,7 @@ extension Blocktree_V1_MemberService {
         /// > - WRONG_MEMBER: the sender or receiver is another member than the header says.
         /// > - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
         /// > - MEMBER_RUNS_TWICE: another node runs as the same member, from a copy of its store, and was started earlier.
+        /// > - MEMBER_ROLLED_BACK: the log in the header lacks a committed entry that the sender has acknowledged.
         /// > - NOT_SERVING: the node has no store yet, or is stopping.
         /// > 
         /// > For nodes only; changes state.
@@ -301,6 +303,7 @@ extension Blocktree_V1_MemberService {
         /// > - WRONG_MEMBER: the sender or receiver is another member than the header says.
         /// > - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
         /// > - MEMBER_RUNS_TWICE: another node runs as the same member, from a copy of its store, and was started earlier.
+        /// > - MEMBER_ROLLED_BACK: the log in the header lacks a committed entry that the sender has acknowledged.
         /// > - NOT_SERVING: the node has no store yet, or is stopping.
         /// > 
         /// > For nodes only; changes state.
@@ -519,6 +522,7 @@ extension Blocktree_V1_MemberService {
         /// > - WRONG_MEMBER: the sender or receiver is another member than the header says.
         /// > - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
         /// > - MEMBER_RUNS_TWICE: another node runs as the same member, from a copy of its store, and was started earlier.
+        /// > - MEMBER_ROLLED_BACK: the log in the header lacks a committed entry that the sender has acknowledged.
         /// > - NOT_SERVING: the node has no store yet, or is stopping.
         /// > 
         /// > For nodes only; changes state.
@@ -638,6 +642,7 @@ extension Blocktree_V1_MemberService {
         /// > - WRONG_MEMBER: the sender or receiver is another member than the header says.
         /// > - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
         /// > - MEMBER_RUNS_TWICE: another node runs as the same member, from a copy of its store, and was started earlier.
+        /// > - MEMBER_ROLLED_BACK: the log in the header lacks a committed entry that the sender has acknowledged.
         /// > - NOT_SERVING: the node has no store yet, or is stopping.
         /// > 
         /// > For nodes only; changes state.
@@ -773,6 +778,7 @@ extension Blocktree_V1_MemberService.ClientProtocol {
     /// > - WRONG_MEMBER: the sender or receiver is another member than the header says.
     /// > - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
     /// > - MEMBER_RUNS_TWICE: another node runs as the same member, from a copy of its store, and was started earlier.
+    /// > - MEMBER_ROLLED_BACK: the log in the header lacks a committed entry that the sender has acknowledged.
     /// > - NOT_SERVING: the node has no store yet, or is stopping.
     /// > 
     /// > For nodes only; changes state.
@@ -892,6 +898,7 @@ extension Blocktree_V1_MemberService.ClientProtocol {
     /// > - WRONG_MEMBER: the sender or receiver is another member than the header says.
     /// > - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
     /// > - MEMBER_RUNS_TWICE: another node runs as the same member, from a copy of its store, and was started earlier.
+    /// > - MEMBER_ROLLED_BACK: the log in the header lacks a committed entry that the sender has acknowledged.
     /// > - NOT_SERVING: the node has no store yet, or is stopping.
     /// > 
     /// > For nodes only; changes state.

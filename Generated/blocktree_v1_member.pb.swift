@@ -47,8 +47,8 @@ public nonisolated struct Blocktree_V1_MemberIdentity: Sendable {
   public var lastLogIndex: UInt64 = 0
 
   /// The warrant that began the incarnation, signed by the root principal. Empty for the first incarnation. A node of an
-  /// earlier incarnation that gets this must give up its store. Of two warrants for the same incarnation, the later one
-  /// is valid.
+  /// earlier incarnation that gets this must stop serving its store. Of two warrants for the same incarnation, the later
+  /// one is valid.
   public var warrant: Data = Data()
 
   /// Drawn when the node starts; larger for later starts, as far as clocks are right. Two nodes with the same member id
@@ -75,6 +75,11 @@ public nonisolated struct Blocktree_V1_IntroduceRequest: Sendable {
   public var hasCaller: Bool {self._caller != nil}
   /// Clears the value of `caller`. Subsequent reads from it will return its default value.
   public mutating func clearCaller() {self._caller = nil}
+
+  /// Only in an anonymous call, after the node has refused the caller's certificate: the credential file of the node
+  /// that the caller's warrant names. The call fails with PERMISSION_DENIED. If the warrant is later than the node's
+  /// own, the node first asks that node for its incarnation, at the addresses in this file.
+  public var restoredCredential: Data = Data()
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -192,6 +197,12 @@ public nonisolated struct Blocktree_V1_DeliverHeader: Sendable {
 
   /// The sender's run, as in MemberIdentity.
   public var run: UInt64 = 0
+
+  /// The term of the last entry of the sender's log, when it opens the stream.
+  public var lastLogTerm: UInt64 = 0
+
+  /// The index of that entry.
+  public var lastLogIndex: UInt64 = 0
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -875,7 +886,7 @@ nonisolated extension Blocktree_V1_MemberIdentity: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Blocktree_V1_IntroduceRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".IntroduceRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}caller\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}caller\0\u{3}restored_credential\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -884,6 +895,7 @@ nonisolated extension Blocktree_V1_IntroduceRequest: SwiftProtobuf.Message, Swif
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularMessageField(value: &self._caller) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self.restoredCredential) }()
       default: break
       }
     }
@@ -897,11 +909,15 @@ nonisolated extension Blocktree_V1_IntroduceRequest: SwiftProtobuf.Message, Swif
     try { if let v = self._caller {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
     } }()
+    if !self.restoredCredential.isEmpty {
+      try visitor.visitSingularBytesField(value: self.restoredCredential, fieldNumber: 2)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_IntroduceRequest, rhs: Blocktree_V1_IntroduceRequest) -> Bool {
     if lhs._caller != rhs._caller {return false}
+    if lhs.restoredCredential != rhs.restoredCredential {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1041,7 +1057,7 @@ nonisolated extension Blocktree_V1_DeliverRequest: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Blocktree_V1_DeliverHeader: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".DeliverHeader"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}sender\0\u{1}receiver\0\u{1}incarnation\0\u{1}warrant\0\u{1}run\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}sender\0\u{1}receiver\0\u{1}incarnation\0\u{1}warrant\0\u{1}run\0\u{3}last_log_term\0\u{3}last_log_index\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1055,6 +1071,8 @@ nonisolated extension Blocktree_V1_DeliverHeader: SwiftProtobuf.Message, SwiftPr
       case 4: try { try decoder.decodeSingularUInt64Field(value: &self.incarnation) }()
       case 5: try { try decoder.decodeSingularBytesField(value: &self.warrant) }()
       case 6: try { try decoder.decodeSingularFixed64Field(value: &self.run) }()
+      case 7: try { try decoder.decodeSingularUInt64Field(value: &self.lastLogTerm) }()
+      case 8: try { try decoder.decodeSingularUInt64Field(value: &self.lastLogIndex) }()
       default: break
       }
     }
@@ -1079,6 +1097,12 @@ nonisolated extension Blocktree_V1_DeliverHeader: SwiftProtobuf.Message, SwiftPr
     if self.run != 0 {
       try visitor.visitSingularFixed64Field(value: self.run, fieldNumber: 6)
     }
+    if self.lastLogTerm != 0 {
+      try visitor.visitSingularUInt64Field(value: self.lastLogTerm, fieldNumber: 7)
+    }
+    if self.lastLogIndex != 0 {
+      try visitor.visitSingularUInt64Field(value: self.lastLogIndex, fieldNumber: 8)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1089,6 +1113,8 @@ nonisolated extension Blocktree_V1_DeliverHeader: SwiftProtobuf.Message, SwiftPr
     if lhs.incarnation != rhs.incarnation {return false}
     if lhs.warrant != rhs.warrant {return false}
     if lhs.run != rhs.run {return false}
+    if lhs.lastLogTerm != rhs.lastLogTerm {return false}
+    if lhs.lastLogIndex != rhs.lastLogIndex {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -27,6 +27,7 @@ type MemberServiceClient interface {
 	// - WRONG_MEMBER: the sender or receiver is another member than the header says.
 	// - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
 	// - MEMBER_RUNS_TWICE: another node runs as the same member, from a copy of its store, and was started earlier.
+	// - MEMBER_ROLLED_BACK: the log in the header lacks a committed entry that the sender has acknowledged.
 	// - NOT_SERVING: the node has no store yet, or is stopping.
 	//
 	// For nodes only; changes state.
@@ -127,6 +128,7 @@ type MemberServiceServer interface {
 	// - WRONG_MEMBER: the sender or receiver is another member than the header says.
 	// - STALE_INCARNATION: a recovery has ended the sender's incarnation of the cluster.
 	// - MEMBER_RUNS_TWICE: another node runs as the same member, from a copy of its store, and was started earlier.
+	// - MEMBER_ROLLED_BACK: the log in the header lacks a committed entry that the sender has acknowledged.
 	// - NOT_SERVING: the node has no store yet, or is stopping.
 	//
 	// For nodes only; changes state.
