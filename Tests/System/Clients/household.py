@@ -295,6 +295,9 @@ class Household(Domain):
 
     def lose_all_at_home(self) -> None:
         """The site and the owner's laptop survive."""
+        # The profile has lost its first nodes, and its backups must still cover the whole domain.
+        self.btrpc("backup", "create", self.backups)
+        self.backed_up = dict(self.files)
         self.write("before-fire")
         self.lose(*self.nodes_at_home())
         shutil.rmtree(self.home / "logins")

@@ -29,7 +29,8 @@ extension Profile {
     }
   }
 
-  /// Removes a starting process, unless it is the only one.
+  /// Removes a starting process, unless it is the only one. The first process decides the profile's cluster, so another
+  /// one of its directory takes its place, if one is listed.
   ///
   /// The change is durable when this returns.
   ///
@@ -37,8 +38,13 @@ extension Profile {
   @discardableResult
   package static func removeUnlessOnlyProcess(at path: String, in directory: String) throws(ProfileError) -> Bool {
     try self.changeProcesses(directory) { processes in
-      let rest = processes.filter { !$0.path.utf8.elementsEqual(path.utf8) }
+      var rest: [Process] = processes.filter { !$0.path.utf8.elementsEqual(path.utf8) }
       guard !rest.isEmpty else { return false }
+      let home: TreePath? = processes.first?.directory
+      if let index = rest.firstIndex(where: { $0.directory == home }) {
+        let successor: Process = rest.remove(at: index)
+        rest.insert(successor, at: 0)
+      }
       processes = rest
       return true
     }
@@ -69,6 +75,8 @@ extension Profile {
 }
 
 extension Profile.Process {
+  fileprivate var directory: TreePath? { (try? TreePath(parsing: self.path))?.parent }
+
   /// Compares bytes: processes whose names look equal may differ.
   func hasSamePath(as other: Self) -> Bool { self.path.utf8.elementsEqual(other.path.utf8) }
 }

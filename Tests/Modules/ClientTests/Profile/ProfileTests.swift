@@ -289,6 +289,16 @@ struct ProfileProcessTests {
     }
   }
 
+  @Test("Removing the first process keeps the profile's cluster")
+  func keepsCluster() async throws {
+    try await self.withProfile { (place: String) throws in
+      #expect(try Profile.add(.init(path: "/site/nas", addresses: ["10.0.0.2:7001"]), in: place))
+      #expect(try Profile.add(.init(path: "/node3", addresses: ["10.0.0.3:7001"]), in: place))
+      #expect(try Profile.removeUnlessOnlyProcess(at: "/node1", in: place))
+      #expect(try self.places(place) == ["/node3 10.0.0.3:7001", "/site/nas 10.0.0.2:7001"])
+    }
+  }
+
   @Test("Processes whose names differ only in the encoding of an accent are different")
   func accents() async throws {
     try await self.withProfile { (place: String) throws in
