@@ -34,13 +34,16 @@ struct OwnerProfileInstaller {
   /// The command with which this user starts a process. It begins with `sudo` if the user has called `sudo` now.
   static func startCommand(_ unit: SystemdUnit) -> [String] { (self.sudoUser == nil ? [] : ["sudo"]) + unit.command }
 
+  /// Where `btrpc` looks for a profile when this user runs it.
+  static var defaultProfile: String {
+    self.sudoUser.map { "\($0.home)/.config/blocktree" }
+      ?? Profile.defaultDirectory(environment: ProcessInfo.processInfo.environment)
+  }
+
   /// If `btrpc` has a default profile already, the new one gets a similar name or stays where it was made.
   func chooseDestination() -> Destination {
-    if let caller = Self.sudoUser {
-      let usual: String = "\(caller.home)/.config/blocktree"
-      return Destination(path: Self.unusedPath(usual), usual: usual)
-    }
-    let usual: String = Profile.defaultDirectory(environment: ProcessInfo.processInfo.environment)
+    let usual: String = Self.defaultProfile
+    if Self.sudoUser != nil { return Destination(path: Self.unusedPath(usual), usual: usual) }
     if URL(filePath: usual).standardized.path == URL(filePath: self.directory.profile).standardized.path {
       return Destination(path: self.directory.profile, usual: self.directory.profile)
     }

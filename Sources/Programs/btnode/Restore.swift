@@ -217,6 +217,8 @@ struct Restore: AsyncParsableCommand {
     restoration.keyDirectories = self.keyDirectories
     restoration.setsStoreAside = self.setAside
     restoration.isForced = self.force
+    restoration.defaultProfile = OwnerProfileInstaller.defaultProfile
+    restoration.environment = ProcessInfo.processInfo.environment
     let progress: ProgressLine? = .forWork()
     defer { progress?.finish() }
     restoration.progress = progress

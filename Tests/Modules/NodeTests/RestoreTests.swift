@@ -149,6 +149,39 @@ struct RestoreTests {
     await #expect(throws: NodeError.self) { try await Rejoining.prepare(NodeDirectory(node.directory)) }
   }
 
+  @Test("a member that joined after the backup prevents the restore", arguments: ["later backup", "profile"])
+  func laterMember(knownFrom source: String) async throws {
+    try await EmbeddedCluster.with { cluster in
+      let scratch = try Scratch()
+      defer { withExtendedLifetime(scratch) {} }
+      let (target, key) = (scratch.path + "/backups", scratch.path + "/root-key.pem")
+      try Data(contentsOf: URL(filePath: cluster.directory(0).rootKey)).write(to: URL(filePath: key))
+      try FileManager.default.setAttributes([.posixPermissions: 0o600], ofItemAtPath: key)
+      func backUp() async throws -> String {
+        try await withClient(cluster.profile(startingFrom: 0)) { client in
+          let store = try await BackupStore.openOrCreate(at: LocalBackupLocation(target))
+          return try await store.withLock { try await store.add(client.cluster, suspects: [], progress: nil).id }
+        }
+      }
+      let first = try await backUp()
+      try await cluster.add()
+      try await cluster.settle()
+      var restoration = ClusterRestoration(NodeDirectory(scratch.path + "/new"), rootKey: key)
+      if source == "profile" {
+        let address = try #require(try cluster.profile(startingFrom: 1).startingPoints.first).address
+        let remembered = #"{"origin": [], "silent": {}, "members": [{"path": "/node2", "address": "\#(address)"}]}"#
+        try Data(remembered.utf8).write(to: URL(filePath: cluster.profileDirectory + "/members.json"))
+        restoration.defaultProfile = cluster.profileDirectory
+      } else {
+        _ = try await backUp()
+      }
+      await cluster.stop(0)
+      let backup = RestoreSource.backup("\(target)/\(first).backup")
+      let refusal = await #expect(throws: NodeError.self) { try await restoration.run(from: backup) }
+      #expect(refusal?.description.hasPrefix("/node2 still answers") == true)
+    }
+  }
+
   @Test("a salvage needs the root key while another member is off")
   func stoppedMember() async throws {
     try await EmbeddedCluster.with { cluster in

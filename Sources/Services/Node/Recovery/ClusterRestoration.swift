@@ -40,6 +40,10 @@ package struct ClusterRestoration: Sendable {
   package var isForced: Bool = false
   /// Profiles and directories of processes, whose keys may open cut-off directories.
   package var keyDirectories: [String] = []
+  /// The profile that `btrpc` uses by default. It may know members that joined after the backup.
+  package var defaultProfile: String?
+  /// The environment, for the settings of seeds and DNS.
+  package var environment: [String: String] = [:]
   package var progress: (any WorkProgress)?
   /// Makes the bytes that the journal keeps for the caller. If this is set, the caller must end the journal.
   package var makeReport: (@Sendable (Result) throws -> Data)?
@@ -346,12 +350,12 @@ package struct ClusterRestoration: Sendable {
     }
     self.progress?.begin("preparing the restored store", total: 0)
     let review: ImportedStoreReview = try await .run(at: place, imported, home: node.home.path)
-    let answering: [TreePath] = try await self.answeringMembers(
-      among: review.members + MemberListFile.read(node.directory), source, node)
-    if node.rootKeys == nil { try self.requireSingleHistory(review, node) }
     let later: LaterBackups = try await self.reading(source) {
-      await LaterBackups(than: source, imported.summary, root: node.root)
+      await LaterBackups(than: source, imported.summary, home: node.home.path, root: node.root)
     }
+    let answering: [TreePath] = try await self.answeringMembers(
+      among: review.members + later.members + MemberListFile.read(node.directory), source, node)
+    if node.rootKeys == nil { try self.requireSingleHistory(review, node) }
     former.merge(later.removals)
     let ownerWarnings: [String] = self.readmitNamedOwner(review.owner, in: &former)
     var incarnations: IncarnationRecord = node.incarnations
@@ -428,9 +432,11 @@ package struct ClusterRestoration: Sendable {
   private func answeringMembers(
     among members: [KnownProcess], _ source: RestoreSource, _ node: Destination
   ) async throws -> [TreePath] {
-    if members.isEmpty { return [] }
-    let answering: [TreePath] = try await FormerMemberSearch.answering(among: members, root: node.root)
-    var paths: Set<TreePath> = Set(members.map(\.path))
+    let hints: [NetworkAddress] = try await self.memberHints(node).resolved()
+    if members.isEmpty, hints.isEmpty { return [] }
+    let answering: [TreePath] = try await FormerMemberSearch.answering(
+      among: members, or: hints, in: node.home.path, root: node.root)
+    var paths: Set<TreePath> = Set(members.map(\.path) + answering)
     if let own = node.identity?.credential.path { paths.insert(own) }
     // The copy of an only member calls no other node, so the original keeps serving.
     guard let first = answering.first, !self.isForced, source.isStore || paths.count > 1 else { return answering }
@@ -441,6 +447,15 @@ package struct ClusterRestoration: Sendable {
     throw NodeError.restoreFailed(
       "\(first) still answers, and may have newer data; to copy the data from the cluster instead, \(remedy); if the "
         + "cluster has no quorum, see 'btrpc doctor'; to roll the cluster back on purpose, add --force")
+  }
+
+  private func memberHints(_ node: Destination) async throws -> MemberHints {
+    var hints: MemberHints = MemberHints(node.directory, environment: self.environment, root: node.root)
+    let profiles: [String] = self.supplied.directories + (self.defaultProfile.map { [$0] } ?? [])
+    try await self.user.performAsCaller {
+      for profile in profiles { hints.addProfile(at: profile, root: node.root) }
+    }
+    return hints
   }
 
   /// Stores the generation in `node.json`. After a crash just before, the node gets the generation from the parent

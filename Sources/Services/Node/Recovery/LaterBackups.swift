@@ -7,12 +7,14 @@ internal import Sectors
 internal import Support
 internal import Trust
 
-/// The removals and the incarnation that a folder's newest readable backup records, when an earlier one is restored.
+/// The removals, members and incarnation that a folder's newest readable backup records, when an earlier one is
+/// restored.
 ///
 /// The newest backup has all earlier removals, except those that an operator has undone with `--readmit`.
 struct LaterBackups: Sendable {
   private(set) var removals: FormerCredentials = FormerCredentials()
   private(set) var warrant: RecoveryWarrant?
+  private(set) var members: [KnownProcess] = []
   /// The id of the backup that was read; nil if the folder has no later one that is readable.
   private(set) var id: String?
   /// For the operator: the later backups that cannot be read.
@@ -21,7 +23,7 @@ struct LaterBackups: Sendable {
   private static let namedBackupCountMax: Int = 5
 
   /// Finds nothing for a store, or for a file outside a folder of backups.
-  init(than source: RestoreSource, _ restored: BackupSummary, root: RootCertificate) async {
+  init(than source: RestoreSource, _ restored: BackupSummary, home: TreePath, root: RootCertificate) async {
     guard case .backup(let path) = source, path != "-" else { return }
     let (folder, name): (String, String) = OwnerOnlyFiles.split(path)
     let catalog: BackupCatalog
@@ -45,6 +47,7 @@ struct LaterBackups: Sendable {
         if backup.summary.nanoseconds == restored.nanoseconds || backup.id == self.id { break }
         do {
           try await self.add(backup, root: root)
+          await self.addMembers(of: backup, in: home)
           break
         } catch {
           unreadable.append(backup.id)
@@ -52,7 +55,7 @@ struct LaterBackups: Sendable {
       }
     }
     let missed: [String] = unreadable.filter { $0 > self.id ?? "" }.sorted(by: >)
-    self.warnings = missed.prefix(Self.namedBackupCountMax).map {
+    self.warnings += missed.prefix(Self.namedBackupCountMax).map {
       Self.warning("the later backup \($0) cannot be read")
     }
   }
@@ -68,6 +71,23 @@ struct LaterBackups: Sendable {
     self.removals.merge(found.removals)
     if found.warrant?.supersedes(self.warrant) == true { self.warrant = found.warrant }
     self.id = max(backup.id, self.id ?? "")
+  }
+
+  private mutating func addMembers(of backup: ReadableBackup, in home: TreePath) async {
+    let found: BackedUpMembers = BackedUpMembers()
+    func add(_ encoded: [UInt8]) { if let item = SnapshotItem(encoded: encoded) { found.add(item) } }
+    do {
+      if home.isRoot {
+        try await backup.forEachRecordItem(add)
+      } else {
+        for item in try await backup.factItems(withPrefixes: [BackedUpMembers.factPrefix]) { add(item) }
+      }
+    } catch {
+      self.warnings.append(
+        "the list of nodes in the later backup \(backup.id) cannot be read; before you start this node, make sure "
+          + "that no other node of the cluster runs")
+    }
+    self.members += found.members(in: home)
   }
 
   private static func reason(_ error: any Error) -> String { (error as? BlocktreeError)?.message ?? "\(error)" }

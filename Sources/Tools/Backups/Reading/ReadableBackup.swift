@@ -37,6 +37,11 @@ package struct ReadableBackup: Sendable {
     return items
   }
 
+  /// Passes the encoded item of each record to `body`. Throws when it meets damage.
+  package func forEachRecordItem(_ body: ([UInt8]) -> Void) async throws {
+    try await BackupItemFinder(self.chunks).forEachRecord { body($0.bytes) }
+  }
+
   /// The backups at a location: those in a store, oldest first; or a single file, which is a
   /// complete backup or the description of a stored one.
   ///
