@@ -59,7 +59,26 @@ struct BackupChoiceTests {
     #expect(chosen("a") == ["a", "b"] && chosen("c") == ["c", "d"] && chosen("e") == ["a", "e"])
     #expect(BackupChoice(all, of: domain, id: "none", now: Self.now) == nil)
     let each = BackupChoice.each(of: all, of: domain, now: Self.now)
-    #expect(each.map { $0.backup(of: 1)?.id } == ["a", "c"])
+    #expect(
+      each.map { $0.backup(of: 1)?.id } == ["a", "a", "c"] && each.map { $0.backup(of: 2)?.id } == ["b", "e", "d"])
+  }
+
+  @Test("A named backup goes with those of its own run", arguments: [(10, 2), (86_400, 7_200), (86_400, -2)])
+  func runs(interval: Int, delay: Int) async throws {
+    let (step, lag) = (Int64(interval), Int64(delay))
+    let all = try await Self.backups([
+      "root0": (1, 1_000), "a0": (2, 1_000 + lag), "b0": (3, 1_001 + lag),
+      "root1": (1, 1_000 + step), "a1": (2, 1_000 + step + lag), "b1": (3, 1_001 + step + lag),
+      "root2": (1, 1_000 + 2 * step), "b2": (3, 1_001 + 2 * step + lag),
+    ])
+    let domain = try #require(all.first).domain
+    let runs = [["root0", "a0", "b0"], ["root1", "a1", "b1"], ["root2", "a1", "b2"]]
+    func ids(_ choice: BackupChoice) -> [String] { choice.generations.compactMap { choice.backup(of: $0)?.id } }
+    for backup in all {
+      let choice = try #require(BackupChoice(all, of: domain, id: backup.id, now: Self.now))
+      #expect(ids(choice) == runs.first { $0.contains(backup.id) }, "\(backup.id)")
+    }
+    #expect(BackupChoice.each(of: all, of: domain, now: Self.now).map(ids) == runs)
   }
 
   @Test("A time is understood as a person means it, up to its last moment")

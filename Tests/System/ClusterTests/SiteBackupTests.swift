@@ -31,6 +31,10 @@ struct SiteBackupTests {
         btrpc backup create some --except /b > said
         test "$(grep -c made said)" = 3
         grep '^/b/in/c: made' said
+        first=$(awk '/^made/ { sub(":", "", $2); print $2; exit }' said)
+        for text in second third; do echo $text | btrpc put - /a/file; btrpc backup create some --except /b; done
+        for option in --id --at; do test "$(btrpc backup get some /a/file - $option $first)" = /a; done
+        test "$(btrpc backup list some /a/file --versions | grep -c ^2)" = 3
         fails_with 'not the top directory of a site' btrpc backup create some --except /b/in
         """)
 

@@ -101,14 +101,13 @@ package struct BackupCatalog: Sendable {
 
 /// Chooses the backups for reading files as of one time: one for each cluster.
 package struct BackupChoice: Sendable {
-  /// In the order in which they were made.
-  private let backups: [ReadableBackup]
+  /// The candidates, in the order in which they were made.
+  package let backups: [ReadableBackup]
   /// The latest time of a backup; nil for no limit.
   package let limit: Timestamp?
 
-  /// The backups of several clusters are made one after the other, and their times come from different clocks. So
-  /// backups that were made up to an hour after the named one are used together with it.
-  private static let backupSetWindowSeconds: Int64 = 3_600
+  /// An unreadable backup may belong to the run of a named one if it was made up to this much later.
+  private static let runSecondsMax: Int64 = 3_600
 
   /// - Parameters:
   ///   - domain: considers only the backups of this domain.
@@ -121,18 +120,28 @@ package struct BackupChoice: Sendable {
     self.limit = limit
   }
 
-  /// Chooses one backup by its id, and for other clusters the last ones that were made at about the same time.
+  /// Chooses one backup by its id, and for other clusters those of the same run. A cluster that the run has missed gets
+  /// its last backup before.
   ///
   /// - Returns: nil if no backup has this id.
   package init?(_ backups: [ReadableBackup], of domain: String, id: String, now: Timestamp = .now) {
-    guard let named = backups.first(where: { $0.id == id && $0.domain == domain }) else { return nil }
-    self.init(
-      backups.filter { $0.generation != named.generation || $0.id == id }, of: domain,
-      notAfter: Timestamp(seconds: named.time.seconds + Self.backupSetWindowSeconds, fraction: 0), now: now)
+    let runs: BackupRuns = BackupRuns(backups, of: domain)
+    guard let named = runs.backups.firstIndex(where: { $0.id == id }) else { return nil }
+    self.init(runs, named: named, runs.companions(of: named, needsTop: false), now: now)
   }
 
-  /// One choice for each backup of the root directory's cluster, oldest first. If there are none, one for each backup
-  /// of the cluster with the lowest generation.
+  private init(_ runs: BackupRuns, named: Int, _ chosen: [UInt64: Int], now: Timestamp) {
+    let own: ReadableBackup = runs.backups[named]
+    // Earlier backups of the other clusters stay, because they can replace a stale one.
+    let kept: [ReadableBackup] = runs.backups.enumerated().filter { position, backup in
+      backup.generation == own.generation ? position == named : position <= (chosen[backup.generation] ?? -1)
+    }.map(\.element)
+    var end: Timestamp = Timestamp(seconds: own.time.seconds + Self.runSecondsMax, fraction: 0)
+    if let next = runs.next(after: named) { end = min(end, runs.backups[next].time) }
+    self.init(kept, of: own.domain, notAfter: max(end, kept.last?.time ?? end), now: now)
+  }
+
+  /// The distinct choices for the backups of all clusters, oldest first.
   ///
   /// - Parameters:
   ///   - id: only the choice for this backup; nil for all.
@@ -141,9 +150,22 @@ package struct BackupChoice: Sendable {
     of backups: [ReadableBackup], of domain: String, id: String? = nil, notAfter limit: Timestamp? = nil,
     now: Timestamp = .now
   ) -> [BackupChoice] {
-    let all = BackupChoice(backups, of: domain, notAfter: limit, now: now)
-    let ids = id.map { [$0] } ?? all.backups(of: all.generations.first ?? Generation.root.rawValue).map(\.id)
-    return ids.compactMap { BackupChoice(backups, of: domain, id: $0, now: now) }
+    if let id { return BackupChoice(backups, of: domain, id: id, now: now).map { [$0] } ?? [] }
+    let runs: BackupRuns = BackupRuns(backups, of: domain)
+    let order: [Int] = runs.backups.indices.sorted {
+      BackupStore.sortKey(of: runs.backups[$0].time.nanoseconds, now: now)
+        < BackupStore.sortKey(of: runs.backups[$1].time.nanoseconds, now: now)
+    }
+    var seen: Set<[UInt64: Int]> = []
+    var choices: [BackupChoice] = []
+    for position in order {
+      if let limit, runs.backups[position].time > limit { continue }
+      let chosen: [UInt64: Int] = runs.companions(of: position, needsTop: true)
+      // Only a stale backup's own choice is sure to read it.
+      guard seen.insert(chosen).inserted || runs.backups[position].summary.mayBeStale else { continue }
+      choices.append(BackupChoice(runs, named: position, chosen, now: now))
+    }
+    return choices
   }
 
   /// When the first backup was made; nil if there is none.

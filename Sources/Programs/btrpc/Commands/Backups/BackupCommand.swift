@@ -439,14 +439,7 @@ struct BackupVerify: AsyncParsableCommand {
     var others: [BackupStore.NamedBackup] = []
     if self.id == nil { others = try await Self.latestOfOtherClusters(than: backup.summary, in: store) }
     var closed: ClosedDirectories?
-    if let keys {
-      // The newest backup selects the latest ones of all clusters.
-      let newer: [BackupStore.NamedBackup] = others.filter {
-        $0.backup.summary.nanoseconds > backup.summary.nanoseconds
-      }
-      let newest: String? = newer.max { $0.backup.summary.nanoseconds < $1.backup.summary.nanoseconds }?.id
-      closed = try await Self.directories(closedTo: keys, in: newest ?? id, store)
-    }
+    if let keys { closed = try await Self.directories(closedTo: keys, in: id, isNamed: self.id != nil, store) }
     let stale: [String] = try await store.readableBackups().filter(\.backup.summary.mayBeStale).map(\.id)
     let first: (outcome: BackupTrialOutcome, damage: BackupStore.Damage?) = try await store.verifyAndTestRestore(
       id, backup, in: self.temporary, isReadOnly: isReadOnly, checksDataWithoutTrial: true, progress: progress)
@@ -527,12 +520,16 @@ struct BackupVerify: AsyncParsableCommand {
   }
 
   /// Throws if the key belongs to another domain. Returns nil if damage has prevented the search.
-  private static func directories(closedTo keys: BackupReaderKeys, in id: String, _ store: BackupStore) async throws
-    -> ClosedDirectories?
-  {
-    guard let choice = BackupChoice(try await ReadableBackup.all(in: store).readable, of: keys.domain, id: id) else {
+  ///
+  /// - Parameter isNamed: whether to search the run of this backup, instead of the latest backup of each cluster.
+  private static func directories(
+    closedTo keys: BackupReaderKeys, in id: String, isNamed: Bool, _ store: BackupStore
+  ) async throws -> ClosedDirectories? {
+    let backups: [ReadableBackup] = try await ReadableBackup.all(in: store).readable
+    guard let run = BackupChoice(backups, of: keys.domain, id: id) else {
       throw CommandFailure("the key is not the root key of the domain that \(id) belongs to")
     }
+    let choice: BackupChoice = isNamed ? run : BackupChoice(backups, of: keys.domain)
     do { return try await ClosedDirectories(in: BackupTree(keys, choice)) } catch let error as BlocktreeError
       where error.isBackupDamage
     {

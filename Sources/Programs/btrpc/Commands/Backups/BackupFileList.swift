@@ -99,12 +99,13 @@ struct BackupFileList: Sendable {
     _ keys: BackupReaderKeys, _ catalog: BackupCatalog
   ) async throws -> (found: [(backup: ReadableBackup, info: FileInfo)], isIncomplete: Bool) {
     var found: [(backup: ReadableBackup, info: FileInfo)] = []
-    let limit: Timestamp? = self.reading.at?.end(now: .now)
+    let limit: Timestamp? = self.reading.at?.time.end(now: .now)
     let skipped: SkippedBackups = SkippedBackups(in: catalog, used: self.reading.id == nil ? nil : [], notAfter: limit)
     skipped.printWarnings()
     var isIncomplete: Bool = skipped.hasUnreadable
     var unsearched: [BlocktreeError] = []
     var missingBackup: BlocktreeError?
+    var searched: [UInt64: Set<String>] = [:]
     for choice in BackupChoice.each(
       of: catalog.readable, of: keys.domain, id: self.reading.id, notAfter: limit)
     {
@@ -126,13 +127,15 @@ struct BackupFileList: Sendable {
         isIncomplete = true
         continue
       }
+      // Several choices can have the same backup of the file's cluster.
+      guard let backup = source.tree.usedBackups.first(where: { $0.generation == info.id.generation }),
+        searched[backup.generation, default: []].insert(backup.id).inserted
+      else { continue }
       // A change of attributes alone is not a new version.
       if let last = found.last?.info, last.id == info.id, last.size == info.size, last.modified == info.modified {
         continue
       }
-      if let backup = source.tree.usedBackups.first(where: { $0.generation == info.id.generation }) {
-        found.append((backup, info))
-      }
+      found.append((backup, info))
     }
     if found.isEmpty, !isIncomplete, let missingBackup {
       throw PathFailure(path: self.path.text, error: missingBackup)

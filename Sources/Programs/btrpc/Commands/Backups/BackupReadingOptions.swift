@@ -13,7 +13,7 @@ struct BackupReadingOptions: ParsableArguments {
       "Use the last backup made by this time: yesterday, 2026-12-20, 2026-12-20T14:30, or 3d for three days ago "
         + "(default: the last of all).",
       valueName: "time"))
-  var at: PastTime?
+  var at: TimeOrName?
 
   @Option(help: "Use this backup, as 'btrpc backup list' names it.")
   var id: String?
@@ -38,6 +38,21 @@ struct BackupReadingOptions: ParsableArguments {
         + "repeated.",
       valueName: "path=id"))
   var directory: [IdentifiedPath] = []
+
+  /// A time. The name of a backup is a time, too, and has a number at its end if that second has several backups.
+  struct TimeOrName: ExpressibleByArgument {
+    let text: String
+    let time: PastTime
+
+    init?(argument: String) {
+      let digits: Int = argument.reversed().prefix { $0.isASCII && $0.isNumber }.count
+      let isNumbered: Bool = digits > 0 && argument.dropLast(digits).hasSuffix("Z-")
+      guard let time = PastTime(argument: isNumbered ? String(argument.dropLast(digits + 1)) : argument) else {
+        return nil
+      }
+      (self.text, self.time) = (argument, time)
+    }
+  }
 
   /// The id of a file or directory, and its path.
   struct IdentifiedPath: ExpressibleByArgument {
@@ -64,6 +79,13 @@ struct BackupReadingOptions: ParsableArguments {
     }
   }
 
+  /// The backup that --id or --at names.
+  private func namedID(in catalog: BackupCatalog) -> String? {
+    guard let text = self.at?.text else { return self.id }
+    let isName: Bool = catalog.readable.contains { $0.id == text } || catalog.unreadable.contains { $0.id == text }
+    return isName ? text : nil
+  }
+
   private func keys(_ options: GlobalOptions) throws -> BackupReaderKeys {
     if let rootKey { return try BackupReaderKeys(rootKey: rootKey) }
     return try BackupReaderKeys(profile: options.profileDirectory)
@@ -79,7 +101,8 @@ struct BackupReadingOptions: ParsableArguments {
       at: [target.target] + self.with[...], BackupCatalog(), target.targetProfile, options
     ) {
       found in
-      if let (id, error) = found.unreadable.first(where: { $0.id == self.id }),
+      let named: String? = self.namedID(in: found)
+      if let (id, error) = found.unreadable.first(where: { $0.id == named }),
         !found.readable.contains(where: { $0.id == id })
       {
         throw CommandFailure("the backup \(id) \(SkippedBackups.problem(error)); see 'btrpc backup list'")
@@ -120,8 +143,11 @@ struct BackupReadingOptions: ParsableArguments {
     try await self.withBackups(at: target, options) { keys, catalog in
       let choice: BackupChoice = try self.choice(keys, catalog)
       let tree: BackupTree = self.tree(keys, choice)
+      let named: String? = self.namedID(in: catalog)
       func skipped() -> SkippedBackups {
-        SkippedBackups(in: catalog, used: tree.usedBackups.filter { $0.id != self.id }, notAfter: choice.limit)
+        var candidates: BackupCatalog = catalog
+        candidates.readable = choice.backups
+        return SkippedBackups(in: candidates, used: tree.usedBackups.filter { $0.id != named }, notAfter: choice.limit)
       }
       defer {
         StaleBackupReport.printWarnings(tree)
@@ -146,13 +172,13 @@ struct BackupReadingOptions: ParsableArguments {
   private func choice(_ keys: BackupReaderKeys, _ catalog: BackupCatalog) throws -> BackupChoice {
     let backups: [ReadableBackup] = catalog.readable
     let choice: BackupChoice
-    if let id {
+    if let id = self.namedID(in: catalog) {
       guard let named = BackupChoice(backups, of: keys.domain, id: id) else {
         throw CommandFailure("the backup \(id) does not exist; see 'btrpc backup list'")
       }
       choice = named
     } else {
-      choice = BackupChoice(backups, of: keys.domain, notAfter: self.at?.end(now: .now))
+      choice = BackupChoice(backups, of: keys.domain, notAfter: self.at?.time.end(now: .now))
       guard !choice.generations.isEmpty else {
         SkippedBackups(in: catalog, used: nil, notAfter: choice.limit).printWarnings()
         throw CommandFailure(
