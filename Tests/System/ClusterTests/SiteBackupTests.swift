@@ -15,7 +15,7 @@ struct SiteBackupTests {
       let shell = Shell(directory: scratch.path, profile: cluster.profileDirectory)
       try await shell.succeed("btrpc backup schedule kept --no-timer --temporary .; btrpc mkdir /a /b")
       let first = try await cluster.add(1, to: "/a")
-      _ = try await cluster.add(1, to: "/b")
+      let second = try await cluster.add(1, to: "/b")
       try await cluster.btrpc("mkdir", "--parents", "/b/in/c")
       _ = try await cluster.add(1, to: "/b/in/c")
       try await shell.succeed(
@@ -46,6 +46,13 @@ struct SiteBackupTests {
         fails_with 'kept: /a: ' btrpc --timeout 5 backup run
         btrpc --timeout 5 backup schedule kept --except /a --no-timer
         btrpc --timeout 5 backup run
+        """)
+
+      await cluster.kill(second[0])
+      try await shell.succeed(
+        """
+        fails_with '/b/in/c: this site was not' btrpc --timeout 5 backup create some --except /a --except /b
+        btrpc --timeout 5 backup create some --except /a --except /b --except /b/in/c
         """)
     }
   }

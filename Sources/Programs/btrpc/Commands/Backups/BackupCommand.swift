@@ -152,6 +152,11 @@ struct BackupCreate: ClientCommand {
         attempts.append(try await self.attempt(site.cluster, site: site.path, to: store))
       }
     }
+    for site in try await search.hiddenSites(in: store, of: client.profile.domain, except: exceptions) {
+      let failure: CommandFailure = CommandFailure(
+        "the excluded site above it does not answer; start that site, or leave this one out with --except, too")
+      attempts.append(Attempt(site: site, result: .failure(failure)))
+    }
     return attempts
   }
 

@@ -72,7 +72,12 @@ struct ScheduleRun: Sendable {
   private func runSites(
     _ search: SiteSearch, _ store: BackupStore, _ target: RememberedTarget, _ checked: inout BackupStore.Damage?
   ) async throws -> Bool {
-    let known: [BackupPlan.Site] = self.plan.sites ?? []
+    var known: [BackupPlan.Site] = self.plan.sites ?? []
+    if known.isEmpty {
+      // A new schedule knows no sites yet, but its target may.
+      known = try await search.hiddenSites(in: store, of: self.client.profile.domain, except: self.plan.exceptions)
+        .map { BackupPlan.Site($0, since: Timestamp.now.seconds) }
+    }
     var entries: [BackupPlan.Site] = search.sites.map { site in
       known.first { $0.directory == site.path } ?? BackupPlan.Site(site.path, since: Timestamp.now.seconds)
     }

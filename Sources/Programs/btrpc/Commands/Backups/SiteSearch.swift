@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Backups
 internal import BlocktreeClient
 internal import BlocktreeSchema
 internal import Trees
@@ -49,6 +50,19 @@ struct SiteSearch: Sendable {
       }
       if !isExcluded { self.sites.append(Site(path: site.path, generation: site.generation, cluster: result)) }
     }
+  }
+
+  /// The sites that have backups in a store, but that the search has missed, because an excluded site above them does not
+  /// answer. Sorted by path.
+  func hiddenSites(in store: BackupStore, of domain: String, except exceptions: [TreePath]) async throws -> [TreePath] {
+    let silent: [TreePath] = self.unlisted.filter { exceptions.contains($0) }
+    if silent.isEmpty { return [] }
+    var homes: Set<TreePath> = []
+    for (_, backup) in try await store.readableBackups() where backup.summary.domain == domain {
+      if let home = (try? TreePath(parsing: backup.summary.process))?.parent { homes.insert(home) }
+    }
+    homes.subtract(exceptions + self.sites.map(\.path))
+    return homes.filter { home in silent.contains { $0.isAncestor(of: home) } }.sorted()
   }
 
   /// Checks the generation, so that another cluster's backup never counts for this site.
