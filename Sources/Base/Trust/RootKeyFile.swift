@@ -51,10 +51,10 @@ package enum RootKeyFile {
     path == self.standardInput ? "the input" : self.resemblesCode(path) ? "the value of --root-key" : path
   }
 
-  /// Whether a file directly in `directory` has this root key or its recovery code. Follows no links. Blocks.
-  package static func exists(in directory: String, for root: VerifyingKey) -> Bool {
+  /// The name of a file directly in `directory` that has this root key or its recovery code. Follows no links. Blocks.
+  package static func name(in directory: String, for root: VerifyingKey) -> String? {
     let names: [String] = (try? File.list(directory)) ?? []
-    return names.prefix(self.searchedNameCountMax).contains { (name: String) -> Bool in
+    return names.prefix(self.searchedNameCountMax).first { (name: String) -> Bool in
       let path: String = "\(directory)/\(name)"
       guard let size: Int = self.sizeOfRegularFile(at: path), size <= KeyFile.byteCountMax,
         let bytes: [UInt8] = try? File.read(path), let keys: PrincipalKeys = try? self.decode(bytes)

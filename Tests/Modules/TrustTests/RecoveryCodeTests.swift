@@ -67,11 +67,11 @@ struct RecoveryCodeTests {
   func files() throws {
     let scratch = try Scratch()
     let (file, root) = (scratch.path + "/note", try RecoveryCode(parsing: Self.text).keys().signing.verifyingKey)
-    #expect(!RootKeyFile.exists(in: scratch.path, for: root))
+    #expect(RootKeyFile.name(in: scratch.path, for: root) == nil)
     try Data("\u{feff}\(Self.text.lowercased())\r\n".utf8).write(to: URL(filePath: file))
     #expect(try RootKeyFile.load(from: file).signing.verifyingKey == root)
-    #expect(RootKeyFile.exists(in: scratch.path, for: root))
-    #expect(!RootKeyFile.exists(in: scratch.path, for: SigningKey().verifyingKey))
+    #expect(RootKeyFile.name(in: scratch.path, for: root) == "note")
+    #expect(RootKeyFile.name(in: scratch.path, for: SigningKey().verifyingKey) == nil)
     try Data(String(Self.text.dropLast()).utf8).write(to: URL(filePath: file))
     #expect(throws: KeyFileError.invalidCode(.length(missing: 1))) { try RootKeyFile.load(from: file) }
     #expect(throws: KeyFileError.codeAsArgument) { try RootKeyFile.load(from: Self.text) }

@@ -93,6 +93,7 @@ struct DoctorTests {
         try await eventually("the doctor fails for \(name)") {
           let end = try await Self.run(cluster)
           return end.status == 1 && end.output.contains("the root key is in the directory of /node2")
+            && end.output.contains("shred -u DIR/\(name)")
         }
         try FileManager.default.removeItem(at: file)
       }

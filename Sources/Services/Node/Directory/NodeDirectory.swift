@@ -43,11 +43,13 @@ package struct NodeDirectory: Sendable {
   func incarnation(generation: UInt64) -> String { "\(self.path)/incarnation-\(generation)" }
   package func warrant(generation: UInt64) -> String { "\(self.path)/warrant-\(generation)" }
 
-  /// Whether this directory or its profile has the domain's root key or recovery code, under any name. Blocks.
-  func hasRootKey(_ root: VerifyingKey) -> Bool {
+  /// The relative path of a file in this directory or its profile that has the domain's root key or recovery code.
+  /// Blocks.
+  func fileWithRootKey(_ root: VerifyingKey) -> String? {
     // The node may lack permission to read a copy that root has made.
-    if RootKeyFile.sizeOfRegularFile(at: self.rootKey) != nil { return true }
-    return RootKeyFile.exists(in: self.path, for: root) || RootKeyFile.exists(in: self.profile, for: root)
+    if RootKeyFile.sizeOfRegularFile(at: self.rootKey) != nil { return "root-key.pem" }
+    return RootKeyFile.name(in: self.path, for: root)
+      ?? RootKeyFile.name(in: self.profile, for: root).map { "profile/\($0)" }
   }
 
   /// The generations whose stores are in this directory.

@@ -43,7 +43,8 @@ extension Node {
       ClusterServiceHandler(
         cluster, upkeep: parts.scrub, transfers: parts.transfers, jobs: context.jobs, release: Release.name,
         reportKeys: { [directory = self.directory, filesystem = parts.filesystem] status in
-          status.hasRootKey_p = directory.hasRootKey(cluster.verifier.root.verifyingKey)
+          let keyFile: String? = directory.fileWithRootKey(cluster.verifier.root.verifyingKey)
+          (status.hasRootKey_p, status.rootKeyFile) = (keyFile != nil, keyFile ?? "")
           status.strayKeys = await filesystem?.keyHolders.report() ?? []
         },
         outdatedNodes: context.network.links.registry.outdatedNodes, clock: { WallClock.milliseconds() }

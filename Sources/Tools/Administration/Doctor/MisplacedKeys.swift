@@ -38,8 +38,8 @@ enum MisplacedKeys {
       Finding(
         .warning, [$0.name],
         "the root key is in the directory of \($0.name), so it would be lost or stolen with that disk",
-        "copy it to two offline places, and then overwrite it, under this or any other name",
-        "shred -u DIR/root-key.pem")
+        "copy it to two offline places, and then overwrite it",
+        "shred -u DIR/\(ShellWord.quoted($0.status?.rootKeyFile ?? "FILE"))")
     }
   }
 }
