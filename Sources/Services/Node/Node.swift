@@ -176,6 +176,7 @@ package struct Node: Sendable {
       // This comes before a snapshot that has arrived meanwhile can replace the store.
       if end.hasStoreDiverged { try self.setDivergedStoreAside(place) }
       if end.reason == .storeReplacementGranted { try self.setDamagedStoreAside(place) }
+      if end.reason == .outdatedStoreReplacementGranted { try self.setRolledBackStoreAside(place) }
       if end.reason == .storeRolledBack {
         throw NodeError.inconsistent(
           "\(place.path) is older than the recovery that began with it, so its disk was rolled back; the other "

@@ -624,6 +624,15 @@ struct DiagnosisTests {
     #expect(command?.hasPrefix("rm ") == (kind == "damaged"))
   }
 
+  @Test("A rolled-back store is explained")
+  func rolledBackStore() {
+    let processes = Self.members { number, status in
+      if number == 1 { status.storesSetAside = ["generation-1.rolled-back-1"] }
+    }
+    let findings = Self.diagnosis(processes).findings
+    #expect(findings.map(\.command) == [nil] && findings.first?.problem.contains("/node1 was rolled back") == true)
+  }
+
   @Test("A node that a restore has left out gets both ways on")
   func leftOut() {
     let refusal = BlocktreeError(

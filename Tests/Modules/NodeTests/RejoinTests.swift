@@ -87,6 +87,8 @@ struct RejoinTests {
       try await cluster.start(0)
       try await eventually("member 1 has a new store") { try await cluster.status(of: 1).member != id }
       try await cluster.settle()
+      let stores = try await cluster.status(of: 1).storesSetAside
+      #expect(stores.count == 1 && stores[0].hasPrefix("generation-1.rolled-back-"), "\(stores)")
       try await retryingOutages("the file is read") {
         _ = try await withClient(cluster.profile(startingFrom: 1)) { try await $0.stat("/work") }
       }

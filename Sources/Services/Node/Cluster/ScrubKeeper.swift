@@ -369,11 +369,13 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
   /// Restarts the process with a new store, if the cluster does not need the damaged one.
   private func requestStoreReplacement(_ work: inout ScrubTaskState) async {
     let why: String
+    let isRolledBack: Bool = self.cluster.replica.firstLostEntry != nil && self.cluster.store.knownDamage.places.isEmpty
     switch await self.requestStoreRelease() {
     case .granted:
-      self.logger.error("the store is damaged, but the cluster does not need it: restarting with a new store")
+      let state: String = isRolledBack ? "was rolled back" : "is damaged"
+      self.logger.error("the store \(state), but the cluster does not need it: restarting with a new store")
       self.writeProgress(&work)
-      return self.end.request(.storeReplacementGranted)
+      return self.end.request(isRolledBack ? .outdatedStoreReplacementGranted : .storeReplacementGranted)
     case .refused(let reason): why = reason
     }
     work.nextStoreReplacementRequestTime = .now + work.replacementPause
@@ -396,7 +398,7 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
 
   private func requestStoreRelease() async -> DamagedStoreReleaseRequester.Answer {
     let kept = self.listStoresSetAside()
-    guard kept.count(where: { $0.contains(".damaged-") }) < StoreLocation.damagedStoresMax else {
+    guard kept.count(where: StoreLocation.countsAsDamaged) < StoreLocation.damagedStoresMax else {
       return .refused("the maximum number of damaged stores is set aside already; remove those that you do not need")
     }
     let status = self.cluster.replica.status

@@ -15,6 +15,8 @@ package final class StopOrRestartRequest: Sendable {
     /// The store is damaged, and the leader has allowed this process to replace it. The damaged store is set aside, and
     /// the process joins the cluster as a new member.
     case storeReplacementGranted
+    /// Like ``storeReplacementGranted``, but the store is intact, and lacks entries that this member has acknowledged.
+    case outdatedStoreReplacementGranted
     /// Another member has shown the warrant of a recovery that began with this very store, but the store does not know
     /// it: its disk was rolled back.
     case storeRolledBack

@@ -140,6 +140,9 @@ struct StoreLocation: Sendable {
   /// A process with this many damaged stores set aside does not set aside another one: a person must check its disk.
   static let damagedStoresMax = 3
 
+  /// Whether a store counts for ``damagedStoresMax``. A disk that loses synced writes looks rolled back each time.
+  static func countsAsDamaged(_ name: String) -> Bool { name.contains(".damaged-") || name.contains(".rolled-back-") }
+
   /// The paths of the stores that were set aside, relative to the node's directory. Only people remove them.
   var setAsideStoreNames: [String] {
     let (parent, name) = OwnerOnlyFiles.split(self.path)

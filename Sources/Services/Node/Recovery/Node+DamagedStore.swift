@@ -11,14 +11,16 @@ extension Node {
   /// the error, unless the node is told to stop before the cluster has answered.
   func replaceDamagedStore(_ error: any Error, _ context: NodeContext, _ storage: MemberStorage) async throws {
     // The leader has already allowed this process to replace the store, so errors of the store do not matter.
-    if context.end.reason == .storeReplacementGranted { return }
+    if context.end.reason == .storeReplacementGranted || context.end.reason == .outdatedStoreReplacementGranted {
+      return
+    }
     guard context.end.reason == nil, let damage = StoreDamageDetection.findDamage(in: error) else { throw error }
     if MemberListFile.listsNoOtherMember(self.directory) { throw error }
     if self.possibleMembers(context).isEmpty, self.configuration.seeds.isEmpty {
       self.logger.error("no other member is known: if the cluster has any, list their addresses in cluster.seeds")
       throw error
     }
-    let kept = storage.storeLocation.setAsideStoreNames.filter { $0.contains(".damaged-") }
+    let kept = storage.storeLocation.setAsideStoreNames.filter(StoreLocation.countsAsDamaged)
     guard kept.count < StoreLocation.damagedStoresMax else {
       self.logger.error(
         """
@@ -92,6 +94,14 @@ extension Node {
       the cluster has lost acknowledged changes that this store has: it is set aside, and a new one is copied from the \
       other members; 'btrpc doctor' says how to save its files
       """,
+      metadata: ["store": "\(path)"])
+  }
+
+  func setRolledBackStoreAside(_ storeLocation: StoreLocation) throws(NodeError) {
+    guard storeLocation.hasStore else { return }
+    let path: String = try storeLocation.setStoreAside("rolled-back")
+    self.logger.warning(
+      "the rolled-back store is set aside, and a new one is copied from the other members",
       metadata: ["store": "\(path)"])
   }
 

@@ -240,7 +240,19 @@ extension Diagnosis {
             + "\"A node has a diverged store\" in the manual's recovery.md shows; then delete that store",
           "btnode restore --dir COPY --from COPY/\(ShellWord.quoted(store)) --set-aside --accept-loss --root-key -")
       }
-      let abandoned: [String] = status.storesSetAside.filter { !status.divergedStores.contains($0) }
+      let rolledBack: [String] = status.storesSetAside.filter { $0.contains(".rolled-back-") }
+      if !rolledBack.isEmpty {
+        findings.append(
+          Finding(
+            rolledBack.count > 2 ? .warning : .info, [name],
+            "the disk of \(name) was rolled back, so the node has set its store aside as \(self.list(rolledBack)), "
+              + "and takes the data from the other nodes",
+            "if you did not start it from a snapshot or a copy, check that its disk keeps synced data; delete the old "
+              + "store once the node has caught up, and no data is damaged"))
+      }
+      let abandoned: [String] = status.storesSetAside.filter {
+        !status.divergedStores.contains($0) && !rolledBack.contains($0)
+      }
       if !abandoned.isEmpty {
         let hasDamage: Bool = facts.processes.contains {
           $0.directory == process.directory && $0.status?.scrub.damages.isEmpty == false
