@@ -12,6 +12,24 @@ import Testing
 
 @Suite("The report of a cluster")
 struct ClusterReportTests {
+  @Test("A recovery is offered only at the node with the longest log")
+  func recoveryAdvice() {
+    let statuses = (1...2).map { (number: UInt64) in
+      Blocktree_V1_ClusterServiceGetStatusResponse.with {
+        ($0.member, $0.process, $0.lastLogIndex) = (number, "/node\(number)", number)
+      }
+    }
+    let members = statuses.map { status in
+      let member = Blocktree_V1_ClusterMember.with {
+        ($0.process, $0.addresses) = (status.process, ["n\(status.member):1"])
+      }
+      return ClusterOverview.Member(member, own: .success(status))
+    }
+    let advice = statuses.map { RecoveryTable(RecoverySurvey(survivor: $0, members: members, known: 1)).advice }
+    #expect(advice[0].hasSuffix("run 'btrpc --address n2:1 cluster recover --root-key -'"))
+    #expect(advice[1] == "to make /node2 the only node of the cluster, add '--root-key -'")
+  }
+
   private static func member(_ number: UInt64, _ vote: Blocktree_V1_ClusterVote, lag: UInt64?)
     -> Blocktree_V1_ClusterMember
   {

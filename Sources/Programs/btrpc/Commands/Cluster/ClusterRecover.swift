@@ -77,15 +77,14 @@ struct ClusterRecover: ClientCommand {
             nextSteps: steps))
       }
       for line in table.lines { try CommandOutput.printLine(line) }
-      try CommandOutput.printLine(
-        Terminal.escaped(
-          "nothing was changed; to make \(survey.survivor.process) the only node of the cluster, add '--root-key -'"))
+      try CommandOutput.printLine(Terminal.escaped("nothing was changed; \(table.advice)"))
       return try Self.printSteps(steps)
     }
     if !self.options.json { for line in table.lines { try CommandOutput.printLine(line) } }
     guard table.objections.isEmpty || self.acceptLoss else {
+      let reasons: [String] = table.objections + (survey.best == survey.survivor.process ? [] : [table.advice])
       throw CommandFailure(
-        "nothing was changed: \(table.objections.joined(separator: "; ")). To recover anyway, use --accept-loss")
+        "nothing was changed: \(reasons.joined(separator: "; ")). To recover anyway, use --accept-loss")
     }
     let status: Blocktree_V1_ClusterServiceGetStatusResponse
     do {
@@ -198,6 +197,14 @@ struct RecoveryTable {
       row.vote ? name : name + " (learner)", text(row.incarnation, otherwise: "?"), text(row.lastLogTerm),
       text(row.lastLogIndex),
     ]
+  }
+
+  /// How to recover with the node that has the longest log.
+  var advice: String {
+    let goal: String = "to make \(self.survey.best) the only node of the cluster"
+    if self.survey.best == self.survey.survivor.process { return "\(goal), add '--root-key -'" }
+    let address: String? = self.survey.members.first { $0.member.process == self.survey.best }?.member.addresses.first
+    return "\(goal), run 'btrpc --address \(address ?? "HOST:PORT") cluster recover --root-key -'"
   }
 
   /// The table as text.
