@@ -439,7 +439,7 @@ struct DiagnosisTests {
     }
     self.expect(
       Self.diagnosis([process(.permissionDenied)]),
-      [(.critical, "/node1 refuses your credential: it was replaced or removed, or the node's clock is wrong")])
+      [(.critical, "/node1 refuses your credential: it was removed or replaced, for example by a restore")])
     self.expect(Self.diagnosis([process(.permissionDenied)]) { $0.isAnonymous = true }, [])
     self.expect(
       Self.diagnosis([process(.deadlineExceeded)]),
@@ -646,6 +646,7 @@ struct DiagnosisTests {
     let findings = Self.diagnosis([node]).findings
     #expect(findings.map(\.command) == ["btnode rejoin --dir DIR"])
     #expect(findings.first?.remedy.contains("DIR/warrant-1") == true)
+    #expect(findings.first?.remedy.contains("remove the stopped nodes with 'btrpc node remove'") == true)
   }
 
   @Test("If only storage-only nodes answer, the diagnosis names the steps to the files", arguments: [false, true])

@@ -58,6 +58,14 @@ struct LaterBackupTests {
     #expect(again.contains("\n  /zoe  user, removed at ") && again.contains("\n  /bob  user, issued"), "\(again)")
   }
 
+  @Test("a profile that the backup does not know is refused with a way out")
+  func unknownProfile() async throws {
+    try await self.withRunningNode("btrpc backup create backups; btrpc user add /ann --create-profile ann")
+    try await self.run(
+      "fails_with 'leave out --profile' btnode restore --dir new --from backups --root-key stick/root-key.pem --profile ann"
+    )
+  }
+
   @Test("each restore begins a later incarnation, and a replaced profile works again only if it is named")
   func incarnations() async throws {
     try await self.withRunningNode("btrpc backup create backups; ls backups/*.backup > first")

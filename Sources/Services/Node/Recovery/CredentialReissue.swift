@@ -208,7 +208,8 @@ struct CredentialReissue {
       caller.credential.path == entry.path, caller.credential.keyID == entry.credential.claims.keyID
     else {
       if named == nil { return nil }
-      throw NodeError.restoreFailed("the profile does not have the keys of \(entry.path) in the backup")
+      throw NodeError.restoreFailed(
+        "the profile does not have the keys of \(entry.path) in the backup; to get a new profile, leave out --profile")
     }
     return Owner(
       path: entry.path, keys: caller.keys, chain: caller.credential.chain, authority: profile.authority,

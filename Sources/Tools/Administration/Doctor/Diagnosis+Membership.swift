@@ -25,7 +25,8 @@ extension Diagnosis {
         + "files, and does not serve"
       let remedy: String =
         "to give up the restore, stop \(restored) and the nodes that have rejoined it for good, delete the file "
-        + "DIR/warrant-\(metadata["generation"] ?? "1") on each node that was left out, and restart it; to accept the "
+        + "DIR/warrant-\(metadata["generation"] ?? "1") on each node that was left out, and restart it; "
+        + "then remove the stopped nodes with 'btrpc node remove', and add new ones; to accept the "
         + "restore, stop \(it), run this, and start it again"
       return Finding(.critical, names, problem, remedy, self.rejoinCommand)
     }

@@ -113,9 +113,10 @@ extension Diagnosis {
     case .callerRefused:
       return Finding(
         .critical, names,
-        "\(self.list(names)) \(isOne ? "refuses" : "refuse") your credential: it was replaced or removed, "
-          + "or the node's clock is wrong",
-        "check the date on the node's machine; if it is right, have this request certified with an authority's profile",
+        "\(self.list(names)) \(isOne ? "refuses" : "refuse") your credential: it was removed or replaced, "
+          + "for example by a restore",
+        "after a restore, the owner must use the new profile that 'btnode restore' has named; otherwise, check the "
+          + "clock of the node's machine, and if it is right, have this request certified with an authority's profile",
         "btrpc profile request \(ShellWord.quoted(facts.profileDirectory))")
     case .otherProcess(let other):
       // Homes use the same private addresses, so this process may be running behind a relay that is down.
