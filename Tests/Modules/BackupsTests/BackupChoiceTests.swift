@@ -65,11 +65,12 @@ struct BackupChoiceTests {
 
   @Test("A named backup goes with those of its own run", arguments: [(10, 2), (86_400, 7_200), (86_400, -2)])
   func runs(interval: Int, delay: Int) async throws {
-    let (step, lag) = (Int64(interval), Int64(delay))
+    func times(after start: Int) -> [Int64] { (0..<3).map { (run: Int) -> Int64 in Int64(start + run * interval) } }
+    let (root, a, b) = (times(after: 1_000), times(after: 1_000 + delay), times(after: 1_001 + delay))
     let all = try await Self.backups([
-      "root0": (1, 1_000), "a0": (2, 1_000 + lag), "b0": (3, 1_001 + lag),
-      "root1": (1, 1_000 + step), "a1": (2, 1_000 + step + lag), "b1": (3, 1_001 + step + lag),
-      "root2": (1, 1_000 + 2 * step), "b2": (3, 1_001 + 2 * step + lag),
+      "root0": (1, root[0]), "a0": (2, a[0]), "b0": (3, b[0]),
+      "root1": (1, root[1]), "a1": (2, a[1]), "b1": (3, b[1]),
+      "root2": (1, root[2]), "b2": (3, b[2]),
     ])
     let domain = try #require(all.first).domain
     let runs = [["root0", "a0", "b0"], ["root1", "a1", "b1"], ["root2", "a1", "b2"]]

@@ -154,9 +154,7 @@ struct RestoreTests {
     try await EmbeddedCluster.with { cluster in
       let scratch = try Scratch()
       defer { withExtendedLifetime(scratch) {} }
-      let (target, key) = (scratch.path + "/backups", scratch.path + "/root-key.pem")
-      try Data(contentsOf: URL(filePath: cluster.directory(0).rootKey)).write(to: URL(filePath: key))
-      try FileManager.default.setAttributes([.posixPermissions: 0o600], ofItemAtPath: key)
+      let (target, key) = (scratch.path + "/backups", NodeUnderTest.rootKey(beside: cluster.directory(0).path))
       func backUp() async throws -> String {
         try await withClient(cluster.profile(startingFrom: 0)) { client in
           let store = try await BackupStore.openOrCreate(at: LocalBackupLocation(target))

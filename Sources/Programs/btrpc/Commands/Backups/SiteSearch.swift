@@ -52,8 +52,8 @@ struct SiteSearch: Sendable {
     }
   }
 
-  /// The sites that have backups in a store, but that the search has missed, because an excluded site above them does not
-  /// answer. Sorted by path.
+  /// The sites that have backups in a store, but that the search has missed, because an excluded site above them does
+  /// not answer. Sorted by path.
   func hiddenSites(in store: BackupStore, of domain: String, except exceptions: [TreePath]) async throws -> [TreePath] {
     let silent: [TreePath] = self.unlisted.filter { exceptions.contains($0) }
     if silent.isEmpty { return [] }
