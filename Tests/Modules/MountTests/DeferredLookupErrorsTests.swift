@@ -45,9 +45,9 @@ struct DeferredLookupErrorsTests {
       guard case .attributes = await mount.ask(.getattr(nil), in: directory.node, by: 6) else {
         throw TestError("getattr")
       }
-      // Lookups of unknown names fail directly.
+      // Lookups of unknown names fail directly. A hidden name is absent.
       fail()
-      #expect(await mount.ask(.lookup(name: "c"), by: 5) == .failed(number))
+      #expect(await mount.ask(.lookup(name: "c"), by: 5) == .failed(number == EACCES ? ENOENT : number))
     }
   }
 
