@@ -16,8 +16,7 @@ struct BackupSchedule: AsyncParsableCommand {
     discussion: """
       EXAMPLES:
         btrpc backup schedule /mnt/disk/backups
-        btrpc backup schedule /mnt/disk/backups --every hour --keep-hourly 24
-        btrpc backup schedule /mnt/disk/backups --except /site-b
+        btrpc backup schedule /mnt/disk/backups --every hour --keep-hourly 24 --except /site-b
         btrpc backup schedule
 
       A schedule says where backups go, how often they are created, and how long they are kept. Without --path, it \
