@@ -91,6 +91,9 @@ package struct RecoveryWarrant: Sendable {
     return other.rank.lexicographicallyPrecedes(self.rank)
   }
 
+  /// The SHA-256 of the signed bytes.
+  package var id: Digest32 { Digest32(sha256: self.signedBytes) }
+
   private var rank: [UInt64] { [self.incarnation, self.issuedAtMilliseconds, self.member] }
 
   private var signedBytes: [UInt8] {

@@ -27,4 +27,6 @@ package enum SigningPurpose: String, Hashable, Sendable, CaseIterable {
   case openFile = "open file"
   /// The root principal's order to make a credential the owner of the root directory.
   case ownerRecovery = "owner recovery"
+  /// A revocation of a node, or a reset of the authorities.
+  case trustStatement = "trust statement"
 }
