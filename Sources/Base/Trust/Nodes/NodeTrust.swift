@@ -57,7 +57,8 @@ package struct NodeTrust: Sendable {
 
   /// Everything to pass on.
   package var news: News {
-    News(statements: self.statements.map(\.bytes), warrants: self.warrants.sorted { $0.key < $1.key }.map(\.value.bytes))
+    News(
+      statements: self.statements.map(\.bytes), warrants: self.warrants.sorted { $0.key < $1.key }.map(\.value.bytes))
   }
 
   /// The latest known incarnation of a cluster.
