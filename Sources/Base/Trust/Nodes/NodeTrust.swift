@@ -113,10 +113,12 @@ package struct NodeTrust: Sendable {
     self.learn(node)
   }
 
-  /// Remembers a node, unless its key has shown a credential with a higher serial that is still valid.
+  /// Remembers a node. If its key has shown a higher serial in the same incarnation, that credential stays, unless a
+  /// reset has made it void.
   package mutating func learn(_ node: ProvenNode) {
     if let known = self.node(at: node.path, keyID: node.claims.keyID) {
-      if known.claims.serial > node.claims.serial, self.voidness(of: known) != .retired { return }
+      let isSameIncarnation: Bool = known.warrant == node.warrant
+      if isSameIncarnation, known.claims.serial > node.claims.serial, self.voidness(of: known) != .retired { return }
       self.nodes.removeAll { $0 == known }
     }
     self.nodes = self.nodes.suffix(Self.nodeCountMax - 1) + [node]
