@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/// What a call shows to the node that receives it.
+/// The kind of data that a call shows to the node that receives it.
 package enum CallPrivacy: Hashable, Sendable {
   /// Nothing. Any node may get the call, even a revoked one.
   case unrestricted
