@@ -127,6 +127,31 @@ struct GatewayTests {
     }
   }
 
+  @Test("the parent serves a storage-only site while its gateway is off, and finishes an upload after its return")
+  func stoppedGateway() async throws {
+    try await DaemonCluster.with(1) { cluster in
+      try await cluster.withClient { client in _ = try await client.makeDirectory("/vault") }
+      try await cluster.add(1, to: "/vault", services: "sector")
+      let gateway = try await cluster.addGateway(to: "/vault")
+      try await cluster.withClient { client in
+        try await client.makeDirectory("/vault/work")
+        try await client.write([1], to: "/vault/work/file")
+        await cluster.kill(gateway)
+        try await eventually("a running client turns to the parent") {
+          (try? await client.readAll("/vault/work/file").bytes) == [1]
+        }
+      }
+      try await cluster.withClient { client in
+        try await client.write(to: "/vault/work/large") { file in
+          for _ in 0..<3 { try await file.write(Self.bytes) }
+          try await cluster.start(gateway)
+          try await file.write(Self.bytes)
+        }
+        try await Self.expect("/vault/work/large", client, has: repeatElement(Self.bytes, count: 4).reduce([], +))
+      }
+    }
+  }
+
   @Test("a gateway goes on after a restart, and is locked out when its credential is removed")
   func removed() async throws {
     try await DaemonCluster.with(1) { cluster in

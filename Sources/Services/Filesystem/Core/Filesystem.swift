@@ -26,6 +26,7 @@ package final class Filesystem: Sendable {
   let volumes: VolumeTable
   let remoteLookups: RemoteLookups
   let removedUsers: RemovedUsers
+  let gatewayFallback: GatewayFallback
   /// Empty when the home is the root directory.
   package let ancestors: AncestorCache
   /// The number of directory sectors that were read from a volume, because they were not cached.
@@ -71,6 +72,7 @@ package final class Filesystem: Sendable {
     self.volumes = VolumeTable(own: sectors, others: volumes, home: home?.fileID ?? .rootDirectory)
     self.remoteLookups = neighbours
     self.removedUsers = RemovedUsers(member: member, lookups: neighbours)
+    self.gatewayFallback = GatewayFallback(isServing: neighbours.isServing)
     self.ancestors = AncestorCache(home: home?.fileID ?? .rootDirectory, volumes: self.volumes)
     self.content = FileContentIO(volumes: self.volumes, workers: CryptoThreadPool(pool: pool))
     self.signer = RecordSigner(key: keys.signing, chainDigest: identity.chainDigest, cache: signatures)

@@ -84,6 +84,8 @@ package struct RemoteLookups: Sendable {
   package var history: @Sendable (TreePath) async throws -> CredentialHistory
   /// The bytes that another node can still store; nil if it does not answer.
   package var freeByteCount: @Sendable (KnownProcess) async -> UInt64?
+  /// Whether another node answers, and says that it serves. Waits until that is known, or the task is cancelled.
+  package var isServing: @Sendable (KnownProcess) async -> Bool
   /// Makes a node leave the cluster of a site, given the site's generation and directory. Returns whether the site
   /// still has the node's credential, so that the node can join again.
   package var leaveSite: @Sendable (TreePath, Generation, FileID) async throws -> Bool
@@ -99,6 +101,7 @@ package struct RemoteLookups: Sendable {
     confirmsAbsence: @escaping @Sendable (TreePath) async throws -> Bool = { _ in false },
     history: @escaping @Sendable (TreePath) async throws -> CredentialHistory = { _ in (nil, false, []) },
     freeByteCount: @escaping @Sendable (KnownProcess) async -> UInt64? = { _ in nil },
+    isServing: @escaping @Sendable (KnownProcess) async -> Bool = { _ in true },
     leaveSite: @escaping @Sendable (TreePath, Generation, FileID) async throws -> Bool = { _, _, _ in false },
     processes: @escaping @Sendable (TreePath) async -> [KnownProcess] = { _ in [] },
     confirms: @escaping @Sendable (VerifiedCredential) -> Bool = { _ in false }
@@ -108,6 +111,7 @@ package struct RemoteLookups: Sendable {
     self.confirmsAbsence = confirmsAbsence
     self.history = history
     self.freeByteCount = freeByteCount
+    self.isServing = isServing
     self.leaveSite = leaveSite
     self.processes = processes
     self.confirms = confirms

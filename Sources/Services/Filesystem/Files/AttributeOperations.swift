@@ -109,7 +109,10 @@ package struct AttributeOperations: Sendable {
     }
     if record.fileID == self.core.home.fileID { return self.core.sectors }
     let processes: [KnownProcess] = await self.core.processes(in: path, record.fileID)
-    if processes.isEmpty || processes.contains(where: { $0.services.contains(.filesystem) }) { return nil }
+    if processes.isEmpty { return nil }
+    if processes.contains(where: { $0.services.contains(.filesystem) }) {
+      guard await self.core.gatewayFallback.isNeeded(at: record.fileID, nodes: processes) else { return nil }
+    }
     self.core.volumes.note(site, serving: path, record.fileID)
     return try await self.core.volumes.volume(of: site)
   }

@@ -112,11 +112,11 @@ package struct FileWrites: Sendable {
     let outcome: Outcome = try await self.core.retryingPathLookup { () throws(FilesystemError) -> Outcome? in
       let state = try await self.handles.state(toWrite: file)
       var emptying: Emptying?
-      // A removed file has no place, and gets no version.
+      // A removed file has no place, and gets no version. A file stays open here when a gateway comes back.
       if change.keepsContent(request),
         let place = try? await self.core.resolvedPath(
           of: FileReference(file.path, .init(file.fileID)), for: .principal(self.core.identity.path), follow: false,
-          rotating: .ofDirectories)
+          needsMember: true, rotating: .ofDirectories)
       {
         emptying = try await Emptying(at: place, self.trash, request)
       }

@@ -96,7 +96,8 @@ package struct Listings: Sendable {
     let filter: ListingFilter? = try self.filter(of: known.record, at: place, inTrash: inTrash, for: caller)
     // Redirect if other processes serve this directory: they also describe its files.
     try await self.core.redirectIfServedElsewhere(
-      known.record, at: place.path, then: place.path == path.fileReference.path ? nil : place.path)
+      known.record, at: place.path, then: place.path == path.fileReference.path ? nil : place.path,
+      hasKey: state.key != nil)
     var page: (entries: [DirectoryEntry], next: DirectoryCursor?) = unfiltered
     if let filling {
       page = try await filling.complete(

@@ -316,8 +316,9 @@ package struct Upload: Sendable {
       try await filesystem.retryingPathLookup { () throws(FilesystemError) -> FileInfo? in
         do throws(FilesystemError) {
           if !isLookedUp {
+            // The client cannot resend the stream, so finish here even if a gateway has come back.
             let (parent, name, place) = try await filesystem.resolveParentAndName(
-              self.path, for: caller, follow: !self.takesName)
+              self.path, for: caller, follow: !self.takesName, needsMember: true)
             guard
               try await self.uploads.requireUploadPermission(
                 to: place, parent, mustBeNew: self.mustBeNew, takesName: self.takesName, replaced: self.replaced,

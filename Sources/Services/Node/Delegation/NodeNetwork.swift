@@ -65,6 +65,25 @@ final class NodeNetwork: Sendable {
     return nil
   }
 
+  /// Whether a node passes a health check at any of its addresses. The caller must limit the time.
+  func isServing(_ node: KnownProcess) async -> Bool {
+    await withTaskGroup(of: Bool.self, returning: Bool.self) { group in
+      defer { group.cancelAll() }
+      for address in node.addresses {
+        group.addTask {
+          guard let connection = try? await self.pool.connection(to: address, expecting: node.path) else {
+            return false
+          }
+          let health: Grpc_Health_V1_HealthCheckResponse? =
+            try? await Grpc_Health_V1_Health.Client(wrapping: connection.client).check(.init())
+          return health?.status == .serving
+        }
+      }
+      for await isServing in group where isServing { return true }
+      return false
+    }
+  }
+
   /// Runs the connections while `body` runs.
   func withRunningConnections(_ body: () async throws -> Void) async throws {
     try await withThrowingTaskGroup(of: Void.self) { group in

@@ -89,6 +89,7 @@ extension Node {
         credential: { await known.verifiedCredentialFile(of: $0, verifier) },
         confirmsAbsence: { try await known.confirmAbsence?($0) ?? false },
         freeByteCount: { await network.freeByteCount(of: $0) },
+        isServing: { await network.isServing($0) },
         processes: { await known.queryProcesses?($0, nil) ?? [] },
         confirms: { cluster.confirms($0) }), now: WallClock.nanoseconds)
     // If the parent cluster also stores the home's contents, copies are useless without it.

@@ -172,6 +172,7 @@ extension Node {
           return try await read($0)
         },
         freeByteCount: { await network.freeByteCount(of: $0) },
+        isServing: { await network.isServing($0) },
         leaveSite: { node, generation, directory in
           // A key-isolated site removes the credentials of its nodes itself.
           if generation == sectors.generation { return try await sectors.removeSiteMember(node) }

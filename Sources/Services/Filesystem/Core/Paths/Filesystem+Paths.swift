@@ -385,7 +385,7 @@ extension Filesystem {
     self.pendingCrossClusterInodes.addDelegated(directory: way.directory)
     let path = try Self.path(way.walkedComponents + Array(names))
     try await self.redirectIfServedElsewhere(
-      record, at: try way.path(), then: path == asked ? nil : path, needsMember: needsMember)
+      record, at: try way.path(), then: path == asked ? nil : path, needsMember: needsMember, hasKey: true)
   }
 
   /// Redirects to the processes of a directory that another cluster serves, if there are any.
@@ -394,15 +394,18 @@ extension Filesystem {
   ///   - directory: the path of the directory with this record.
   ///   - path: the path that the caller must request there; nil for the same path.
   ///   - needsMember: whether only members of the cluster count, not gateways.
+  ///   - hasKey: whether this process has the directory's key, so that it can serve in place of gateways that are down.
   func redirectIfServedElsewhere(
-    _ record: InodeRecord, at directory: TreePath, then path: TreePath?, needsMember: Bool = false
+    _ record: InodeRecord, at directory: TreePath, then path: TreePath?, needsMember: Bool = false, hasKey: Bool = false
   ) async throws(FilesystemError) {
     guard let generation = record.attributes.part.servedByGeneration, record.fileID != self.home.fileID else { return }
     self.volumes.note(generation, serving: directory, record.fileID)
-    let processes = await self.processes(in: directory, record.fileID).filter { process in
+    let nodes: [KnownProcess] = await self.processes(in: directory, record.fileID)
+    let processes: [KnownProcess] = nodes.filter { process in
       process.services.contains(.filesystem) && (!needsMember || process.services.contains(.sector))
     }
     guard !processes.isEmpty else { return }
+    if hasKey, await self.gatewayFallback.isNeeded(at: record.fileID, nodes: nodes) { return }
     // Clients try them in this order. A gateway needs a further hop, and grants no leases.
     let ordered: [KnownProcess] = processes.filter { $0.hosts(.sector) } + processes.filter { !$0.hosts(.sector) }
     throw .redirected(Redirection(directory: directory, processes: ordered, path: path))

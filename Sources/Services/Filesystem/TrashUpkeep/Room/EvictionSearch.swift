@@ -95,7 +95,9 @@ struct EvictionSearch: Sendable {
     if directory.attributes.servedByGeneration != nil {
       let path: TreePath = try TreePath(self.filesystem.home.path.components + directory.names)
       let nodes: [KnownProcess] = await self.filesystem.processes(in: path, entry.fileID)
-      if nodes.contains(where: { $0.services.contains(.filesystem) }) { return }
+      if nodes.contains(where: { $0.services.contains(.filesystem) }) {
+        guard await self.filesystem.gatewayFallback.isNeeded(at: entry.fileID, nodes: nodes) else { return }
+      }
     }
     try await self.search(directory)
   }
