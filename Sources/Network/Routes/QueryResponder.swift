@@ -127,10 +127,10 @@ package struct QueryResponder<View: ClusterView> {
   }
 
   private func matching(_ service: Service?, in directory: TreePath) -> MatchingProcesses {
-    // Every node serves these two, although its credential does not name them.
-    let isOfEveryNode: Bool = service == .relay || service == .discovery
+    // Nodes serve these two, although their credentials do not name them. Only nodes with keys relay messages.
     let matching = self.view.processes(in: directory).filter {
-      $0.hosts(service) || isOfEveryNode && ($0.hosts(.sector) || $0.hosts(.filesystem))
+      $0.hosts(service) || service == .relay && $0.hosts(.filesystem)
+        || service == .discovery && ($0.hosts(.sector) || $0.hosts(.filesystem))
     }
     guard !matching.isEmpty else { return .empty(for: AnswerLifetime.negative) }
     return MatchingProcesses(

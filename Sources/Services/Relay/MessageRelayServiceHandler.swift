@@ -140,7 +140,7 @@ package struct MessageRelayServiceHandler: Blocktree_V1_RelayService.SimpleServi
     request: Blocktree_V1_ForwardRequest, context: ServerContext
   ) async throws -> Blocktree_V1_ForwardResponse {
     let caller = try self.confirmedCaller(context)
-    guard let router, router.scope.isFellowMember(caller) else { throw MessageError.permissionDenied }
+    guard let router, router.scope.mayForward(caller) else { throw MessageError.permissionDenied }
     // The hub has only programs, so a stated sender reaches neither the process's own services nor a third member.
     let answer = try await AddressedMessage(request).deliver(at: self.hub)
     return .with { $0.payload = answer.message }

@@ -114,6 +114,14 @@ struct DiagnosisTests {
       [(.info, "no member of the key-isolated site /vault has keys, so its trash never expires")])
   }
 
+  @Test("A storage-only node that has kept its directory's key is a problem")
+  func demotedNode() {
+    let diagnosis = Self.diagnosis(Self.members()) { $0.demotedNodes = ["/node2"] }
+    self.expect(
+      diagnosis, [(.warning, "the storage-only node /node2 still has the key of /, so it can read the files")])
+    #expect(diagnosis.findings.first?.command == "btrpc node remove /node2")
+  }
+
   @Test("An isolated directory whose key only nodes hold is a remark, with the command that grants the key")
   func nodeOnlyKey() {
     let diagnosis = Self.diagnosis(Self.members { _, _ in }) { ($0.nodeOnlyKeys, $0.owner) = (["/my vault"], "/ann") }

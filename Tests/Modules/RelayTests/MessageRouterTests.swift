@@ -29,10 +29,12 @@ struct MessageRouterTests {
     }
 
     func processes() -> [KnownProcess] {
-      ["/a", "/b", "/c"].map { KnownProcess(path: path($0), services: [.sector], addresses: []) }
+      ["/a", "/b", "/c"].map { KnownProcess(path: path($0), services: [.sector, .filesystem], addresses: []) }
+        // A storage-only member, which no test may see among the hosts or targets.
+        + [KnownProcess(path: path("/disk"), services: [.sector], addresses: [])]
     }
 
-    func isFellowMember(_: VerifiedCredential) -> Bool { false }
+    func mayForward(_: VerifiedCredential) -> Bool { false }
     func requireListPermission(_: VerifiedCredential) {}
 
     func listHosts(_ request: Blocktree_V1_ListHostsRequest, at process: KnownProcess) throws

@@ -78,9 +78,9 @@ struct QueryResponderTests {
         "/": [process("/gateway", [.filesystem]), process("/storage", [.sector])],
         "/apps": [process("/apps/thumbs", [try Service("thumbs")])],
       ])
-    for service in [Service.relay, .discovery] {
-      #expect(self.found(self.outcome(.contained, service, "/", at: view)) == ["/gateway", "/storage"])
-      #expect(self.found(self.outcome(.nearest, service, "/apps/x", at: view)) == ["/gateway", "/storage"])
+    for (service, nodes) in [(Service.relay, ["/gateway"]), (.discovery, ["/gateway", "/storage"])] {
+      #expect(self.found(self.outcome(.contained, service, "/", at: view)) == nodes)
+      #expect(self.found(self.outcome(.nearest, service, "/apps/x", at: view)) == nodes)
     }
     #expect(self.found(self.outcome(.contained, .filesystem, "/", at: view)) == ["/gateway"])
   }

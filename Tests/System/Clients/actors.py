@@ -2,7 +2,6 @@
 """actors.py PROGRAMS: runs the example `actors`, and then hosts services beside a storage-only node."""
 
 import contextlib
-import json
 import signal
 import subprocess
 import sys
@@ -97,22 +96,11 @@ class Scene(Domain, contextlib.ExitStack):
     def hosts_avoid_a_storage_only_node(self) -> None:
         self._join("/rented", services="sector")
         btrpc = [PROGRAMS / "btrpc", "--profile", self.owner]
-        warning = "the storage-only node /rented can read and forge"
-
-        def remarks() -> list[str]:
-            end = subprocess.run([*btrpc, "--json", "doctor"], capture_output=True, timeout=HANG_SECONDS, check=False)
-            return [each["severity"] for each in json.loads(end.stdout)["findings"] if warning in each["problem"]]
-
-        expect_equal(remarks(), [])
         with blocktree.connect(self.owner) as owner:
             expect_equal({owner._services.find("/")[0].path for _ in range(20)}, {"/node1"})
-        self.start("expose", *btrpc, "expose", "--scope", "/", "--service", "stock", f"unix:{self._folder}/none")
-        self.line("expose", warning)
         for name in "abcd":
             self.start(name, *btrpc, "message", "serve", "--scope", "/", "--service", name, "--", "cat")
             expect_equal(self.line(name, "hosting at").split()[3], "/node1,")
-            self.line(name, warning)
-        expect_equal(eventually("the doctor names the node", remarks), ["info"])
 
 
 def main() -> None:

@@ -44,7 +44,7 @@ struct ClientScenarioTests {
     #expect(end.status == 0, "\(end.errors.suffix(4_000))")
   }
 
-  @Test("a service drops the object of a user's killed program, and hosts avoid a storage-only node and warn of it")
+  @Test("a service drops the object of a user's killed program, and hosts avoid a storage-only node")
   func actors() async throws {
     let end = try await Program(
       Installed.python, [Installed.path("Tests/System/Clients/actors.py"), try Built.programs],

@@ -52,6 +52,16 @@ extension TableTests {
     }
   }
 
+  @Test("a storage-only node has neither the relay service nor the exposure service")
+  func storageOnlyNode() async throws {
+    try await Domain.current.withConnection(to: .vault, as: .rootOwner) { connection in
+      for call in Self.unaryCalls(of: "relay") + Self.unaryCalls(of: "exposure") {
+        let failure = await Self.failure(of: call, messageTo: nil, over: connection)
+        #expect(failure?.code == .unimplemented && failure?.message.contains("add a gateway") == true, "\(call.name)")
+      }
+    }
+  }
+
   @Test("a request has the same limit on fields directly and in a message", arguments: [nil, "filesystem"])
   func fieldLimit(service: String?) async throws {
     let call = try #require(SchemaCall.named("blocktree.v1.FilesystemService/Stat"))

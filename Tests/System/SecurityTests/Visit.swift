@@ -157,6 +157,8 @@ struct Visit: Sendable {
       let details = StatusDetails(describing: error)
       // Only `front` has all services.
       if details.reason == "NO_SUCH_SERVICE", self.door != .front { return .noSuchWay }
+      // A storage-only node takes no messages at all.
+      if details.code == .unimplemented, self.door == .vault { return .noSuchWay }
       throw details
     }
   }

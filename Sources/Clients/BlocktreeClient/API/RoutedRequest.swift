@@ -228,7 +228,8 @@ struct RoutedRequest: Sendable {
     }
     guard let answers else {
       throw BlocktreeError(
-        code: .notFound, reason: .noSuchService, message: "The directory has no nodes.", metadata: ["scope": scope])
+        code: .notFound, reason: .noSuchService, message: "The directory has no node with keys; add a gateway.",
+        metadata: ["scope": scope])
     }
     try await self.answer(answers)
   }

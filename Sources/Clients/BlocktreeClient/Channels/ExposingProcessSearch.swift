@@ -39,8 +39,7 @@ final class ExposingProcessSearch: Sendable {
 
   /// Asks the processes in turn, and returns the first that says yes.
   ///
-  /// - Parameter former: is asked first, with a long head start. A storage-only node is kept only until a node with
-  ///   keys says yes.
+  /// - Parameter former: is asked first, with a long head start.
   /// - Throws: the failure that says most about the service.
   func choose(preferring former: Choice?) async throws -> Choice {
     if self.processes.withLock({ $0.isEmpty }) { try await self.list(refresh: false) }
@@ -48,13 +47,6 @@ final class ExposingProcessSearch: Sendable {
     guard let former, former.connection.isUsable,
       let index = order.firstIndex(where: { $0.path == former.connection.peer.path.description })
     else { return try await self.ask(order, firstOver: nil) }
-    if order[index].isStorageOnly {
-      let withKeys: [FoundProcess] = order.filter { !$0.isStorageOnly }
-      let better: Choice? = try? await withTimeout(NodeCandidates.storageOnlyDelay) {
-        try await self.ask(withKeys, firstOver: nil)
-      }
-      if let better { return better }
-    }
     order.insert(order.remove(at: index), at: 0)
     return try await self.ask(order, firstOver: former)
   }
@@ -75,9 +67,7 @@ final class ExposingProcessSearch: Sendable {
         guard let process = order.dropFirst(askedCount).first else { return }
         askedCount += 1
         group.addTask { try await self.ask(process, over: known) }
-        let nextYields: Bool = !process.isStorageOnly && order.dropFirst(askedCount).first?.isStorageOnly == true
-        let delay: Duration = (headStart ?? Self.headStart) + (nextYields ? NodeCandidates.storageOnlyDelay : .zero)
-        schedule(.headStartEnded(askedCount: askedCount), after: delay)
+        schedule(.headStartEnded(askedCount: askedCount), after: headStart ?? Self.headStart)
       }
       askNext(over: former, headStart: await former?.connection.patience(ClusterCaller.probeTimeout))
       search: while failures.count < order.count, let step = try await group.next() {

@@ -33,7 +33,9 @@ struct ExposedName: Sendable {
   }
 
   func processes(refresh: Bool = false) async throws -> [FoundProcess] {
-    try await self.client.nodes(of: self.scope.description, refresh: refresh).processes.filter { !$0.isProgram }
+    let found: FoundProcesses = try await self.client.nodes(of: self.scope.description, refresh: refresh)
+    try found.requireNodeWithKeys()
+    return found.processes.filter(\.carriesMessages)
   }
 
   func connection(to process: FoundProcess) async throws -> NodeConnection {
@@ -55,7 +57,8 @@ struct ExposedName: Sendable {
       }
     } catch let error as RPCError where error.code == .unimplemented {
       throw BlocktreeError(
-        code: .unimplemented, message: "\(connection.peer.path) cannot pass gRPC calls on: it is still joining")
+        code: .unimplemented,
+        message: "\(connection.peer.path) cannot pass gRPC calls on: it is still joining, or only stores data")
     }
   }
 }

@@ -12,8 +12,6 @@ package struct ServerExposure: Sendable {
     case serving(process: String)
     /// A process does not pass calls on. It is tried again.
     case failed(process: String, BlocktreeError)
-    /// The scope has this storage-only node, which will pass calls on, too.
-    case storageOnly(process: String)
     /// The server gets no calls until it recovers.
     case serverDown(reason: String)
     /// The server gets calls only if all others are late, too.
@@ -124,9 +122,6 @@ package struct ServerExposure: Sendable {
     _ input: AsyncStream<Change>.Continuation
   ) throws -> [Event] {
     guard !processes.isEmpty else { throw self.name.noProcesses }
-    let warnings: [Event] = processes.filter { $0.isStorageOnly && links[$0.path] == nil }.map {
-      .storageOnly(process: $0.path)
-    }
     for process in processes {
       links[process.path]?.link.update(process)
       guard links[process.path] == nil else { continue }
@@ -136,11 +131,10 @@ package struct ServerExposure: Sendable {
       links[process.path] = (link, Task { try await link.run() })
       progress.add(process.path)
     }
-    let removals: [Event] = try Set(links.keys).subtracting(processes.map(\.path)).flatMap { removed in
+    return try Set(links.keys).subtracting(processes.map(\.path)).flatMap { removed in
       links.removeValue(forKey: removed)?.task.cancel()
       return try progress.set(nil, at: removed)
     }
-    return warnings + removals
   }
 
   private func drain(_ links: [ExposureLink]) async throws {

@@ -77,8 +77,6 @@ public struct HostedService: Hashable, Sendable {
   /// The address of this program, an actor at the process. Messages to it reach only this program, and files can be
   /// opened on its behalf. It changes when the services are hosted again.
   public var actor: String
-  /// The paths of the directory's storage-only nodes, as far as the program may find them.
-  package var storageOnlyNodes: [String]
 }
 
 /// Thrown by a service that refuses a call: the caller gets ``BlocktreeError/Reason/messageRefused``.
@@ -93,7 +91,7 @@ extension Client {
   /// Calls a service that a program hosts, and waits for the answer. The call is handled at most once.
   ///
   /// The client asks the processes of the scope in turn whether they host the service, starting with those on this
-  /// machine, and ending with storage-only nodes. With `nearest`, the processes of the parent directories follow.
+  /// machine. It skips storage-only nodes. With `nearest`, the processes of the parent directories follow.
   ///
   /// - Parameters:
   ///   - scope: a directory for `contained`, any path for `nearest`.
@@ -239,6 +237,7 @@ extension Client {
     for _ in 0..<Self.serviceSearchDirectoriesMax {
       let found = try await finder.nodes(kind, of: next)
       guard let directory = found.directory else { break }
+      if kind == .contained { try found.requireNodeWithKeys() }
       var candidates: NodeCandidates = NodeCandidates(found.processes, self)
       defer { missed += candidates.missed }
       while let connection = try await candidates.next(until: deadline) {
@@ -365,7 +364,7 @@ extension Client {
   ///   - handle: answers a message; the answer is ignored if the message is not a call. The caller gets the text of a
   ///     `MessageRefusal`. For other errors, the caller learns only that the call failed.
   /// - Throws: ``BlocktreeError`` if the caller may not host the services, or the directory does not exist or has
-  ///   no process at first; `CancellationError`.
+  ///   no node with keys at first; `CancellationError`.
   public func host(
     _ services: [String], in directory: String, concurrency: Int = 16,
     attached: @escaping @Sendable (HostedService) -> Void = { _ in },
@@ -419,21 +418,19 @@ extension Client {
             message: "the directory has no node; host the service in a directory that has one",
             metadata: ["scope": scope])
         }
+        if !hasFoundProcess { try found.requireNodeWithKeys() }
         hasFoundProcess = true
         var hasConnected = false
         defer { if !hasConnected { self.forgetAddresses(of: found.processes) } }
         var candidates: NodeCandidates = NodeCandidates(found.processes, self)
-        let storageOnly: [String] = found.processes.filter(\.isStorageOnly).map(\.path)
         while let connection = try await candidates.next(until: nil) {
           hasConnected = true
           let node: String = "\(connection.peer.path)"
-          // Start a new round first: the nodes with keys may be back.
-          if storageOnly.contains(node), isAttached.withLock({ $0 }) { break }
           do {
             try await self.core.shared.monitor.watching(connection) {
               try await Self.host(services, concurrency, at: connection, handlers) { actor in
                 isAttached.withLock { $0 = true }
-                attached(HostedService(process: node, actor: actor, storageOnlyNodes: storageOnly))
+                attached(HostedService(process: node, actor: actor))
               }
             }
           } catch {

@@ -11,8 +11,6 @@ struct NodeCandidates {
 
   /// How long a dial may take before the next node is tried, too.
   private static let headStart: Duration = .milliseconds(500)
-  /// The additional head start of nodes with keys over a storage-only node.
-  static let storageOnlyDelay: Duration = .seconds(1)
 
   private let client: Client
   private var healthy: [Node] = []
@@ -35,12 +33,10 @@ struct NodeCandidates {
     if nodes.count > 1, let node = self.healthy.first { shared.monitor.noteAlternative(to: node.path) }
   }
 
-  /// Puts storage-only nodes last, because a node can read and forge the messages that pass through it. In both groups,
-  /// nodes on this machine come first. Otherwise the order is random: a node prefers its own programs, so a fixed order
-  /// would leave the programs at other nodes idle.
+  /// The nodes that carry messages, starting with those on this machine. Otherwise the order is random: a node prefers
+  /// its own programs, so a fixed order would leave the programs at other nodes idle.
   static func inPreferredOrder(_ processes: [FoundProcess]) -> [FoundProcess] {
-    let nodes: [FoundProcess] = LocalProcesses.localFirst(processes.filter { !$0.isProgram }.shuffled())
-    return nodes.filter { !$0.isStorageOnly } + nodes.filter(\.isStorageOnly)
+    LocalProcesses.localFirst(processes.filter(\.carriesMessages).shuffled())
   }
 
   /// Connects to a node that was not returned before; nil if none can be reached before the deadline.
@@ -71,8 +67,7 @@ struct NodeCandidates {
     try await withThrowingTaskGroup(of: (Int, NodeConnection?)?.self) { [client] group in
       defer { group.cancelAll() }
       for (index, node) in self.healthy.enumerated() {
-        let yields: Bool = node.process.isStorageOnly && !self.healthy[0].process.isStorageOnly
-        let delay: Duration = Self.headStart * index + (yields ? Self.storageOnlyDelay : .zero)
+        let delay: Duration = Self.headStart * index
         group.addTask {
           if index > 0 { try await Task.sleep(for: delay) }
           return (index, try await client.connection(to: node.process))

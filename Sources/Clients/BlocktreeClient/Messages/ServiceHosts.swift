@@ -43,15 +43,6 @@ extension Client {
     return ServiceHosts(hosts: list.hosts.map(ServiceHost.init), unlistedProcesses: list.unlistedProcesses)
   }
 
-  /// The paths of a directory's storage-only nodes; none unless programs host or expose services there.
-  package func storageOnlyNodesBesideServices(in scope: String) async throws -> [String] {
-    try await withTimeout(self.timeout, throwing: BlocktreeError.unreachable(node: scope)) {
-      let list: Blocktree_V1_ListHostsResponse = try await self.listHosts(of: nil, in: scope, withServers: true)
-      if list.hosts.isEmpty, list.exposedServers.isEmpty { return [] }
-      return try await self.nodes(of: scope).processes.filter(\.isStorageOnly).map(\.path).sorted()
-    }
-  }
-
   /// Returns the list of the first process of the directory that answers.
   package func listHosts(
     of service: String?, in scope: String, withServers: Bool

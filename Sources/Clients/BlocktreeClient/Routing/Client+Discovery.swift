@@ -33,6 +33,9 @@ public struct FoundProcess: Hashable, Sendable {
 
   /// Whether this is a node without keys, whose machine may be untrusted. False if its services are unknown.
   var isStorageOnly: Bool { self.services.contains("sector") && !self.services.contains("filesystem") }
+
+  /// Whether messages and calls to exposed servers may go to this process. True for a node with unknown services.
+  var carriesMessages: Bool { !self.isProgram && !self.isStorageOnly }
 }
 
 /// The processes of one directory.
@@ -44,6 +47,17 @@ public struct FoundProcesses: Hashable, Sendable {
   public var lifetime: Duration
   /// Whether this may be outdated, because the answering process could not confirm it with the directory's own cluster.
   public var isStale: Bool
+
+  /// Throws if the directory has nodes, but all of them are storage-only, so that no service can be hosted there.
+  func requireNodeWithKeys() throws(BlocktreeError) {
+    guard self.processes.contains(where: \.isStorageOnly), !self.processes.contains(where: \.carriesMessages) else {
+      return
+    }
+    throw BlocktreeError(
+      code: .notFound, reason: .noSuchService,
+      message: "the directory has only storage-only nodes, which carry no messages; add a gateway",
+      metadata: ["scope": self.directory ?? "", "cause": "keys"])
+  }
 }
 
 /// A step of a search.

@@ -7,6 +7,7 @@ package import GRPCProtobuf
 package enum ProxyError: Error, Hashable, Sendable, StatusConvertible {
   case notExposed
   case scopeWithoutProcesses
+  case scopeWithoutKeys
   /// The process cannot judge the caller or find the scope at present, for this reason.
   case notReady(String)
   /// The call has not begun, but is too large to be sent again, or has used up its attempts.
@@ -18,6 +19,8 @@ package enum ProxyError: Error, Hashable, Sendable, StatusConvertible {
     switch self {
     case .notExposed: .init(.unavailable, "No running server is exposed under this name.", reason: "NOT_EXPOSED")
     case .scopeWithoutProcesses: .init(.unavailable, "The scope has no nodes.", reason: "NOT_EXPOSED")
+    case .scopeWithoutKeys:
+      .init(.unavailable, "The scope has only storage-only nodes; add a gateway.", reason: "NOT_EXPOSED")
     case .notReady(let cause): .init(.unavailable, cause, reason: "NOT_EXPOSED")
     case .refused: .init(.unavailable, "No server has accepted the call.", reason: "NOT_EXPOSED")
     case .broken:

@@ -20,12 +20,6 @@ extension CommandOutput {
       "when space runs out, the oldest items go sooner; versions that their author replaced are thinned out")
   }
 
-  /// Warns a program that hosts a service in the directory of a storage-only node.
-  static func printWarning(storageOnlyNode node: String) {
-    let finding: Finding = Finding(storageOnlyNodeBesideServices: node)
-    self.printNote("warning: \(finding.problem); \(finding.remedy)")
-  }
-
   /// Warns on standard error that the output for a path may be stale.
   static func noteStale(_ path: String) {
     self.printNote("this may be stale, as the parent cluster cannot be reached", about: path)

@@ -75,12 +75,16 @@ final class ExposedCallRouter: ProxyRouter {
     }
     switch try await self.findProcesses(in: scope, for: caller) {
     case .redirect(let next):
+      let processes: [KnownProcess] = next.processes.filter { $0.mayHost(.filesystem) }
+      guard !processes.isEmpty else { throw ProxyError.scopeWithoutKeys }
       throw FilesystemError.redirected(
-        Redirection(directory: next.directory, processes: next.processes, lifetime: next.lifetime))
+        Redirection(directory: next.directory, processes: processes, lifetime: next.lifetime))
     case .found(let found):
-      // Credentials of programs are found, too.
-      let processes = found.processes.filter { !$0.addresses.isEmpty || $0.hosts(.sector) || $0.hosts(.filesystem) }
-      guard !processes.isEmpty else { throw ProxyError.scopeWithoutProcesses }
+      // Programs and storage-only nodes are found, too.
+      let processes: [KnownProcess] = found.processes.filter { $0.hosts(.filesystem) }
+      guard !processes.isEmpty else {
+        throw found.processes.contains { $0.hosts(.sector) } ? ProxyError.scopeWithoutKeys : .scopeWithoutProcesses
+      }
       throw FilesystemError.redirected(Redirection(directory: scope, processes: processes, lifetime: found.lifetime))
     }
   }

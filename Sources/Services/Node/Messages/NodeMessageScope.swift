@@ -23,7 +23,10 @@ struct NodeMessageScope: MessageScope {
     return found.processes
   }
 
-  func isFellowMember(_ caller: VerifiedCredential) -> Bool { self.discovery.roles?.isMember(caller) ?? false }
+  func mayForward(_ caller: VerifiedCredential) -> Bool {
+    guard let roles = self.discovery.roles else { return false }
+    return roles.isMember(caller) && roles.isClusterWideFilesystemService(caller)
+  }
 
   func requireListPermission(_ caller: VerifiedCredential) async throws {
     // A process that cannot read directories still knows its operators.

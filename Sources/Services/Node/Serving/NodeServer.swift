@@ -47,7 +47,9 @@ struct ServerComponents {
 
 extension Node {
   func makeServer(_ components: ServerComponents, _ context: NodeContext) throws -> NodeServer {
-    let router = components.clients.map {
+    // A node can read and forge the messages and calls that it carries, so only nodes with keys carry them.
+    let carrier: ClientFacingComponents? = components.filesystem == nil ? nil : components.clients
+    let router = carrier.map {
       ExposedCallRouter(
         $0, removal: components.member?.removal,
         metrics: ExposedCallMetrics(context.metrics, isExposed: $0.exposedServers.has))
@@ -58,11 +60,12 @@ extension Node {
     let addresses = try self.dialableAddressesOnceKnown(transport, context)
     var handlers = components.memberHandlers
     if let router { handlers.append(router.handler) }
+    if let carrier { handlers.append(carrier.messageServiceHandler) }
     if let files = components.clients?.files { handlers += [files, WebLinkServiceHandler(files)] }
     if let sectors = components.member?.sectorHandler { handlers.append(sectors) }
     if let clients = components.clients {
       handlers += [
-        clients.discovery.handler, clients.messageServiceHandler,
+        clients.discovery.handler,
         InvitationServiceHandler(
           clients.hub, clients.messagePermissions, own: context.identity.credential.path, addresses: addresses),
       ]
@@ -139,6 +142,10 @@ extension Node {
       for service in [Blocktree_V1_FilesystemService.descriptor, Blocktree_V1_WebLinkService.descriptor] {
         messages[service.fullyQualifiedService] =
           "The node \(node) only stores data, and lacks the service 'filesystem'."
+      }
+      for service in [Blocktree_V1_RelayService.descriptor, Blocktree_V1_ExposureService.descriptor] {
+        messages[service.fullyQualifiedService] =
+          "The node \(node) only stores data, and carries no messages; use a node with keys, or add a gateway."
       }
     } else if components.gateway != nil {
       for service in [

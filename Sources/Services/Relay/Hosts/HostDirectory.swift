@@ -68,8 +68,8 @@ package struct HostDirectory: Sendable {
     until isEnough: (Blocktree_V1_ServiceHost) -> Bool = { _ in false }
   ) async -> Blocktree_V1_ListHostsResponse {
     await withTaskGroup(of: (TreePath, Blocktree_V1_ListHostsResponse?).self) { group in
-      // Skip programs with credentials of their own: nothing attaches to them.
-      for process in processes where process.hosts(.sector) || process.hosts(.filesystem) {
+      // Programs attach only to nodes with keys.
+      for process in processes where process.hosts(.filesystem) {
         group.addTask {
           (process.path, await self.ask(process, for: service, withServers: withServers, within: timeout))
         }

@@ -50,11 +50,11 @@ package final class MessageRouter: Sendable {
     return try await self.send(message, toHostOf: service, among: members, until: deadline)
   }
 
-  /// The other members that may have the program.
+  /// The other members that may have the program. Storage-only members must not see the message.
   private func candidates(for destination: MessageDestination) async throws -> [KnownProcess] {
     let (own, home) = (self.directory.process, self.directory.hub.processDirectory)
     let processes = self.scope.isMember ? try await self.scope.processes() : []
-    let members = processes.filter { $0.hosts(.sector) && $0.path != own }
+    let members = processes.filter { $0.hosts(.sector) && $0.hosts(.filesystem) && $0.path != own }
     switch destination {
     case .service(let service, let scope):
       return scope == home && !Service.all.contains(service) ? members : []

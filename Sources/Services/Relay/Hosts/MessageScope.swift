@@ -8,8 +8,8 @@ package protocol MessageScope: Sendable {
   var isMember: Bool { get }
   /// The processes of the directory, including this one.
   func processes() async throws -> [KnownProcess]
-  /// Whether this process and the caller are members of the same cluster.
-  func isFellowMember(_ caller: VerifiedCredential) -> Bool
+  /// Whether this process and the caller are members of the same cluster, and the caller has keys.
+  func mayForward(_ caller: VerifiedCredential) -> Bool
   /// Throws unless the caller may see the names of all services.
   func requireListPermission(_ caller: VerifiedCredential) async throws
 }

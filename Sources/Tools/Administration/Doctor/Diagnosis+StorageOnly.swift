@@ -3,7 +3,7 @@
 internal import BlocktreeClient
 internal import BlocktreeSchema
 
-/// Findings about background work that stops, because it needs a leader with keys.
+/// Findings about storage-only nodes.
 extension Diagnosis {
   /// Storage-only leaders that have not handed over, although a voter with keys could lead.
   static func keylessLeaders(_ facts: DomainFacts, _ clusters: [DomainFacts.Cluster]) -> [Finding] {
@@ -27,15 +27,14 @@ extension Diagnosis {
       "add a node that is not storage-only, or empty the trash yourself",
       "btrpc trash empty \(ShellWord.quoted(directory))")
   }
-}
 
-extension Finding {
-  /// Only a remark, because the owner may trust the node's machine.
-  package init(storageOnlyNodeBesideServices node: String) {
+  /// A node that lost the service `filesystem`, but kept its keys, can still decrypt its directory.
+  static func demotedNode(_ node: String) -> Finding {
     let directory: String = DomainFacts.Process.directory(of: node)
-    self.init(
-      .info, [node], "the storage-only node \(node) can read and forge calls to the services in \(directory)",
-      "unless you trust its machine, host services only in other directories")
+    return Finding(
+      .warning, [node], "the storage-only node \(node) still has the key of \(directory), so it can read the files",
+      "remove the node, and add it again from an empty node directory, which gives it new keys",
+      "btrpc node remove \(ShellWord.quoted(node))")
   }
 }
 

@@ -118,10 +118,7 @@ package struct Diagnosis: Sendable {
       ("clusters.md#cluster-status", self.laggingMembers(clusters)),
       ("clusters.md#a-storage-only-node-leads", self.keylessLeaders(facts, clusters)),
       ("clusters-reference.md#gateways", facts.isolatedKeylessSites.map(self.isolatedKeylessSite)),
-      (
-        "sites.md#storage-only-nodes-and-gateways",
-        facts.storageOnlyNodesBesideServices.map(Finding.init(storageOnlyNodeBesideServices:))
-      ),
+      ("sites.md#storage-only-nodes-and-gateways", facts.demotedNodes.map(self.demotedNode)),
       ("clusters.md#the-leader-is-far-away", facts.processes.compactMap(Finding.init(distantLeader:))),
       ("operating.md#run-the-doctor", self.tasks(facts) + self.failingJobs(facts)),
       ("operating.md#nodes-run-different-releases", self.releaseMismatches(facts)),

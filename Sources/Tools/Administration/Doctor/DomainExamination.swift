@@ -102,13 +102,13 @@ package struct DomainExamination: Sendable {
     async let root: AccessReport? = directoriesWithLeader.isEmpty ? nil : try? self.client.access(to: "/")
     async let isRestricted: Bool = directoriesWithLeader.isEmpty ? false : self.isRefusedAsRootOwner()
     async let isolated: [String] = self.keyIsolated(among: reached.keylessSites)
-    async let besideServices: [String] = self.storageOnlyNodesBesideServices(in: reached)
+    async let demoted: [String] = self.demotedNodes(in: reached)
     let tasks = await ClusterListing.tasks(in: facts.clusters.map(\.directory), self.client)
     facts.tasks = tasks.items
     (facts.splits, facts.isolatedKeylessSites) = await (splits, isolated)
     facts.staleAddresses = await stale
     facts.dependentBackupTargets = await dependentTargets
-    facts.storageOnlyNodesBesideServices = await besideServices
+    facts.demotedNodes = await demoted
     facts.isOpenToAnonymous = await root?.anonymous.mayEnter ?? false
     facts.spaceLimits = await spaceLimits.items ?? []
     facts.earlyDeletions = await deletions.items ?? []
@@ -153,15 +153,15 @@ package struct DomainExamination: Sendable {
     return isolated.withLock { $0.sorted() }
   }
 
-  /// Skips directories that fail: a missing remark must not change the exit status.
-  private func storageOnlyNodesBesideServices(in facts: DomainFacts) async -> [String] {
-    let directories: [String] = facts.clusters.filter { cluster in
-      cluster.hasLeader && cluster.view.members.contains { facts.hasKeys($0.process) == false }
-    }.map(\.directory)
+  /// Skips directories that cannot be read: other findings explain that.
+  private func demotedNodes(in facts: DomainFacts) async -> [String] {
+    guard facts.clusters.contains(where: \.hasLeader) else { return [] }
+    let keyless: [DomainFacts.Process] = facts.processes.filter { facts.hasKeys($0.name) == false }
     let nodes: Mutex<[String]> = Mutex([])
-    try? await Parallel.forEach(directories, limit: Self.concurrentQueriesMax) { directory in
-      let found: [String]? = try? await self.client.storageOnlyNodesBesideServices(in: directory)
-      nodes.withLock { $0 += found ?? [] }
+    try? await Parallel.forEach(Set(keyless.map(\.directory)).sorted(), limit: Self.concurrentQueriesMax) { directory in
+      let holders: [String] = (try? await self.client.stat(directory))?.readcaps ?? []
+      let found: [String] = keyless.filter { $0.directory == directory && holders.contains($0.name) }.map(\.name)
+      nodes.withLock { $0 += found }
     }
     return nodes.withLock { $0.sorted() }
   }

@@ -112,8 +112,8 @@ package struct DomainFacts: Sendable {
   package var isRestricted: Bool = false
   /// The directories of the key-isolated sites whose members are all storage-only nodes.
   package var isolatedKeylessSites: [String] = []
-  /// The storage-only nodes in whose directories programs host services.
-  var storageOnlyNodesBesideServices: [String] = []
+  /// The storage-only nodes that have a readcap for their directory.
+  package var demotedNodes: [String] = []
   /// The key-isolated directories whose key only nodes hold.
   package var nodeOnlyKeys: [String] = []
   /// The owner of `/`; nil unless that is the caller.

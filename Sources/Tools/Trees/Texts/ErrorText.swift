@@ -123,6 +123,7 @@ package enum ErrorText {
     case .versionGone: "the file changed while it was being read; read it again"
     case .alreadyExists: "the name is taken; choose another name, or move the existing file away"
     case .permissionDenied: "permission denied; ask the owner for access, or use another profile"
+    case .noSuchService where error.metadata["cause"] == "keys": error.message
     case .noSuchService: "nobody hosts the service there"
     case .noSuchActor: "the actor does not exist any more: it has ended, or its node has restarted"
     case .locked: "\(error.metadata["owner"] ?? "another client") has locked it"

@@ -6,8 +6,8 @@ import Testing
 
 @Suite("The order of nodes for messages")
 struct NodeCandidatesTests {
-  @Test("Storage-only nodes come last, even on this machine, but nodes with unknown services do not")
-  func storageOnlyLast() {
+  @Test("Storage-only nodes are skipped, even on this machine, but nodes with unknown services are not")
+  func skipsStorageOnlyNodes() {
     let processes = [
       FoundProcess(path: "/disk", services: ["sector"], addresses: ["127.0.0.1:1"]),
       FoundProcess(path: "/rented", services: ["sector", "stock"], addresses: []),
@@ -17,7 +17,16 @@ struct NodeCandidatesTests {
       FoundProcess(path: "/unknown", services: [], addresses: ["node.invalid:1"]),
     ]
     let order = NodeCandidates.inPreferredOrder(processes).map(\.path)
-    #expect(Set(order.prefix(3)) == ["/full", "/gateway", "/unknown"])
-    #expect(Array(order.dropFirst(3)) == ["/disk", "/rented"])
+    #expect(Set(order) == ["/full", "/gateway", "/unknown"])
+  }
+
+  @Test("A directory with only storage-only nodes needs a gateway")
+  func needsGateway() throws {
+    let disk = FoundProcess(path: "/vault/disk", services: ["sector"], addresses: [])
+    var found = FoundProcesses(directory: "/vault", processes: [disk], lifetime: .zero, isStale: false)
+    let error = #expect(throws: BlocktreeError.self) { try found.requireNodeWithKeys() }
+    #expect(error?.message.hasSuffix("add a gateway") == true)
+    found.processes.append(FoundProcess(path: "/vault/door", services: ["filesystem"], addresses: []))
+    try found.requireNodeWithKeys()
   }
 }

@@ -27,8 +27,7 @@ struct DoctorCommand: AsyncParsableCommand {
       DETAILS:
       The command reports nodes, users, devices, logins and programs whose certificates expire within a month. It also \
       reports clocks that differ by more than two seconds, and nodes that are reachable only through a relay. Remarks \
-      cover anonymous access, exceeded quotas, services in the directory of a storage-only node, and files that left \
-      the trash early in the last seven days.
+      cover anonymous access, exceeded quotas, and files that left the trash early in the last seven days.
 
       It also names background jobs that have been failing for ten seconds, unless they are only waiting for a leader \
       or another node. Gateways report no jobs. Only owners see quotas, tasks and the errors of jobs.

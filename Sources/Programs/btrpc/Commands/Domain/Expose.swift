@@ -92,7 +92,6 @@ struct ExposeCommand: ClientCommand {
       try CommandOutput.flush()
     case .serving(let process): CommandOutput.printNote("exposing at \(process)")
     case .failed(let process, let error): CommandOutput.printNote("not exposing at \(process): \(error.message)")
-    case .storageOnly(let process): CommandOutput.printWarning(storageOnlyNode: process)
     case .serverDown(let reason): CommandOutput.printNote("waiting for the server at \(self.address): \(reason)")
     case .serverLate(let reason): CommandOutput.printNote("the server at \(self.address) is late: \(reason)")
     case .serverRecovered: CommandOutput.printNote("the server at \(self.address) answers again")

@@ -268,7 +268,6 @@ struct MessageServe: ClientCommand {
           self.service, in: self.scope.text, concurrency: self.concurrency,
           attached: { place in
             notice.cancel()
-            for node in place.storageOnlyNodes { CommandOutput.printWarning(storageOnlyNode: node) }
             CommandOutput.printError("btrpc: hosting at \(place.process), as \(place.actor)")
           }
         ) { message in
