@@ -50,6 +50,26 @@ struct KeylessLeaderTests {
     }
   }
 
+  @Test("A key that has had the service 'filesystem' cannot become storage-only, even after its removal")
+  func demotion() async throws {
+    try await EmbeddedCluster.with(1) { cluster in
+      let full = try await cluster.enroll(in: "/")
+      let disk = try await cluster.enroll(in: "/", services: ["sector"])
+      try await cluster.changeServices(of: disk, to: ["sector"])
+      let replaced = await #expect(throws: BlocktreeError.self) {
+        try await cluster.changeServices(of: full, to: ["sector"])
+      }
+      for node in [full, disk] {
+        try await cluster.withClient { try await $0.removeCredential(cluster.path(of: node)) }
+      }
+      let added = await #expect(throws: BlocktreeError.self) {
+        try await cluster.changeServices(of: full, to: ["sector"])
+      }
+      for error in [replaced, added] { #expect(error?.metadata["detail"] == "DEMOTED_KEY") }
+      try await cluster.changeServices(of: disk, to: ["sector"])
+    }
+  }
+
   /// Leadership returns to the storage-only node so often that it backs off from both other members for half a minute.
   @Test("It hands back, and while it stays, its followers serve all changes of present users")
   func stays() async throws {

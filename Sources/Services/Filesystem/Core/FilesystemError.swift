@@ -68,6 +68,8 @@ package enum FilesystemError: Error, Hashable, Sendable {
   case credentialAtStorageOnlySite
   /// The credential belongs to the root cluster's only member with keys.
   case lastNodeWithKeys
+  /// The credential lacks the service `filesystem`, although its key has had it.
+  case keyDemoted
   /// A credential that is not newer than the present one at its path. Contains the serial of that one.
   case credentialNotNewer(than: UInt64)
   /// A removed principal had this path until `removed`, in nanoseconds since 1970 UTC.
@@ -273,6 +275,11 @@ extension FilesystemError: StatusConvertible {
         .invalidArgument,
         "A subdirectory of a storage-only site cannot contain users or nodes; add them in the site's top directory.",
         reason: "INVALID_REQUEST", ["field": "credential"])
+    case .keyDemoted:
+      .init(
+        .invalidArgument,
+        "A key that has had the service 'filesystem' cannot lose it; join from an empty node directory, with new keys.",
+        reason: "INVALID_REQUEST", ["field": "credential", "detail": "DEMOTED_KEY"])
     case .lastNodeWithKeys:
       .init(
         .failedPrecondition, "The domain would be left with only storage-only nodes.", reason: "LAST_PROCESS",

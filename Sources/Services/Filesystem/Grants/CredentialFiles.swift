@@ -134,8 +134,10 @@ package struct CredentialFiles: Sendable {
       }
       if let present {
         about = present.fileID
-        try await Self.replaceCredential(present, by: file, &edit)
+        let replaced: CredentialFile = try await Self.replaceCredential(present, by: file, &edit)
+        try Self.refuseDemotion(file, replacing: replaced, in: member)
       } else {
+        try Self.refuseDemotion(file, replacing: nil, in: member)
         let refused = [member.credentials.highestRefusedSerial(at: path), unrecorded?.serial].compactMap(\.self).max()
         if let refused, file.claims.serial <= refused {
           throw .sector(.credentialOutdated(path, refused: refused))
@@ -201,9 +203,20 @@ package struct CredentialFiles: Sendable {
       mode: Mode(truncating: 0o644), owner: owner, credential: bytes)
   }
 
-  /// Replaces a credential file by a newer one.
+  /// The cluster refuses a demotion, too, but its error does not say what to do.
+  private static func refuseDemotion(_ file: CredentialFile, replacing old: CredentialFile?, in member: SectorCluster)
+    throws(FilesystemError)
+  {
+    let isDemotion: Bool
+    do throws(SectorError) { isDemotion = try member.isDemotion(file.claims, replacing: old?.claims) } catch {
+      throw .sector(error)
+    }
+    if isDemotion { throw .keyDemoted }
+  }
+
+  /// Replaces a credential file by a newer one, and returns the old one.
   private static func replaceCredential(_ entry: DirectoryEntry, by file: CredentialFile, _ edit: inout Edit)
-    async throws(FilesystemError)
+    async throws(FilesystemError) -> CredentialFile
   {
     guard entry.type == .credential else { throw .alreadyExists }
     var draft = try await edit.draft(entry.fileID)
@@ -219,6 +232,7 @@ package struct CredentialFiles: Sendable {
       draft.change(attributes, at: edit.time, actingFor: edit.actingFor)
     }
     edit.put(draft)
+    return old
   }
 }
 

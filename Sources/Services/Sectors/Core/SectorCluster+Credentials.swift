@@ -30,7 +30,11 @@ extension SectorCluster {
       throw .invalidRecord(file, .contradiction("credential"))
     }
     try self.requireNotFormer(credential.claims)
-    try policy.checkCredential(file, from: old.flatMap { try? CredentialFile(bytes: $0.credential) }, to: credential)
+    let previous: CredentialFile? = old.flatMap { try? CredentialFile(bytes: $0.credential) }
+    try policy.checkCredential(file, from: previous, to: credential)
+    if try self.isDemotion(credential.claims, replacing: previous?.claims) {
+      throw .invalidRecord(file, .contradiction("services"))
+    }
     return path
   }
 
@@ -134,8 +138,10 @@ extension SectorCluster {
   func formerCredentialFacts(of accepted: AcceptedCommit) -> [Change.Fact] {
     let commit = accepted.commit
     var former: [FormerCredential] = []
+    var facts: [Change.Fact] = []
     let time = self.now()
     func add(_ file: CredentialFile, isReplaced: Bool) {
+      for fact in Self.filesystemKeyFacts(of: file.claims) where !facts.contains(fact) { facts.append(fact) }
       let new = FormerCredential(file, removed: time, isReplaced: isReplaced, verifier: self.verifier)
       former.append(self.credentials.former(new.path).map { $0.merged(with: new) } ?? new)
     }
@@ -150,7 +156,6 @@ extension SectorCluster {
         add(old, isReplaced: true)
       }
     }
-    var facts: [Change.Fact] = []
     if !former.isEmpty {
       let room = self.credentials.makeRoom(for: former.count, at: time / 1_000_000_000)
       facts += room.forgotten.map(CredentialRemovals.factForgettingFormerCredential)
