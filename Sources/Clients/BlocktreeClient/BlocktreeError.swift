@@ -212,6 +212,7 @@ extension BlocktreeError {
     if self.followsLostAnswer { return false }
     return switch self.reason {
     case .busy, .notLeader, .staleIncarnation, .redirected, .parentUnreachable, .generationFrozen, .callNotBegun: true
+    case .nodeRefused: true
     case .notServing: self.metadata["cause"] == "REMOVED" || self.isOlderRelease || self.isLeftOutByRestore
     default: false
     }
@@ -230,7 +231,10 @@ extension BlocktreeError {
   }
 
   /// Whether the node does not host the service, as a storage-only node or one without a store. Nothing was done.
-  package var isUnknownCall: Bool { self.code == .unimplemented && self.reason == nil }
+  package var isUnknownCall: Bool { self.code == .unimplemented && self.reason == nil || self.isKeylessNode }
+
+  /// Whether the client has not sent a private call, because the node only stores data.
+  package var isKeylessNode: Bool { self.reason == .nodeRefused && self.metadata["cause"] == "keyless" }
 
   /// Whether a node has an older protocol than this client. The metadata `process` names it. Nothing was done.
   package var isOlderRelease: Bool { self.reason == .notServing && self.metadata["cause"] == "RELEASE" }

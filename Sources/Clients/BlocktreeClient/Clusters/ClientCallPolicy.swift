@@ -76,7 +76,7 @@ struct ClientCallPolicy: CallPolicy {
 
   /// The error for the caller. During an upgrade, the nodes that this client accepts can lack a quorum, or be down.
   func finalError(_ last: BlocktreeError) -> BlocktreeError {
-    let lacksNodes: Bool = [.notLeader, .peerUnreachable].contains(last.reason) || last.isUnknownCall
+    let lacksNodes: Bool = [.notLeader, .peerUnreachable, .nodeRefused].contains(last.reason) || last.isUnknownCall
     return lacksNodes && !self.state.mayHaveTakenEffect ? self.releaseRefusal ?? last : last
   }
 
@@ -149,13 +149,13 @@ struct ClientCallPolicy: CallPolicy {
   mutating func leavesCluster(
     after failure: BlocktreeError, pause: LeaderSearch.Pause, _ call: CallProgress
   ) async throws -> Bool {
-    if call.attempt.wasSent { self.lastAnswer = failure }
+    if call.attempt.wasSent || failure.reason == .nodeRefused { self.lastAnswer = failure }
     guard pause != .none, let answer = self.lastAnswer.take(), Self.haveAllDeclined(answer, pause) else { return false }
     if await self.isServedAbove(within: call.schedule.remaining(.now)) {
       // Only this cluster can tell whether it has made the change. Later calls start above nevertheless.
       return !(self.state.isMutation && self.state.mayHaveTakenEffect)
     }
-    if self.state.endsIfNotServing, answer.reason == .notServing { throw answer }
+    if self.state.endsIfNotServing, answer.reason == .notServing || answer.isKeylessNode { throw answer }
     return false
   }
 
@@ -163,7 +163,8 @@ struct ClientCallPolicy: CallPolicy {
   private static func haveAllDeclined(_ answer: BlocktreeError, _ pause: LeaderSearch.Pause) -> Bool {
     if case .election(let round) = pause { return round >= Self.leaderlessRoundsMin }
     // A removed node that has not learned of its removal reports that it cannot reach its parent.
-    return answer.isUnknownCall || [.notServing, .peerUnreachable, .parentUnreachable].contains(answer.reason)
+    let reasons: [BlocktreeError.Reason?] = [.notServing, .peerUnreachable, .parentUnreachable, .nodeRefused]
+    return answer.isUnknownCall || reasons.contains(answer.reason)
   }
 
   private mutating func isServedAbove(within remaining: Duration?) async -> Bool {

@@ -7,6 +7,8 @@ private import Support
 internal import Transport
 package import Trust
 
+private import struct Synchronization.Atomic
+
 /// The latest incarnation of each sector cluster that the client knows of. After a recovery, members of the earlier
 /// incarnation may still answer because they do not know about it. Their answers are refused, so that a client that has
 /// seen the recovered cluster never sees older data again.
@@ -24,6 +26,8 @@ package final class KnownIncarnations: Sendable {
     var lastValidHeaders: [TreePath: String] = [:]
     /// The directories whose last answer came from an earlier incarnation.
     var outdated: Set<TreePath> = []
+    /// The directories whose recovery this client has learned of since it started.
+    var newlyRecovered: Set<TreePath> = []
   }
 
   /// The maximum number of directories to remember, which is more than a client ever needs.
@@ -35,6 +39,7 @@ package final class KnownIncarnations: Sendable {
   private let savesReportedRecoveries: Bool
   private let root: RootCertificate
   private let state: Mutex<State>
+  private let changes: Atomic<Int> = Atomic(0)
 
   /// - Parameters:
   ///   - directory: the profile's directory; empty for a profile without a directory.
@@ -51,6 +56,16 @@ package final class KnownIncarnations: Sendable {
       state.generations[place] = warrant.generation
     }
     self.state = Mutex(state)
+  }
+
+  /// The latest warrant of each generation.
+  var warrants: [RecoveryWarrant] { self.state.withLock { Array($0.warrants.values) } }
+
+  /// Grows whenever ``warrants`` changes.
+  var changeCount: Int { self.changes.load(ordering: .acquiring) }
+
+  func hasLearnedRecovery(of directory: TreePath) -> Bool {
+    self.state.withLock { $0.newlyRecovered.contains(directory) }
   }
 
   /// The latest known incarnation; 1 if no recovery is known.
@@ -119,7 +134,10 @@ package final class KnownIncarnations: Sendable {
       state.generations[directory] = warrant.generation
       state.warrants[warrant.generation] = warrant
       state.lastValidHeaders[directory] = text
-      return present == warrant ? .current : .newer
+      if present == warrant { return .current }
+      state.newlyRecovered.insert(directory)
+      self.changes.add(1, ordering: .releasing)
+      return .newer
     }
   }
 
@@ -157,7 +175,7 @@ package final class KnownIncarnations: Sendable {
   }
 
   /// Reads the warrants, by the directories whose processes have shown them.
-  private static func read(_ directory: String, _ root: RootCertificate) throws -> [TreePath: RecoveryWarrant] {
+  static func read(_ directory: String, _ root: RootCertificate) throws -> [TreePath: RecoveryWarrant] {
     let path = "\(directory)/\(self.fileName)"
     guard PrivateFiles.exists(path) else { return [:] }
     let texts = try JSONDecoder().decode([String: String].self, from: Data(try PrivateFiles.readText(path).utf8))

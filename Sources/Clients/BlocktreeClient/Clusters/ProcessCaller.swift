@@ -78,6 +78,7 @@ package final class ProcessCaller: Sendable {
     var obstacle: (node: ClusterEndpoints.Endpoint?, error: BlocktreeError)?
     while true {
       var failure: BlocktreeError
+      var hasRunBody: Bool = false
       let former = (policy: policy, schedule: call.schedule)
       do {
         let (place, connection) = try await self.connect(&call, policy)
@@ -85,7 +86,7 @@ package final class ProcessCaller: Sendable {
         var options = CallOptions.defaults
         options.timeout = call.schedule.remaining(.now)
         if let remaining = options.timeout, remaining <= .zero { throw self.timeoutErrorWithAddress }
-        call.attempt.wasSent = true
+        (call.attempt.wasSent, hasRunBody) = (true, true)
         policy.willSend(over: connection, &call.schedule)
         let result = try await body(connection, options)
         self.state.withLock { $0.registry.served(place, sentAt: call.attempt.selection) }
@@ -97,10 +98,14 @@ package final class ProcessCaller: Sendable {
           call.attempt = CallProgress.Attempt()
           continue
         }
+        // A refused node counts as unreachable, and must not prolong the wait for the others.
+        if (try? BlocktreeError(thrown: error))?.reason == .nodeRefused {
+          (policy, call.schedule, call.attempt.wasSent) = (former.policy, former.schedule, false)
+        }
         failure = try policy.failure(from: error, call)
       }
       let wasSent = call.attempt.wasSent
-      if !wasSent { hasFailedToConnect = true }
+      if !hasRunBody { hasFailedToConnect = true }
       // A node that names a leader has met no obstacle.
       if KnownProcess(leaderIn: failure) != nil {
         obstacle = nil
@@ -114,7 +119,7 @@ package final class ProcessCaller: Sendable {
       let hasFound = isOutage ? await policy.findProcesses(after: &failure, &call) : false
       if !hasFound {
         policy.review(&failure, &call)
-        guard !wasSent || isReplayable() else { throw failure }
+        guard !hasRunBody || isReplayable() else { throw failure }
         if try await policy.leavesCluster(after: failure, pause: pause, call) {
           call.isUnreachable = true
           throw failure
@@ -123,11 +128,11 @@ package final class ProcessCaller: Sendable {
           after: failure, wasSent: wasSent, isRepeatable: isRepeatable(), pause: pause, now: .now, using: &random)
         guard let delay else {
           // A node without the service, such as a storage-only node beside a dead gateway, does not count as reached.
-          let isUnserved: Bool = !wasSent || failure.isUnknownCall && hasFailedToConnect
+          let isUnserved: Bool = failure.isUnknownCall ? hasFailedToConnect : !wasSent
           // The deadline can come in the middle of a round.
           call.isUnreachable = isUnserved && !call.search.anyDeclined && failure.code != .deadlineExceeded
-          if failure.isUnknownCall, let obstacle { throw obstacle.error }
-          guard failure.isUnknownCall, hasFailedToConnect else { throw failure }
+          if failure.isUnknownCall || failure.reason == .nodeRefused, let obstacle { throw obstacle.error }
+          guard failure.isUnknownCall, !failure.isKeylessNode, hasFailedToConnect else { throw failure }
           // The directory tells error texts that the nodes with the service could not be reached.
           throw BlocktreeError(
             code: failure.code, message: failure.message, metadata: ["directory": "\(self.home)"], retry: failure.retry)

@@ -79,6 +79,7 @@ final class ClientRouter: Sendable {
       routes: ClientRoutes(directories, seed: .random(in: .min ... .max)), clusters: clusters)
     self.state = Mutex(State(files: table, queries: table, defaultCluster: home, isDefaultDirectoryAssumed: isSupposed))
     shared.helperFinder.setRouter(self)
+    shared.news.setRouter(self)
   }
 
   /// The directory that a process serves, which is the one that contains its credential.
@@ -103,6 +104,7 @@ final class ClientRouter: Sendable {
       group.addTask { await self.watchForSleep() }
       group.addTask { await Self.watchTransferProgress { self.connections } }
       group.addTask { await self.runMemberListRefresh() }
+      group.addTask { await self.runNewsChecks() }
       group.addTask { await self.shared.fileOperationStreams.run() }
       group.addTask { await self.shared.largeCalls.run() }
       group.addTask { await self.shared.leaseRenewer.run() }
@@ -113,6 +115,7 @@ final class ClientRouter: Sendable {
       group.cancelAll()
     }
     await self.shared.memory?.save()
+    await self.shared.trust.save()
   }
 
   func beginGracefulShutdown() {

@@ -73,13 +73,15 @@ package struct RetrySchedule: Sendable {
     using random: inout some RandomNumberGenerator
   ) -> Duration? {
     if wasSent { (self.hasSentInRound, self.unreachedRoundCount) = (true, 0) }
-    if error.isTransient { self.hasTransientFailureInRound = true }
+    let isRefused: Bool = error.reason == .nodeRefused
+    if error.isTransient, !isRefused { self.hasTransientFailureInRound = true }
     // Nothing was sent, and there is another process to try at once.
     if !wasSent, pause == .none { return self.isInTime(now) ? .zero : nil }
     // Waiting does not help if a process does not know the call, but another process may know it. A storage-only node
     // says so at once, while the node beside it restarts.
-    if error.isUnknownCall {
-      guard pause != .outage || self.hasTransientFailureInRound && now < self.unreachableRetryEnd else { return nil }
+    if error.isUnknownCall || isRefused {
+      let end: Instant = max(self.unreachableRetryEnd, isRefused ? self.outageEnd ?? now : now)
+      guard pause != .outage || self.hasTransientFailureInRound && now < end else { return nil }
     } else {
       guard error.isTransient, !wasSent || isRepeatable || error.hadNoEffect else { return nil }
       if wasSent, error.reason != .notLeader { self.leaderlessSince = nil }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import GRPCCore
 internal import Links
 internal import NIOCore
 internal import NIOPosix
@@ -15,6 +16,8 @@ final class SharedClientState: Sendable {
   /// Runs tasks on the event loop of all the client's connections.
   let executor: EventLoopExecutor
   let incarnations: KnownIncarnations
+  let trust: KnownTrust
+  let news: NewsCheck
   let pool: ConnectionPool
   let lanes: CallLanes
   let monitor: NodeMonitor = NodeMonitor()
@@ -83,6 +86,10 @@ final class SharedClientState: Sendable {
     let incarnations = KnownIncarnations(
       of: profile.directory, root: profile.root, savesReportedRecoveries: !profile.hasExplicitAddresses)
     self.incarnations = incarnations
+    let trust: KnownTrust = KnownTrust(of: profile.directory, root: profile.root, incarnations: incarnations)
+    let news: NewsCheck = NewsCheck(trust, asksOthers: !profile.hasExplicitAddresses)
+    self.trust = trust
+    self.news = news
     let (links, helpers) = (self.links, ConnectionHelperFinder())
     self.helperFinder = helpers
     func makeBroker(_ linkLimits: LinkLimits, helpers: @escaping LinkBroker.FindHelpers) -> LinkBroker? {
@@ -118,8 +125,12 @@ final class SharedClientState: Sendable {
       Dialer(
         security, group: eventLoop, limits: limits, broker: broker, links: links, followsLeader: true,
         interceptorsForPeer: { peer in
-          [ResponseIncarnationCheck(incarnations: incarnations, process: peer.path)]
-            + (trace.map { [TraceInterceptor($0, peer: "\(peer.path)")] } ?? [])
+          var interceptors: [any ClientInterceptor] = [
+            NodeProofCheck(trust: trust, peer: peer, news: news),
+            ResponseIncarnationCheck(incarnations: incarnations, process: peer.path),
+          ]
+          if let trace { interceptors.append(TraceInterceptor(trace, peer: "\(peer.path)")) }
+          return interceptors
         })
     }
     self.pool = ConnectionPool(dialer(broker), preparing: { await reloader?.reloadIfDue() })
@@ -128,7 +139,9 @@ final class SharedClientState: Sendable {
     self.plainDialer = Dialer(security, group: eventLoop, limits: limits)
     self.members = MemberCaller(
       pool: ConnectionPool(
-        Dialer(security, group: eventLoop, limits: limits, broker: memberBroker),
+        Dialer(
+          security, group: eventLoop, limits: limits, broker: memberBroker,
+          interceptorsForPeer: { [NodeProofCheck(trust: trust, peer: $0)] }),
         preparing: { await reloader?.reloadIfDue() }), broker: memberBroker, profile: profile)
     self.largeCalls = LargeCallScheduler(self.dialer)
   }

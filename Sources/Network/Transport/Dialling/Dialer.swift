@@ -199,6 +199,7 @@ package struct Dialer: Sendable {
           forwarding: forwarding)
       }
       let plain: NodeConnection = makeConnection(forwarding: nil)
+      for interceptor in interceptors { (interceptor as? any ConnectionInterceptor)?.attach(to: plain) }
       let connection: NodeConnection = self.callsRequireLeader ? makeConnection(forwarding: plain) : plain
       if kind == .dialled { self.offerEarly?(connection) }
       return connection

@@ -21,9 +21,9 @@ package final class NodeConnection: Sendable {
   package let kind: LinkKind
   /// Runs tasks on the connection's event loop; see ``onEventLoop(_:)``.
   package let executor: EventLoopExecutor
+  package let interceptors: [any ClientInterceptor]
 
   private let transport: NodeClientTransport
-  private let interceptors: [any ClientInterceptor]
   private let state: ConnectionState
   private let handshakeRoundTrip: Duration
   private let withoutLeaderHeader: NodeConnection?
