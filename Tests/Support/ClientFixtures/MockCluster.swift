@@ -62,6 +62,17 @@ final class MockCluster: Sendable {
     var processes: String
     var lifetime = 30_000
     var path: String?
+
+    var message: Blocktree_V1_Redirect {
+      var message = Blocktree_V1_Redirect()
+      message.directory = self.directory
+      message.lifetimeMs = UInt32(self.lifetime)
+      for process in self.processes.split(separator: ";") {
+        let parts: [String] = process.split(separator: "=").map { String($0) }
+        message.processes.append(.with { ($0.path, $0.addresses) = (parts[0], Array(parts.dropFirst())) })
+      }
+      return message
+    }
   }
 
   struct State {
@@ -108,6 +119,16 @@ final class MockCluster: Sendable {
     /// The members that GetStatus lists.
     var listedMembers: [Int] = []
     var statusCallCount: Int = 0
+    /// The number of proofs that each member was asked for.
+    var proofCallCounts: [Int: Int] = [:]
+    /// The statements that each member passes on.
+    var statements: [Int: [TrustStatement]] = [:]
+    /// Credential files that members show instead of their own.
+    var shownCredentials: [Int: [UInt8]] = [:]
+    /// The scopes of all queries.
+    var askedScopes: [String] = []
+    /// The members that have received a call of Stat.
+    var statMembers: Set<Int> = []
     /// Whether members that decline name the leader.
     var namesLeader = true
     /// Members that refuse every credential, like those of the former release before they have a store.
@@ -259,15 +280,19 @@ final class MockCluster: Sendable {
   }
 
   /// Runs the members while `body` runs.
+  ///
+  /// - Parameter storageOnly: the members whose credentials lack the filesystem service. They answer its calls, too.
   static func run(
     _ count: Int = 3, in directory: String = "/", of domain: TestDomain? = nil, incarnation: RecoveryWarrant? = nil,
-    _ body: (MockCluster) async throws -> Void
+    storageOnly: Set<Int> = [], _ body: (MockCluster) async throws -> Void
   ) async throws {
     let cluster = try MockCluster(
       count: count, in: directory, of: domain, incarnation: incarnation)
     let result: Result<Void, any Error>
     do {
-      for index in 0..<count { try await cluster.start(index) }
+      for index in 0..<count {
+        try await cluster.start(index, services: storageOnly.contains(index) ? [.sector] : [.sector, .filesystem])
+      }
       try await body(cluster)
       result = .success(())
     } catch {
@@ -277,9 +302,9 @@ final class MockCluster: Sendable {
     try result.get()
   }
 
-  private func start(_ index: Int) async throws {
+  private func start(_ index: Int, services: [Service]) async throws {
     let path = (self.directory == "/" ? "" : self.directory) + "/node\(index + 1)"
-    let process = try self.domain.principal(.process, path)
+    let process = try self.domain.principal(.process, path, services: services)
     let security = try TransportSecurity(
       root: self.domain.root, identity: .init(chain: process.chain, key: process.key),
       admits: { _ in
@@ -297,7 +322,8 @@ final class MockCluster: Sendable {
     let server = GRPCServer(
       transport: transport,
       services: [
-        TestFilesystem(cluster: self, index: index), TestDiscovery(cluster: self),
+        TestFilesystem(cluster: self, index: index),
+        TestDiscovery(cluster: self, index: index, credential: process.file),
         TestSectors(cluster: self, index: index), TestMember(cluster: self), TestLostAnswers(cluster: self),
       ])
     let task = Task<Void, Never> { try? await server.serve() }
@@ -325,6 +351,13 @@ final class MockCluster: Sendable {
     try await self.withProfile(known) { profile in
       try await BlocktreeClient.withClient(profile, configuration: configuration, body)
     }
+  }
+
+  /// A statement that revokes a member's credential.
+  func revocation(of index: Int) throws -> TrustStatement {
+    try TrustStatement(
+      .revocation(.init(path: TreePath(parsing: self.members[index].path), serial: 1)),
+      in: IncarnationID(generation: 1, warrant: self.incarnation), signedBy: self.domain.authority)
   }
 
   /// The processes as text, in the format of error metadata.
@@ -507,6 +540,7 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
   private var unimplemented: RPCError { RPCError(code: .unimplemented, message: "not in these tests") }
 
   func stat(request: Blocktree_V1_StatRequest, context: ServerContext) async throws -> Blocktree_V1_StatResponse {
+    self.cluster.state.withLock { _ = $0.statMembers.insert(self.index) }
     try self.cluster.requireHere(request.path)
     try await self.catchUp()
     if !self.cluster.state.withLock({ $0.readingFollowers.contains(self.index) }) {
@@ -1060,12 +1094,31 @@ struct TestFilesystem: Blocktree_V1_FilesystemService.SimpleServiceProtocol {
 /// The discovery service of all members.
 struct TestDiscovery: RegistrableRPCService {
   let cluster: MockCluster
+  let index: Int
+  let credential: CredentialFile
 
   func registerMethods<Transport: ServerTransport>(with router: inout RPCRouter<Transport>) {
+    router.answer(Blocktree_V1_DiscoveryService.Method.GetNodeProof.descriptor) {
+      (_: Blocktree_V1_GetNodeProofRequest) -> Blocktree_V1_GetNodeProofResponse in
+      let (statements, shown): ([TrustStatement], [UInt8]?) = self.cluster.state.withLock { state in
+        state.proofCallCounts[self.index, default: 0] += 1
+        return (state.statements[self.index] ?? [], state.shownCredentials[self.index])
+      }
+      var proof = Blocktree_V1_GetNodeProofResponse()
+      proof.credential = Data(shown ?? self.credential.bytes)
+      proof.generation = self.cluster.incarnation?.generation ?? (self.cluster.directory == "/" ? 1 : 2)
+      proof.news.statements = statements.map { Data($0.bytes) }
+      if let warrant = self.cluster.incarnation { proof.news.warrants = [Data(warrant.bytes)] }
+      return proof
+    }
     router.answer(Blocktree_V1_DiscoveryService.Method.Find.descriptor) {
       (request: Blocktree_V1_FindRequest) -> Blocktree_V1_FindResponse in
       if let refusal = self.cluster.state.withLock({ $0.refusal }) { throw refusal }
+      self.cluster.state.withLock { $0.askedScopes.append(request.scope) }
       guard let findings = self.cluster.state.withLock({ $0.findings }) else {
+        if let redirect = self.cluster.state.withLock({ $0.redirect })?(request.scope) {
+          return .with { $0.redirect = redirect.message }
+        }
         throw RPCError(code: .unimplemented, message: "not in this test")
       }
       return findings(request)

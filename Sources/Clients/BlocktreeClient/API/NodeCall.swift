@@ -27,8 +27,11 @@ struct NodeCall: Sendable {
     try await self.client.core.callFollowingRedirects(while: { followsRedirects && !hasAnswered.isSet }) { cluster in
       try await cluster.call(
         timeout: watched.timeout, isRepeatable: { self.isRepeatable }, isReplayable: { !hasAnswered.isSet }
-      ) {
-        try await self.send(watched.sending(only: request), over: $0, $1)
+      ) { connection, options in
+        if let path = try RequestPaths.firstPath(outside: connection.peer.directory, in: request, of: self.method) {
+          try await connection.requireInDirectory(path, cluster.shared.trust, options)
+        }
+        try await self.send(watched.sending(only: request), over: connection, options)
       }
     }
   }
@@ -42,8 +45,12 @@ struct NodeCall: Sendable {
   /// Passes a stream of requests to the profile's cluster.
   func passStream(_ call: ByteCall) async throws {
     let cluster: ClusterCaller = self.client.core.defaultCluster
-    try await cluster.call(timeout: call.timeout, isRepeatable: { false }, isReplayable: { false }) {
+    let hasBegun: Flag = Flag()
+    try await cluster.call(timeout: call.timeout, isRepeatable: { false }, isReplayable: { !hasBegun.isSet }) {
       connection, options in
+      // Leave a refused node while the requests are still unread.
+      try await cluster.shared.trust.require(self.privacy(at: connection), at: connection)
+      hasBegun.set()
       var watched: ByteCall = call
       watched.answered = { response in
         // The caller cannot choose a node, so its next stream must go to the leader.
@@ -84,9 +91,31 @@ struct NodeCall: Sendable {
 
   private func send(_ call: ByteCall, over connection: NodeConnection, _ options: CallOptions) async throws {
     let monitor: NodeMonitor = self.client.core.shared.monitor
-    try await self.inLane(near: connection) { lane in
-      try await monitor.watching(lane) { try await call.send(self.method, over: lane.client, options) }
+    try await self.confined(call, to: connection.peer.directory).reportingOwnErrors { call in
+      try await self.inLane(near: connection) { lane in
+        try await monitor.watching(lane) { try await call.send(self.method, over: lane.client, options) }
+      }
     }
+  }
+
+  private func privacy(at connection: NodeConnection) -> CallPrivacy {
+    CallPrivacy(
+      service: self.method.service.fullyQualifiedService, method: self.method.method, paths: [],
+      atNodeIn: connection.peer.directory)
+  }
+
+  /// Makes the call fail at the first request that names a path outside the directory.
+  private func confined(_ call: ByteCall, to directory: TreePath) -> ByteCall {
+    if directory.isRoot { return call }
+    var confined: ByteCall = call
+    confined.next = { [method] in
+      guard let request = try await call.next() else { return nil }
+      if let path = try RequestPaths.firstPath(outside: directory, in: request, of: method) {
+        throw BlocktreeError.crossGeneration("\(directory)", "\(path)")
+      }
+      return request
+    }
+    return confined
   }
 
   /// Makes one attempt of a routed call, and returns its answers.

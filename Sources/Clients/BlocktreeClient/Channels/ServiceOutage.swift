@@ -16,7 +16,7 @@ struct ServiceOutage {
       case .notExposed: self = .notExposed
       case .limitReached: self = .full
       case _ where error.isLastingRefusal || error.code == .notFound: self = .refused
-      default: self = error.code == .unimplemented ? .unsupported : .unreachable
+      default: self = error.code == .unimplemented || error.isKeylessNode ? .unsupported : .unreachable
       }
     }
 

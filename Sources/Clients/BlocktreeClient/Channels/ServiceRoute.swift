@@ -68,7 +68,11 @@ struct ServiceRoute: Sendable {
   private func use(_ choice: ExposingProcessSearch.Choice) async {
     guard let lane = self.queue.choose(choice.connection.proxyUpstream) else { return }
     let further: NodeConnection? = try? await withTimeout(Self.laneTimeout) {
-      try await self.pool.connection(to: choice.endpoint.address, expecting: choice.connection.peer.path, lane: lane)
+      let connection: NodeConnection = try await self.pool.connection(
+        to: choice.endpoint.address, expecting: choice.connection.peer.path, lane: lane)
+      // Calls to exposed servers pass no interceptor.
+      try await self.name.requireProof(at: connection)
+      return connection
     }
     if let further { self.queue.addLane(further.proxyUpstream) }
   }

@@ -123,13 +123,16 @@ final class ClusterCaller: Sendable {
       clusterCallState = policy.state
       clusterCallState.isUnreachable = call.isUnreachable
     }
+    let privatePath: TreePath? = clusterCallState.privatePath
+    self.shared.news.beginIfDue(for: self.home)
     do {
       return try await self.processes.call(&call, &policy, isRepeatable: isRepeatable, isReplayable: isReplayable) {
         connection, options in
         let wait = AwaitedTransferProgress.beginWaitingIfMeasured(connection)
         defer { wait?.end() }
         return try await self.pendingCalls.counting {
-          try await connection.onEventLoop { try await body(connection, options) }
+          if let privatePath { try await connection.requireInDirectory(privatePath, self.shared.trust, options) }
+          return try await connection.onEventLoop { try await body(connection, options) }
         }
       }
     } catch let error as BlocktreeError {
@@ -145,6 +148,7 @@ final class ClusterCaller: Sendable {
     // Opening a session changes no files, so record its outcome separately from that of the change.
     var own = ClusterCallState(waitsForProcesses: clusterCallState.waitsForProcesses, sendsEarly: true)
     own.routeCheck = clusterCallState.routeCheck
+    own.privatePath = clusterCallState.privatePath
     defer { clusterCallState.isUnreachable = own.isUnreachable }
     return try await ids.next {
       let session = try await self.call(timeout: timeout, &own) { connection, options in
@@ -235,6 +239,8 @@ struct ClusterCallState {
   var endsIfNotServing: Bool = false
   /// Runs when all nodes have declined the call; nil if the call cannot go to a cluster above.
   var routeCheck: RouteCheck?
+  /// The path that the call reveals, or one above all such paths. A node of another directory does not get the call.
+  var privatePath: TreePath?
   /// Whether the call changes something.
   var isMutation = false
   /// Whether the call may have been carried out although it failed.

@@ -22,7 +22,10 @@ struct ClusterRead<Value: Sendable>: Sendable {
     let cluster: ClusterCaller = attempt.cluster
     let read: ClusterRead = ClusterRead(cluster: cluster, path: attempt.path, body: body)
     attempt.clusterCallState.sendsEarly = true
-    if cluster.choosesByDistance { return try await read.performAtBestMember(in: &attempt) }
+    if cluster.choosesByDistance, cluster.home.isSameOrAncestor(of: attempt.resolvedPath) {
+      cluster.shared.news.beginIfDue(for: cluster.home)
+      return try await read.performAtBestMember(in: &attempt)
+    }
     return try await attempt.call(isReplayable: { !read.delivery.hasBegun }) { try await body($0, $1, read.delivery) }
   }
 

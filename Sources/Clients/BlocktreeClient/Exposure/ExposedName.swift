@@ -44,10 +44,16 @@ struct ExposedName: Sendable {
       code: .unavailable, reason: .peerUnreachable, message: "cannot reach \(process.path)", retry: .elsewhere)
   }
 
+  /// Returns if the node may see the calls of this scope.
+  func requireProof(at connection: NodeConnection) async throws {
+    try await self.client.core.shared.trust.require(.confidential([self.scope]), at: connection)
+  }
+
   /// Throws the error that a call would get at this process.
   ///
   /// The check may queue behind the data of calls, so it times out only while the connection transfers nothing.
   func check(at connection: NodeConnection) async throws {
+    try await self.requireProof(at: connection)
     var options = CallOptions.defaults
     options.timeout = min(Self.checkTimeout, self.client.timeout ?? Self.checkTimeout)
     let request = Blocktree_V1_CheckExposedRequest.with { ($0.scope, $0.service) = ("\(self.scope)", self.service) }

@@ -110,6 +110,7 @@ final class ExposureLink: Sendable {
 
   private func exposeOnce(whenSilent: @escaping @Sendable () -> Void) async throws {
     let (client, shared) = (self.name.client, try await self.name.connection(to: self.state.withLock { $0.process }))
+    try await self.name.requireProof(at: shared)
     // A node that is still joining would only close the reverse connection. Other errors concern callers, not hosts.
     do { try await self.name.check(at: shared) } catch is RPCError {}
     // The client closes its shared connections after a few late answers, which would end the running calls.
@@ -118,11 +119,15 @@ final class ExposureLink: Sendable {
       kind: shared.kind)
     defer { control.close() }
     async let _ = control.run()
+    try await self.name.requireProof(at: control)
     let connection = try await ExposingConnection(
-      client.byteStream(to: control.peer.path, refresh: false), to: control.peer.path, client.core.shared.dialer,
-      backend: self.backend)
-    // A stopping process ends the registration first, and lets the running calls finish.
-    defer { connection.close(within: TransportLimits().drainTimeout) }
+      client.byteStream(to: control.peer.path, refresh: false), to: control.peer.path, keyID: control.peer.keyID,
+      client.core.shared.dialer, backend: self.backend)
+    defer {
+      // A stopping process ends the registration first, and lets the running calls finish.
+      let isVoid: Bool = client.core.shared.trust.current.isVoid(control.peer)
+      connection.close(within: isVoid ? .zero : TransportLimits().drainTimeout)
+    }
     self.state.withLock { state in
       state.connections.append(connection)
       state.currentToken = connection.token

@@ -46,7 +46,8 @@ struct ExposureProgress {
       let failures = self.failures
       let refusals = failures.filter(\.isLastingRefusal)
       if let refusal = refusals.first, !self.isReady || 2 * refusals.count > failures.count { throw refusal }
-      if !self.isReady, let first = failures.first, failures.allSatisfy({ $0.code == .unimplemented }) { throw first }
+      let isUnsupported: Bool = failures.allSatisfy { $0.code == .unimplemented || $0.isKeylessNode }
+      if !self.isReady, let first = failures.first, isUnsupported { throw first }
     }
     var events: [ServerExposure.Event] = []
     switch (former, state) {

@@ -4,6 +4,7 @@ internal import BlocktreeSchema
 internal import GRPCCore
 internal import SwiftProtobuf
 internal import Transport
+internal import Trust
 
 extension Client {
   /// Lets a node copy a file's content, if that still has this token.
@@ -34,6 +35,9 @@ extension Client {
         if let id { request.header.operation = id }
         var mayBeDone: Bool = false
         return try await cluster.call(timeout: nil, &state) { connection, options in
+          guard RequestPaths.lies(request.source, in: connection.peer.directory) else {
+            throw BlocktreeError.crossGeneration(request.source, request.header.path)
+          }
           (wasRepeated, request.header.isFirstAttempt) = (mayBeDone, !mayBeDone)
           do {
             return try await cluster.shared.lanes.run(near: connection) { lane in

@@ -247,7 +247,8 @@ extension Client {
         } catch {
           try Task.checkCancellation()
           let error = try BlocktreeError(thrown: error)
-          guard error.reason == .noSuchService || error.code == .unimplemented else { throw error }
+          let isUnserved: Bool = error.reason == .noSuchService || error.reason == .nodeRefused
+          guard isUnserved || error.code == .unimplemented else { throw error }
         }
       }
       guard kind == .nearest, let parent = (try? TreePath(parsing: directory))?.parent else { break }

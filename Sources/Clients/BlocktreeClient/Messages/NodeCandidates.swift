@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
 internal import Transport
 internal import Trust
 
@@ -39,8 +40,28 @@ struct NodeCandidates {
     LocalProcesses.localFirst(processes.filter(\.carriesMessages).shuffled())
   }
 
-  /// Connects to a node that was not returned before; nil if none can be reached before the deadline.
+  /// Connects to a node that may carry messages, and was not returned before; nil if none can be reached before the
+  /// deadline.
   mutating func next(until deadline: ContinuousClock.Instant?) async throws -> NodeConnection? {
+    while let connection = try await self.nextConnection(until: deadline) {
+      let check: NodeProofCheck = self.client.core.shared.trust.check(of: connection)
+      if check.hasAccepted(privateCalls: true) { return connection }
+      let monitor: NodeMonitor = self.client.core.shared.monitor
+      do {
+        try await withTimeout(deadline.map { $0 - .now }) {
+          try await monitor.watching(connection) { try await check.require(.confidential([])) }
+        }
+        return connection
+      } catch {
+        try Task.checkCancellation()
+        if try BlocktreeError(thrown: error).isKeylessNode { continue }
+        self.missed.append(FoundProcess(path: "\(connection.peer.path)", services: [], addresses: []))
+      }
+    }
+    return nil
+  }
+
+  private mutating func nextConnection(until deadline: ContinuousClock.Instant?) async throws -> NodeConnection? {
     let shared: SharedClientState = self.client.core.shared
     while true {
       if self.healthy.isEmpty { swap(&self.healthy, &self.doubtful) }

@@ -41,6 +41,8 @@ public struct JoinPackage: Sendable {
   public let processes: [Profile.Process]
   /// The domain's DNS name; nil for none.
   package let domainDNSName: DNSName?
+  /// The statements about nodes that the issuing node knew. They are not verified yet.
+  package let news: NodeTrust.News
   private let bytes: [UInt8]
 
   /// The largest size of a package in bytes.
@@ -76,6 +78,7 @@ public struct JoinPackage: Sendable {
       }
       self.processes = message.startFrom.map { Profile.Process(path: $0.path, addresses: $0.addresses) }
       self.domainDNSName = message.dns.isEmpty ? nil : try DNSName(parsing: message.dns)
+      self.news = NodeTrust.News(message.news)
       self.bytes = try message.serializedBytes()
     } catch {
       throw .invalid("The join package is damaged.", field: "join_package")

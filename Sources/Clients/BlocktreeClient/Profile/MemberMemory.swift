@@ -22,6 +22,8 @@ package final class MemberMemory: Sendable {
 
   /// How often one of the profile's short-lived programs asks for the members.
   private static let checkIntervalSeconds: Int64 = 60
+  /// How many addresses a member keeps that it no longer publishes.
+  private static let formerAddressCountMax: Int = 2
   /// How long a silent address is tried last.
   private static let silenceSeconds: Int64 = 86_400
   /// The profile may be in a mounted folder that needs this client.
@@ -109,10 +111,15 @@ package final class MemberMemory: Sendable {
     }
   }
 
-  /// Replaces the members of a directory. A member without addresses keeps the known ones.
+  /// Adds the members of a directory. The list may come from a removed node, so it cannot make the client forget a
+  /// member, or its latest addresses.
   ///
-  /// - Parameter members: empty if the process did not list them.
-  func noteMembers(_ members: [KnownProcess], of directory: TreePath) {
+  /// - Parameters:
+  ///   - members: empty if the process did not list them.
+  ///   - hasEnded: whether to forget a member that is not listed.
+  func noteMembers(
+    _ members: [KnownProcess], of directory: TreePath, forgetting hasEnded: (TreePath) -> Bool = { _ in false }
+  ) {
     guard self.directories.contains(directory) else { return }
     let members = members.filter { $0.path.parent == directory }
     self.state.withLock { state in
@@ -129,15 +136,23 @@ package final class MemberMemory: Sendable {
       }
       // Keep the order, so that equal members need no write.
       let kept = former.filter { present.contains($0) || (try? TreePath(parsing: $0.path))?.parent != directory }
+      var unlisted: [Member] = []
+      for member in former where !kept.contains(member) {
+        guard let path = try? TreePath(parsing: member.path) else { continue }
+        let isListed: Bool = members.contains { $0.path == path }
+        let count: Int = unlisted.filter { $0.path == member.path }.count
+        if isListed ? count < Self.formerAddressCountMax : !hasEnded(path) { unlisted.append(member) }
+      }
       var seen = self.configured
-      state.content.members = Array((kept + present).filter { seen.insert($0).inserted }.prefix(MemberFile.countMax))
+      let all: [Member] = (kept + present + unlisted).filter { seen.insert($0).inserted }
+      state.content.members = Array(all.prefix(MemberFile.countMax))
     }
   }
 
-  /// Replaces the members of a directory by the full nodes that its gateway has named. Later programs try them first.
-  func noteFullNodes(_ nodes: [KnownProcess], of directory: TreePath) {
+  /// Adds the full nodes that a directory's gateway has named. Later programs try them first.
+  func noteFullNodes(_ nodes: [KnownProcess], of directory: TreePath, forgetting hasEnded: (TreePath) -> Bool) {
     guard self.directories.contains(directory) else { return }
-    self.noteMembers(nodes, of: directory)
+    self.noteMembers(nodes, of: directory, forgetting: hasEnded)
     let named: [String] = nodes.filter { $0.path.parent == directory }.map(\.path.description)
     self.state.withLock { state in
       let others: [String] = (state.content.preferred ?? []).filter {

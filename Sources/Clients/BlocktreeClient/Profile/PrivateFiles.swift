@@ -18,8 +18,10 @@ enum PrivateFiles {
 
   static func exists(_ path: String) -> Bool { Files.exists(path) }
 
-  static func readText(_ path: String) throws(ProfileError) -> String {
-    guard let text = SavedText.decoded(try Files.read(path)) else { throw ProfileError(path, .malformed("not UTF-8")) }
+  /// - Parameter limit: in bytes; nil for the usual one.
+  static func readText(_ path: String, limit: Int? = nil) throws(ProfileError) -> String {
+    let bytes: [UInt8] = try Files.read(path, limit: limit ?? Files.defaultByteCountMax)
+    guard let text = SavedText.decoded(bytes) else { throw ProfileError(path, .malformed("not UTF-8")) }
     return text
   }
 

@@ -8,7 +8,7 @@ extension Profile {
   /// are new.
   private static let inheritedFiles = [
     FileName.root, FileName.authority, FileName.authorityKey, FileName.description, KnownIncarnations.fileName,
-    Self.backupPlansFile, Self.backupTargetsFile, MemberFile.name,
+    Self.backupPlansFile, Self.backupTargetsFile, MemberFile.name, TrustFile.name,
   ]
 
   /// Creates keys in a new profile directory, and returns the request for their credential in PEM. The private keys
@@ -23,7 +23,8 @@ extension Profile {
       try self.write(keys, to: "\(directory)/\(FileName.key)")
       guard let former else { return }
       for file in self.inheritedFiles where PrivateFiles.exists("\(former)/\(file)") {
-        try PrivateFiles.write(PrivateFiles.readText("\(former)/\(file)"), to: "\(directory)/\(file)")
+        let limit: Int? = file == TrustFile.name ? TrustFile.byteCountMax : nil
+        try PrivateFiles.write(PrivateFiles.readText("\(former)/\(file)", limit: limit), to: "\(directory)/\(file)")
       }
       let chain = try self.certify(keys.signing.verifyingKey, succeeding: former, at: .now)
       try PrivateFiles.write(chain.pemRepresentation, to: "\(directory)/\(FileName.credential)")
@@ -92,6 +93,7 @@ extension Profile {
       dns: former == nil ? package.domainDNSName : former?.dnsName)
     try PrivateFiles.write(package.root.pemRepresentation, to: "\(directory)/\(FileName.root)")
     try PrivateFiles.write(verified.credential.chain.pemRepresentation, to: "\(directory)/\(FileName.credential)")
+    self.saveNews(of: package, in: directory)
     // Write this file last: it makes the directory a complete profile.
     try PrivateFiles.write(description.encoded(), to: "\(directory)/\(FileName.description)")
     try PrivateFiles.synchronizeDirectory(directory)
@@ -99,6 +101,18 @@ extension Profile {
 }
 
 extension Profile {
+  /// Lets a new profile refuse revoked nodes from its first call. Ignores errors, because nodes pass the news on, too.
+  private static func saveNews(of package: JoinPackage, in directory: String) {
+    var trust: NodeTrust = NodeTrust(root: package.root)
+    trust.learn(package.news)
+    guard !trust.statements.isEmpty else { return }
+    // Statements count only with their warrant. The root's is the only one whose directory is certain.
+    if let warrant = trust.warrants[1], !PrivateFiles.exists("\(directory)/\(FileName.description)") {
+      try? KnownIncarnations.saveMerged([.root: warrant], into: directory, package.root)
+    }
+    _ = try? TrustFile.saveMerged(trust, NewsLog(), into: directory)
+  }
+
   /// A process of this machine at its loopback address, which still works after the machine's address has changed.
   private static func onLoopback(_ process: Process) -> Process? {
     process.addresses.compactMap { try? NetworkAddress(parsing: $0) }

@@ -16,6 +16,7 @@ package import Trust
 /// | `credential.pem` | the caller's certificate chain, its own first; absent for anonymous callers |
 /// | `key.pem` | the caller's private keys, mode 0600 |
 /// | `members.json` | further members and addresses that clients have learned |
+/// | `trust.json` | the proofs of nodes, and the revocations that clients have learned |
 /// | `lives.json` | after the recovery of a cluster: its signed warrants, as received by the client |
 /// | `authority.pem`, `authority-key.pem` | the caller's authority, if any: chain and private key |
 ///

@@ -190,6 +190,7 @@ extension Client {
       let isInScope = kind == .contained ? directory == parsed : directory.isSameOrAncestor(of: parsed)
       guard isInScope else { throw BlocktreeError.malformedAnswer("directory") }
     }
+    self.core.shared.news.learn(found)
     var learned: (MatchingProcesses, top: TreePath)?
     if query.allAnswersCameFromScopeOrAbove, let top = query.top {
       learned = MatchingProcesses(found, within: lifetime).map { ($0, top) }
@@ -247,10 +248,16 @@ extension Client {
       let response: Blocktree_V1_FindResponse
       do {
         response = try await attempt.call { connection, options in
-          try await connection.discovery.find(request, options: options)
+          // A node knows its own directory, and those above.
+          if !scope.isSameOrAncestor(of: connection.peer.directory) {
+            try await connection.requireInDirectory(scope, self.core.shared.trust, options)
+            try await self.core.shared.trust.require(.confidential([scope]), at: connection)
+          }
+          return try await connection.discovery.find(request, options: options)
         }
       } catch let error as BlocktreeError
-        where query.endsIfNotServing && error.reason == .notServing && !attempt.clusterCallState.isUnreachable
+        where query.endsIfNotServing && (error.reason == .notServing || error.isKeylessNode)
+        && !attempt.clusterCallState.isUnreachable
       {
         throw DeclinedQuery(cluster: attempt.cluster)
       }
@@ -409,7 +416,7 @@ extension FoundProcesses {
 }
 
 extension Redirection {
-  fileprivate init(_ message: Blocktree_V1_Redirect) throws(BlocktreeError) {
+  init(_ message: Blocktree_V1_Redirect) throws(BlocktreeError) {
     guard let directory = try? TreePath(parsing: message.directory) else { throw .malformedAnswer("directory") }
     guard message.processes.count <= Self.processCountMax else { throw .malformedAnswer("processes") }
     var processes: [KnownProcess] = []

@@ -40,7 +40,20 @@ extension ClientRouter {
     }
   }
 
-  /// Reads the members beside the first calls of `body`, unless a program of the profile has done that recently.
+  /// Keeps the news about the clusters in use current, even if the client only has long streams to them.
+  func runNewsChecks() async {
+    while (try? await Task.sleep(for: Self.memberListCheckInterval)) != nil {
+      let own: Set<TreePath> = Set([self.defaultCluster.home] + self.profile.startingPoints.compactMap(\.path?.parent))
+      for connection in self.shared.trust.privateConnections {
+        let directory: TreePath = connection.peer.directory
+        self.shared.news.beginIfDue(for: directory, beside: connection, sharesConnections: own.contains(directory))
+      }
+      await self.shared.trust.save()
+    }
+  }
+
+  /// Reads the members beside the first calls of `body`, unless a program of the profile has done that recently. Then
+  /// lets the checks for news finish.
   func checkingMembers<Result>(during body: () async throws -> Result) async throws -> Result {
     try await withThrowingTaskGroup(of: Void.self) { group in
       group.addTask {
@@ -48,8 +61,14 @@ extension ClientRouter {
         // The program may have used only the nearest member.
         if !Task.isCancelled { await self.checkMembersIfDue() }
       }
-      let result: Result = try await body()
+      let result: Result
+      do { result = try await body() } catch {
+        // The error may come from a removed node.
+        await self.shared.news.finishChecks(within: Self.finalCheckTimeout)
+        throw error
+      }
       self.shared.newConnections.continuation.finish()
+      await self.shared.news.finishChecks(within: Self.finalCheckTimeout)
       return result
     }
   }
@@ -97,8 +116,13 @@ extension ClusterCaller {
       return KnownProcess(path: path, addresses: member.addresses.compactMap { try? NetworkAddress(parsing: $0) })
     }
     for process in processes { self.learn(process) }
-    self.shared.memory?.noteMembers(processes, of: self.home)
+    self.shared.memory?.noteMembers(processes, of: self.home, forgetting: self.hasEnded)
     return processes
+  }
+
+  /// Whether a statement or a warrant confirms that a node, which another one no longer lists, is gone.
+  private func hasEnded(_ node: TreePath) -> Bool {
+    self.shared.incarnations.hasLearnedRecovery(of: self.home) || self.shared.trust.current.hasEndedNode(at: node)
   }
 
   /// Turns to a node of the gateway's directory that both stores and serves files. The gateway stays as a fallback.
@@ -116,7 +140,7 @@ extension ClusterCaller {
       return KnownProcess(path: path, addresses: process.addresses.compactMap { try? NetworkAddress(parsing: $0) })
     }
     for node in nodes { self.learn(node) }
-    self.shared.memory?.noteFullNodes(nodes, of: self.home)
+    self.shared.memory?.noteFullNodes(nodes, of: self.home, forgetting: self.hasEnded)
     let places: [ClusterEndpoints.Endpoint] = self.endpoints.filter { place in
       nodes.contains { $0.path == place.path }
     }

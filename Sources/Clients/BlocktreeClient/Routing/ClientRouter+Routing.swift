@@ -115,6 +115,7 @@ extension ClientRouter {
         timeout: remaining,
         clusterCallState: ClusterCallState(
           waitsForProcesses: step.waitsIfUnreachable && !mayBootstrap, isMutation: isMutation))
+      if kind == .files { now.clusterCallState.privatePath = search.path }
       if !now.clusterCallState.waitsForProcesses, !search.isRedirected {
         now.clusterCallState.routeCheck = RouteCheck(self, kind, directory: step.directory, path: search.path)
       }
@@ -128,7 +129,7 @@ extension ClientRouter {
         self.correctAssumedDirectory()
         try search.redirected(answer.redirection, by: cluster.home)
         observe(.redirected(answer.redirection, by: now.clusterCallState.lastAskedProcess))
-        self.learn(answer.redirection, by: cluster.home, kind)
+        self.learn(answer.redirection, in: now, kind)
       } catch let error as BlocktreeError {
         self.correctAssumedDirectory()
         if mayBootstrap, now.clusterCallState.isUnreachable, !(isMutation && now.clusterCallState.mayHaveTakenEffect) {
@@ -153,6 +154,12 @@ extension ClientRouter {
     }
   }
 
+  private func learn(_ redirection: Redirection, in attempt: ClusterAttempt, _ kind: RoutedService) {
+    self.learn(redirection, by: attempt.cluster.home, kind)
+    guard let node = attempt.clusterCallState.lastAskedProcess else { return }
+    self.shared.trust.noteRedirect(to: redirection.directory, by: node)
+  }
+
   /// How often an operation gets a new id because a thousand later operations were faster. That happens when a program
   /// makes many changes at the same time, and one of them has much more data than the others.
   private static var operationTooOldRetriesMax: Int { 3 }
@@ -169,7 +176,7 @@ extension ClientRouter {
       if mayBeDone { throw BlocktreeError.unknownOutcome(search.original) }
       try search.redirected(redirection, by: attempt.cluster.home)
       observe(.redirected(redirection, by: attempt.clusterCallState.lastAskedProcess))
-      return self.learn(redirection, by: attempt.cluster.home, kind)
+      return self.learn(redirection, in: attempt, kind)
     }
     if attempt.clusterCallState.isUnreachable, !mayBeDone {
       observe(.unreachable(error))

@@ -21,6 +21,8 @@ final class NewsCheck: Sendable {
   private struct State: StateWithWaiters {
     weak var router: ClientRouter?
     var rounds: [TreePath: Round] = [:]
+    /// When a call last looked whether a check is due, by directory.
+    var lastLooks: [TreePath: ContinuousClock.Instant] = [:]
     /// When a private call first had to wait for each directory. Calls wait only once an hour.
     var waitStarts: [TreePath: ContinuousClock.Instant] = [:]
     /// The nodes that searches have found, by directory.
@@ -32,6 +34,7 @@ final class NewsCheck: Sendable {
 
   private static let interval: Duration = .milliseconds(NewsLog.checkIntervalMilliseconds)
   private static let lifetime: Duration = .milliseconds(NewsLog.lifetimeMilliseconds)
+  private static let lookPause: Duration = .milliseconds(500)
   /// Enough for a relayed connection.
   private static let askTimeout: Duration = .seconds(15)
   /// The pool's lane for connections that are opened only for a check.
@@ -65,15 +68,35 @@ final class NewsCheck: Sendable {
 
   // MARK: Asking
 
-  /// Begins a check in the background, unless a program of the profile has made one within the last minute.
+  /// Begins a check in the background, unless one within the last minute has made that unnecessary.
   ///
   /// - Parameters:
   ///   - connection: the one that a call is about to use; nil if the call has yet to dial.
   ///   - sharesConnections: false to leave the client's connections alone, so that they can become idle.
   func beginIfDue(for directory: TreePath, beside connection: NodeConnection? = nil, sharesConnections: Bool = true) {
-    guard !self.hasRecentRound(for: directory) else { return }
-    guard !self.asksOthers || self.trust.log.isCheckDue(for: directory, at: KnownTrust.now) else { return }
+    guard !self.hasRecentRound(for: directory), !self.asksOthers || self.isDue(directory) else { return }
     self.begin(for: directory, beside: connection, sharesConnections: sharesConnections)
+  }
+
+  private func isDue(_ directory: TreePath) -> Bool {
+    let now: ContinuousClock.Instant = .now
+    let router: ClientRouter? = self.state.withLock { state in
+      if let last = state.lastLooks[directory], now < last + Self.lookPause { return nil }
+      state.lastLooks = state.lastLooks.filter { now < $0.value + Self.lookPause }
+      state.lastLooks[directory] = now
+      return state.router
+    }
+    guard let router else { return false }
+    let log: NewsLog = self.trust.log
+    if log.isCheckDue(for: directory, at: KnownTrust.now) { return true }
+    // If the call will have to wait for answers, dial the other nodes beside its own.
+    let known: Set<TreePath> = self.knownNodes(of: directory, router)
+    guard let node = known.first else { return false }
+    return log.wait(beforeCalling: node, known: known, failed: [], waited: 0, at: KnownTrust.now) > 0
+  }
+
+  private func knownNodes(of directory: TreePath, _ router: ClientRouter) -> Set<TreePath> {
+    Set(Self.byNode(self.endpoints(of: directory, router), in: directory).keys)
   }
 
   private func hasRecentRound(for directory: TreePath) -> Bool {
@@ -174,7 +197,7 @@ final class NewsCheck: Sendable {
   func waitForAnswers(beforeCalling node: TreePath) async throws {
     guard self.asksOthers, let router = self.state.withLock({ $0.router }) else { return }
     let directory: TreePath = node.parent ?? .root
-    let known: Set<TreePath> = Set(Self.byNode(self.endpoints(of: directory, router), in: directory).keys)
+    let known: Set<TreePath> = self.knownNodes(of: directory, router)
     guard self.trust.log.wait(beforeCalling: node, known: known, failed: [], waited: 0, at: KnownTrust.now) > 0 else {
       return
     }

@@ -15,13 +15,17 @@ package struct ExposingConnection: Sendable {
   private let channel: any Channel
 
   /// Does the handshake on a channel that has not read anything (`autoRead` off). Closes the channel on an error.
-  package init(_ channel: any Channel, to process: TreePath, _ dialer: Dialer, backend: ProxyBackend) async throws {
+  ///
+  /// - Parameter keyID: the key that the process must show; nil for any key of that path.
+  package init(
+    _ channel: any Channel, to process: TreePath, keyID: Digest32? = nil, _ dialer: Dialer, backend: ProxyBackend
+  ) async throws {
     let token = Promise<LinkToken>()
     channel.eventLoop.execute {
       let opened = channel.eventLoop.makePromise(of: Void.self)
       opened.futureResult.whenFailure { token.settle(.failure($0)) }
       channel.closeFuture.whenComplete { _ in token.settle(.failure(ConnectionError.closed)) }
-      do { try Self.beginHandshake(channel, process, dialer.security, backend, opened, token) } catch {
+      do { try Self.beginHandshake(channel, process, keyID, dialer.security, backend, opened, token) } catch {
         opened.fail(error)
       }
     }
@@ -33,14 +37,15 @@ package struct ExposingConnection: Sendable {
   }
 
   private static func beginHandshake(
-    _ channel: any Channel, _ process: TreePath, _ security: TransportSecurity, _ backend: ProxyBackend,
-    _ opened: EventLoopPromise<Void>, _ token: Promise<LinkToken>
+    _ channel: any Channel, _ process: TreePath, _ keyID: Digest32?, _ security: TransportSecurity,
+    _ backend: ProxyBackend, _ opened: EventLoopPromise<Void>, _ token: Promise<LinkToken>
   ) throws {
     let (limits, eventLoop) = (ProxyLimits.exposingConnection, channel.eventLoop)
     let verification = PeerVerification(security) { credential throws(ConnectionError) in
       guard credential.kind == .process, credential.path == process else {
         throw .unexpectedPeer(expected: process, found: credential.path)
       }
+      guard keyID == nil || keyID == credential.keyID else { throw .peerNotAdmitted(credential.path) }
     }
     let tls = try NIOSSLClientHandler(
       context: security.makeReverseClientContext(), serverHostname: nil,

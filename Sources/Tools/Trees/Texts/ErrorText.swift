@@ -182,6 +182,9 @@ package enum ErrorText {
       "\(error.metadata["process"] ?? "the node") does not serve, because the restore of "
         + "\(error.metadata["restored"] ?? "its cluster") has left it out; 'btrpc doctor' says how to go on"
     case .notLeader: "the cluster has no leader at the moment; check that most of its nodes run, and try again"
+    case .nodeRefused where error.metadata["cause"] == "outdated":
+      "\(error.message); use the restored node, or if that was a test restore, delete lives.json in your profile"
+    case .nodeRefused: "\(error.message); use another node, or see 'btrpc doctor'"
     case .staleIncarnation:
       "\(error.metadata["process"] ?? "the node") has the data from before a recovery or restore of "
         + "\(error.metadata["restored"] ?? "its cluster"); use the restored node, or if that was a test restore, delete "

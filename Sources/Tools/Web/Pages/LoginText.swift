@@ -48,7 +48,8 @@ enum LoginText {
     case .dataLoss: "the stored data is damaged; ask the server's owner to restore it"
     case .crossGeneration: "the two folders are stored on different machines; copy it instead"
     case .operationReused, .operationTooOld, .sessionUnknown: "the result is unknown; check, and try again if necessary"
-    case .peerUnreachable, .parentUnreachable, .notLeader, .redirected, .staleIncarnation: self.unavailable
+    case .peerUnreachable, .parentUnreachable, .notLeader, .redirected, .staleIncarnation, .nodeRefused:
+      self.unavailable
     case .limitReached where error.exceededSpaceLimit != nil:
       ErrorText.spaceLimitText(error, trash: "the trash on the web page")
     case .moreReaders: self.fact(of: error, remedy: "choose another folder, or ask the server's owner")

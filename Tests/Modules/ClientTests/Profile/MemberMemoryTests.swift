@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import BlocktreeClient
 import Foundation
 import Synchronization
 import Testing
 import Trust
 
+@testable import BlocktreeClient
 @testable import ClientFixtures
 
 @Suite("Members that a profile remembers")
@@ -38,14 +38,14 @@ struct MemberMemoryTests {
       try await Parallel.forEach(Array(0..<4), limit: 4) { _ in try await self.runCommand(profile) }
       #expect(self.remembered(profile) == ["/node2", "/node3"])
       #expect(FileManager.default.contents(atPath: "\(profile.directory)/profile.json") == description)
-      #expect(try FileManager.default.contentsOfDirectory(atPath: profile.directory).count == names.count + 1)
+      #expect(try FileManager.default.contentsOfDirectory(atPath: profile.directory).count == names.count + 2)
       cluster.members[0].kill()
       cluster.state.withLock { $0.leader = 2 }
       try await self.runCommand(profile)
     }
   }
 
-  @Test("The file is written only when the members change, and removed members are forgotten")
+  @Test("The file is written only when the members change, and only revoked members are forgotten")
   func changes() async throws {
     try await self.withCluster { cluster, profile, file in
       try await self.runCommand(profile)
@@ -59,6 +59,12 @@ struct MemberMemoryTests {
       cluster.state.withLock { $0.listedMembers = [0, 2] }
       try self.age(file)
       try await self.runCommand(profile)
+      #expect(self.remembered(profile) == ["/node2", "/node3"])
+      let revocation = try cluster.revocation(of: 1)
+      try await withClient(profile) { client in
+        client.core.shared.trust.learn([revocation])
+        _ = try await client.readMembers(of: .root)
+      }
       #expect(self.remembered(profile) == ["/node3"])
     }
   }

@@ -208,7 +208,7 @@ struct RoutedClientTests {
         try await client.makeDirectory("/home/ann")
         try await client.makeDirectory("/site-b/x")
       }
-      #expect(self.asked(site) == ["/home", "/site-b/x"])
+      #expect(self.asked(site) == ["/site-b/x"] && site.state.withLock { $0.askedScopes } == ["/"])
       #expect(self.files(root) == ["/home", "/home/ann"])
     }
   }
@@ -224,7 +224,7 @@ struct RoutedClientTests {
           try await client.makeDirectory("/home/ann")
         }
       }
-      #expect(self.asked(site) == ["/home", "/site-b/x"])
+      #expect(self.asked(site) == ["/site-b/x"] && site.state.withLock { $0.askedScopes } == ["/"])
       #expect(self.files(root) == ["/home", "/home/ann"])
     }
   }

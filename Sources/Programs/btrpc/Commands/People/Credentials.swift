@@ -334,6 +334,7 @@ struct UserAdd: ClientCommand {
   private static func provesNothingWasIssued(_ error: any Error) -> Bool {
     guard let error = (error as? PathFailure)?.error as? BlocktreeError else { return true }
     if error.reason == .peerUnreachable || error.reason == .peerNotTrusted { return true }
+    if error.reason == .nodeRefused, error.hadNoEffect { return true }
     // A process closes the connection when the caller's own credential has been replaced. If that comes before the
     // answer, the next attempt is refused.
     if error.reason == .credentialRefused { return false }

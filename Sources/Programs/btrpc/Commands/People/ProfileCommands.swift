@@ -46,6 +46,9 @@ struct ProfileShow: AsyncParsableCommand {
       it at any time. Commands refresh it at most once a minute. Running Swift programs with a credential refresh it \
       after a second, and then every minute. An address that timed out is tried last for a day.
 
+      trust.json holds the proofs of nodes, and the revocations of removed nodes. Keep it: without it, the profile \
+      accepts a removed node again until it reaches a remaining one.
+
       A read-only profile caches nothing. With --address, or another name in --dns, members.json is neither used nor \
       changed. It is discarded if you replace all addresses in profile.json.
       """)
