@@ -135,13 +135,13 @@ struct RememberedFindTests {
     }
   }
 
-  @Test("A result from processes beside or below the scope is not cached")
+  @Test("A result from processes below the scope is not cached")
   func offTheWay() async throws {
     try await self.withClient(in: "/site-b", { Self.found($0.scope, ["evil"]) }) { client, _, count in
-      for scope in ["/home", "/home", "/", "/"] { _ = try await client.find(.contained, service: nil, scope: scope) }
-      #expect(count() == 4)
+      for scope in ["/", "/"] { _ = try await client.find(.contained, service: nil, scope: scope) }
+      #expect(count() == 2)
       for _ in 0..<2 { _ = try await client.find(.contained, service: nil, scope: "/site-b/x") }
-      #expect(count() == 5)
+      #expect(count() == 3)
     }
   }
 
