@@ -18,12 +18,49 @@ package protocol DiscoveryClient: Sendable {
 
 /// Makes the calls over the connections of a pool.
 package struct PooledDiscoveryClient: DiscoveryClient {
-  private let pool: ConnectionPool
+  /// Throws unless the node at a connection has proved that it may read a scope.
+  package typealias ProofCheck = @Sendable (_ scope: TreePath, _ connection: NodeConnection) async throws -> Void
 
-  package init(_ pool: ConnectionPool) { self.pool = pool }
+  /// The reason with which this node's own checks refuse a key. Another key may answer at the next address.
+  private static let refusedKeyReason: String = "NODE_REFUSED"
+
+  private let pool: ConnectionPool
+  private let disclosure: FindDisclosure
+  private let requireProof: ProofCheck
+
+  package init(_ pool: ConnectionPool, _ disclosure: FindDisclosure, requireProof: @escaping ProofCheck) {
+    self.pool = pool
+    self.disclosure = disclosure
+    self.requireProof = requireProof
+  }
 
   package func find(_ query: FindQuery, at process: KnownProcess) async throws -> FindAnswer {
+    switch self.disclosure.decision(for: query.scope, atNodeIn: process.path.parent ?? .root) {
+    case .send: return try await self.send(query, to: process, needsProof: false)
+    case .sendAfterProof: return try await self.send(query, to: process, needsProof: true)
+    case .askUpwards(let directory): return .redirect(try await self.redirect(towards: directory, from: process))
+    }
+  }
+
+  /// Asks a process which nodes are nearer to a directory above its own.
+  private func redirect(towards directory: TreePath, from process: KnownProcess) async throws -> Redirect {
+    let query: FindQuery = FindQuery(kind: .nearest, service: .filesystem, scope: directory)
+    switch try await self.send(query, to: process, needsProof: false) {
+    case .redirect(let next):
+      return Redirect(directory: next.directory, processes: next.processes, lifetime: next.lifetime)
+    case .found(let found):
+      guard let above = found.directory else {
+        throw StatusDetails(code: .unavailable, message: "it knows no node with keys at or above \(directory)")
+      }
+      return Redirect(directory: above, processes: found.processes, lifetime: found.lifetime)
+    }
+  }
+
+  private func send(_ query: FindQuery, to process: KnownProcess, needsProof: Bool) async throws -> FindAnswer {
     try await self.withConnection(to: process) { connection, options in
+      if needsProof {
+        try await withTimeout(DiscoveryLimits.callTimeout) { try await self.requireProof(query.scope, connection) }
+      }
       let client = Blocktree_V1_DiscoveryService.Client(wrapping: connection.client)
       return try FindAnswer(try await client.find(query.message, options: options))
     }
@@ -65,7 +102,7 @@ package struct PooledDiscoveryClient: DiscoveryClient {
       } catch {
         try Task.checkCancellation()
         let details = StatusDetails(describing: error)
-        guard details.reason == nil else { throw details }
+        guard details.reason == nil || details.reason == Self.refusedKeyReason else { throw details }
         reason = details.message
       }
     }

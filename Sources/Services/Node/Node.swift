@@ -131,8 +131,10 @@ package struct Node: Sendable {
       let context = NodeContext(
         identity: identity, home: home, network: network, listen: listen, pool: pool, eventLoops: eventLoops, end: end,
         run: run, metrics: metrics, start: start, whenReady: whenReady)
+      let trustWatch: TrustWatch = TrustWatch(self.directory, context, logger: self.logger)
       try await network.withRunningConnections {
         // Start before the services, which may wait for another cluster.
+        async let _: Void = trustWatch.run()
         async let _: Void = SeedAdoption(self.configuration.seeds, context, logger: self.logger).run()
         guard services.contains(.sector) else { return try await self.serveAsGateway(context) }
         guard let claim = try await self.awaitGenerationUnlessStopped(context, storedState) else { return }

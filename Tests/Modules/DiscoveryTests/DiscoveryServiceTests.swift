@@ -5,6 +5,8 @@ import Discovery
 import Filesystem
 import Foundation
 import GRPCCore
+import NIOCore
+import NIOPosix
 import Routes
 import SwiftProtobuf
 import Synchronization
@@ -27,6 +29,41 @@ struct DiscoveryServiceTests {
     try await tree.add(.process, "/site/deep/q", [.relay])
     try await tree.add(.user, "/site/deep/bob")
     try await tree.add(.user, "/site/carol")
+  }
+
+  @Test("A node shows the scope of its search only to nodes that may see it")
+  func disclosure() async throws {
+    try await TestServers.with { servers in
+      try await self.fill(servers.tree)
+      let security = try TransportSecurity(
+        root: servers.tree.domain.root, identity: servers.tree.identity(servers.tree.root.process.path.description))
+      let pool = ConnectionPool(Dialer(security, group: MultiThreadedEventLoopGroup.singleton))
+      let running = Task { await pool.run() }
+      defer { running.cancel() }
+      let client = PooledDiscoveryClient(pool, FindDisclosure(directory: .root, isGateway: false)) { _, _ in
+        throw RPCError(code: .unavailable, message: "It has no keys.")
+      }
+      let site = KnownProcess(path: path("/site/nas1"), addresses: [servers.site.address])
+      let below = FindQuery(kind: .contained, service: nil, scope: path("/site/deep"))
+      await #expect(throws: UnreachableProcess.self) { _ = try await client.find(below, at: site) }
+      let answer = try await client.find(FindQuery(kind: .contained, service: nil, scope: path("/open")), at: site)
+      guard case .redirect(let redirect) = answer else { throw RPCError(code: .unknown, message: "\(answer)") }
+      #expect(redirect.directory == .root)
+    }
+  }
+
+  @Test("Only scopes that no certificate shows need a proof, except at a gateway's own storage")
+  func disclosureRule() {
+    let member = FindDisclosure(directory: path("/a/b/c"), isGateway: false)
+    #expect(member.decision(for: path("/a/b/c"), atNodeIn: .root) == .send)
+    #expect(member.decision(for: path("/x"), atNodeIn: path("/x/y")) == .send)
+    #expect(member.decision(for: path("/a/b/c/d"), atNodeIn: path("/a")) == .sendAfterProof)
+    #expect(member.decision(for: path("/a/x"), atNodeIn: path("/a/b")) == .askUpwards(path("/a")))
+    #expect(member.decision(for: path("/x/y"), atNodeIn: path("/a/b")) == .askUpwards(.root))
+    let gateway = FindDisclosure(directory: path("/a"), isGateway: true)
+    #expect(gateway.decision(for: path("/a/site"), atNodeIn: .root) == .send)
+    #expect(gateway.decision(for: path("/x"), atNodeIn: .root) == .sendAfterProof)
+    #expect(gateway.decision(for: path("/a/site/x"), atNodeIn: path("/a/site")) == .sendAfterProof)
   }
 
   /// Returns the error of a call that must fail.

@@ -79,8 +79,10 @@ final class RunningServer: Sendable {
     let security = try TransportSecurity(root: tree.domain.root, identity: identity)
     self.pool = ConnectionPool(Dialer(security, group: eventLoops.next()))
     let now: @Sendable () -> Int64 = { Int64(ProcessInfo.processInfo.systemUptime * 1e9) }
+    let disclosure = FindDisclosure(directory: side.process.directory, isGateway: false)
+    let client = PooledDiscoveryClient(self.pool, disclosure) { _, _ in }
     self.routes = ProcessFinder(
-      cluster: MemberCluster(side.group), caller: PooledDiscoveryClient(self.pool), parent: { parent },
+      cluster: MemberCluster(side.group), caller: client, parent: { parent },
       now: { RouteTime(nanoseconds: now()) })
     self.lookup = RemotePrincipalConfirmer(
       source: self.routes, remotePrincipals: side.group.remotePrincipals, verifier: side.group.verifier, limits: limits,

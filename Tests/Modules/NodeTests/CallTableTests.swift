@@ -28,7 +28,9 @@ struct CallTableTests {
         let security = try TransportSecurity(root: domain.root, identity: nil)
         let pool = ConnectionPool(Dialer(security, group: .singletonMultiThreadedEventLoopGroup))
         let routes = ProcessFinder(
-          cluster: MemberCluster(group), caller: PooledDiscoveryClient(pool), now: { RouteTime(nanoseconds: 1) })
+          cluster: MemberCluster(group),
+          caller: PooledDiscoveryClient(pool, FindDisclosure(directory: .root, isGateway: false)) { _, _ in },
+          now: { RouteTime(nanoseconds: 1) })
         try await body([
           "FilesystemService": FilesystemServiceHandler(
             parts, OpenFiles(parts, in: hub.runtime), introduction: .init(rootCertificate: [], startFrom: { [] })),

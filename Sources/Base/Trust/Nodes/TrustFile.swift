@@ -28,19 +28,28 @@ package struct TrustFile: Sendable {
     var answers: [Time]?
     var redirects: [Time]?
     var checks: [Time]?
+
+    var news: NodeTrust.News {
+      NodeTrust.News(
+        statements: (self.statements ?? []).map { [UInt8]($0) }, warrants: (self.warrants ?? []).map { [UInt8]($0) })
+    }
   }
+
+  private static func decoded(_ bytes: [UInt8]) -> Stored? {
+    guard bytes.count <= Self.byteCountMax else { return nil }
+    return try? JSONDecoder().decode(Stored.self, from: Data(bytes))
+  }
+
+  /// The unverified statements and warrants in a file. A missing or damaged file counts as empty.
+  package static func news(in bytes: [UInt8]) -> NodeTrust.News { Self.decoded(bytes)?.news ?? NodeTrust.News() }
 
   /// Reads whatever verifies. A missing or damaged file counts as empty.
   ///
   /// - Parameter warrants: those of `lives.json`. Statements that were saved with other warrants are given up.
   package init(bytes: [UInt8], root: RootCertificate, warrants: [RecoveryWarrant]) {
     self.trust = NodeTrust(root: root, warrants: warrants)
-    guard bytes.count <= Self.byteCountMax, let stored = try? JSONDecoder().decode(Stored.self, from: Data(bytes))
-    else { return }
-    self.trust.learn(
-      NodeTrust.News(
-        statements: (stored.statements ?? []).map { [UInt8]($0) }, warrants: (stored.warrants ?? []).map { [UInt8]($0) }
-      ), adoptsWarrants: false)
+    guard let stored = Self.decoded(bytes) else { return }
+    self.trust.learn(stored.news, adoptsWarrants: false)
     for entry in (stored.nodes ?? []).suffix(NodeTrust.nodeCountMax) {
       guard let warrant = Digest32(bytes: entry.warrant),
         let node = try? ProvenNode(

@@ -19,6 +19,11 @@ final class NodeNetwork: Sendable {
   let volumes: RemoteVolumes
   let links: NodeLinks
   let incarnations: KnownIncarnations
+  /// The statements and proofs that this node knows. ``TrustWatch`` refreshes and saves them.
+  let trust: KnownTrust
+  let discoveryClient: PooledDiscoveryClient
+  /// Whether this node and a peer are members of one cluster. Members check each other by their own credential index.
+  let isFellowMember: @Sendable (VerifiedCredential) -> Bool
 
   init(
     _ identity: NodeDirectory.Identity, knowing known: KnownProcesses, group: any EventLoop,
@@ -28,6 +33,16 @@ final class NodeNetwork: Sendable {
     // Refuse answers from former members of recovered clusters.
     let incarnations = KnownIncarnations(of: "", root: identity.root)
     self.incarnations = incarnations
+    let trust: KnownTrust = KnownTrust(of: "", root: identity.root, incarnations: incarnations)
+    self.trust = trust
+    let (home, isMember): (TreePath, Bool) = (identity.credential.directory, identity.file.services.contains(.sector))
+    let isFellowMember: @Sendable (VerifiedCredential) -> Bool = { peer in
+      guard isMember, peer.directory == home else { return false }
+      // A member without a store cannot tell.
+      guard let credentials = known.credentials else { return true }
+      return credentials.entry(peer.path)?.credential.claims.services.contains(.sector) ?? false
+    }
+    self.isFellowMember = isFellowMember
     var limits = limits
     // Use a short backoff, so that the process soon notices when the parent cluster returns. Calls have their own
     // pauses.
@@ -37,10 +52,16 @@ final class NodeNetwork: Sendable {
     self.pool = ConnectionPool(
       Dialer(
         security, group: group, limits: limits, broker: links.broker, links: links.registry,
-        interceptorsForPeer: {
-          [ResponseIncarnationCheck(incarnations: incarnations, process: $0.path)]
-            + (isTraced ? [TraceInterceptor(peer: "\($0.path)")] : [])
+        interceptorsForPeer: { peer in
+          var interceptors: [any ClientInterceptor] = []
+          if !isFellowMember(peer) { interceptors.append(NodeProofCheck(trust: trust, peer: peer)) }
+          interceptors.append(ResponseIncarnationCheck(incarnations: incarnations, process: peer.path))
+          if isTraced { interceptors.append(TraceInterceptor(peer: "\(peer.path)")) }
+          return interceptors
         }))
+    self.discoveryClient = PooledDiscoveryClient(self.pool, FindDisclosure(directory: home, isGateway: !isMember)) {
+      try await trust.require(.confidential([$0]), at: $1)
+    }
     self.knownProcesses = known
     self.volumes = RemoteVolumes(
       pool: self.pool, verifier: ChainVerifier(root: identity.root), signatures: SignatureCache(),

@@ -91,7 +91,7 @@ struct SeedAdoption: Sendable {
 
   /// The services in a node's credential; empty if it does not show a valid credential for its key.
   private func provenServices(of peer: VerifiedCredential, at seed: NetworkAddress) async throws -> [Service] {
-    let answer: CredentialAnswer = try await PooledDiscoveryClient(self.network.pool).readCredential(
+    let answer: CredentialAnswer = try await self.network.discoveryClient.readCredential(
       peer.path, at: KnownProcess(path: peer.path, addresses: [seed]))
     guard case .file(let stored, _) = answer,
       let file = try? CredentialFile(bytes: stored.bytes).verifyAsOfIssue(with: self.verifier),

@@ -20,6 +20,7 @@ internal import Trust
 /// | `restore.json` | the journal of a restore that was killed in its last steps |
 /// | `members.json` | the other members of the cluster, in case the store is damaged |
 /// | `scrub.json` | the progress in verifying the store |
+/// | `trust.json` | at a site or gateway, the revocations of nodes that it has learned |
 /// | `above` | in a delegated directory, copies of the records above it, for when their cluster cannot be reached |
 /// | `profile` | the user's profile, after `init` |
 package struct NodeDirectory: Sendable {
@@ -37,6 +38,7 @@ package struct NodeDirectory: Sendable {
   package var profile: String { "\(self.path)/profile" }
   package var members: String { "\(self.path)/members.json" }
   package var scrub: String { "\(self.path)/scrub.json" }
+  var trust: String { "\(self.path)/\(TrustFile.name)" }
   package var parentCacheFile: String { "\(self.path)/above" }
   package func store(generation: UInt64) -> String { "\(self.path)/generation-\(generation)" }
   package func formerCredentials(generation: UInt64) -> String { "\(self.path)/former-\(generation)" }

@@ -71,7 +71,7 @@ struct NodeDiscovery: Sendable {
     self.cluster = cluster
     let known = network.knownProcesses
     let routes = ProcessFinder(
-      cluster: cluster, caller: PooledDiscoveryClient(network.pool), members: members,
+      cluster: cluster, caller: network.discoveryClient, members: members,
       parent: { parent.flatMap { known.redirect(to: $0) } },
       // Limit the lifetimes of other clusters' answers to that of this cluster's own answers.
       limits: RouteLimits(lifetimeMax: AnswerLifetime.positive),

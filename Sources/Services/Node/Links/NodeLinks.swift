@@ -7,6 +7,7 @@ internal import NIOCore
 internal import Resolver
 internal import Sectors
 internal import ServiceLifecycle
+internal import Support
 internal import Transport
 internal import Trust
 
@@ -112,7 +113,9 @@ struct NodeLinks: Sendable {
   }
 
   private func onwardDialer(_ pool: ConnectionPool) -> OnwardDialer {
-    OnwardDialer(pool: pool, broker: self.broker, dialer: self.dialer) { await self.knownProcesses.addresses(of: $0) }
+    OnwardDialer(pool: pool, broker: self.broker, dialer: self.dialer) {
+      await self.knownProcesses.addresses(of: $0, self.verifier)
+    }
   }
 }
 
@@ -184,11 +187,17 @@ extension KnownProcesses {
   }
 
   /// The addresses of any process of the domain. Asks other processes if none is known.
-  fileprivate func addresses(of process: TreePath) async -> [NetworkAddress] {
+  fileprivate func addresses(of process: TreePath, _ verifier: ChainVerifier) async -> [NetworkAddress] {
     guard let directory = process.parent else { return [] }
     let known = self.allProcesses(in: directory).filter { $0.path == process }.flatMap(\.addresses)
     if !known.isEmpty { return known }
-    return await self.queryProcesses?(directory, nil).first { $0.path == process }?.addresses ?? []
+    let found: [KnownProcess] = await self.queryProcesses?(directory, nil) ?? []
+    guard found.isEmpty else { return found.first { $0.path == process }?.addresses ?? [] }
+    // A storage-only cluster gets no query about its subdirectories, but it serves their credentials.
+    let file: CredentialFile? = try? await withTimeout(.seconds(2)) {
+      await self.verifiedCredentialFile(of: process, verifier)
+    }
+    return file?.addresses?.addresses.addresses ?? []
   }
 
   /// The addresses that a principal has published in its credential file.

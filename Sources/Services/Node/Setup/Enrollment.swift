@@ -148,6 +148,7 @@ package struct Enrollment: Sendable {
       Self.applyPackage(package, readcaps, to: &storedState)
     }
     try OwnerOnlyFiles.write(Array(package.root.pemRepresentation.utf8), to: self.directory.rootCertificate)
+    if !isRepeated { try SavedTrustNews(self.directory, root: package.root).add(package.news) }
     // Write the credential last, because it makes the directory a complete node.
     try OwnerOnlyFiles.write(package.credential.bytes, to: self.directory.credential)
     return identity.credential.path
