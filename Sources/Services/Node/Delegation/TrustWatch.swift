@@ -179,7 +179,7 @@ struct TrustWatch: Sendable {
       for connection in doubtful {
         group.addTask {
           do {
-            try await withTimeout(Self.timeout) { try await self.network.trust.require(.operational, at: connection) }
+            try await self.network.trust.require(.operational, at: connection)
           } catch {
             guard !Task.isCancelled else { return }
             self.logger.notice(
