@@ -237,7 +237,7 @@ package struct CredentialFile: Hashable, Sendable {
     guard self.claimsSignature.isValid(digest: digest, purpose: .credentialClaims, key: signer, cache: nil)
     else { throw .badSignature }
     let addresses = try self.addresses?.verify(credential.verifyingKey)
-    return VerifiedCredentialFile(credential: credential, marks: self.claims, addressesPart: addresses)
+    return VerifiedCredentialFile(self, credential: credential, marks: self.claims, addressesPart: addresses)
   }
 
   /// `CanonicalWriter`'s encoding, version 1, of: chain; claims and their signature; a flag and, if set, the chain of
@@ -277,8 +277,14 @@ package struct VerifiedCredentialFile: Hashable, Sendable {
   package let credential: VerifiedCredential
   package let claims: CredentialClaims
   package let addressesPart: CredentialAddresses?
+  /// The file with its signatures.
+  package let signed: CredentialFile
 
-  fileprivate init(credential: VerifiedCredential, marks: CredentialClaims, addressesPart: CredentialAddresses?) {
+  fileprivate init(
+    _ signed: CredentialFile, credential: VerifiedCredential, marks: CredentialClaims,
+    addressesPart: CredentialAddresses?
+  ) {
+    self.signed = signed
     self.credential = credential
     self.claims = marks
     self.addressesPart = addressesPart
@@ -321,4 +327,9 @@ extension CertificateAuthority {
     guard self.path.isAncestor(of: claims.domainPath.path) else { throw .pathNotCovered }
     return try self.key.sign(Digest32(sha256: claims.signedBytes), purpose: .credentialClaims)
   }
+}
+
+extension CredentialClaims {
+  /// Whether the services are those of a node, which clients may call, and not only those of a program.
+  package var namesNodeService: Bool { self.services.contains(.sector) || self.services.contains(.filesystem) }
 }

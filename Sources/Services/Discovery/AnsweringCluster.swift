@@ -90,7 +90,7 @@ package struct MemberCluster: OwnCluster, AnsweringCluster {
 
   package func credential(at path: TreePath) async throws(DiscoveryError) -> CredentialLookupResult {
     // Sites and gateways confirm their callers by this answer.
-    if self.cluster.credentials.hasExpiredPerson(path) { return .answer(.absent(lifetime: AnswerLifetime.negative)) }
+    if self.cluster.credentials.hasExpired(path) { return .answer(.absent(lifetime: AnswerLifetime.negative)) }
     // Look at the stored files first. Those below a directory stay in this cluster when the directory is delegated
     // later.
     if let entry = self.cluster.credentials.entry(path) {

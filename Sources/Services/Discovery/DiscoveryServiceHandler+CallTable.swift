@@ -11,6 +11,7 @@ extension DiscoveryServiceHandler: CallTable {
       UnaryCall(Method.Find.descriptor) { try await self.find(request: $0, context: $1) },
       UnaryCall(Method.ReadCredential.descriptor) { try await self.readCredential(request: $0, context: $1) },
       UnaryCall(Method.ListRoutes.descriptor) { try await self.listRoutes(request: $0, context: $1) },
+      UnaryCall(Method.GetNodeProof.descriptor) { try await self.getNodeProof(request: $0, context: $1) },
     ]
   }
 }

@@ -12,9 +12,16 @@ package struct DiscoveryServiceHandler: Blocktree_V1_DiscoveryService.SimpleServ
   private let responder: DiscoveryResponder
   private let routes: any RouteListProvider
   private let hosted: HostedServiceSearch?
+  private let proof: (@Sendable () -> Blocktree_V1_GetNodeProofResponse)?
 
-  /// - Parameter hosted: nil to answer from credential files alone.
-  package init(_ answers: DiscoveryResponder, routes: any RouteListProvider, hosted: HostedServiceSearch? = nil) {
+  /// - Parameters:
+  ///   - hosted: nil to answer from credential files alone.
+  ///   - proof: answers `GetNodeProof`; nil if the server is not a node.
+  package init(
+    _ answers: DiscoveryResponder, routes: any RouteListProvider, hosted: HostedServiceSearch? = nil,
+    proof: (@Sendable () -> Blocktree_V1_GetNodeProofResponse)? = nil
+  ) {
+    self.proof = proof
     self.hosted = hosted
     self.responder = answers
     self.routes = routes
@@ -41,6 +48,13 @@ package struct DiscoveryServiceHandler: Blocktree_V1_DiscoveryService.SimpleServ
       (response.credential.hasFormerUser_p, response.credential.formerKeyIds) = (false, [])
     }
     return response
+  }
+
+  package func getNodeProof(
+    request: Blocktree_V1_GetNodeProofRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_GetNodeProofResponse {
+    guard let proof = self.proof else { throw RPCError(code: .unimplemented, message: "This server is not a node.") }
+    return proof()
   }
 
   package func listRoutes(

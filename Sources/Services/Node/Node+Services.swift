@@ -135,7 +135,7 @@ extension Node {
         cluster: cluster,
         file: FormerCredentialListFile(
           path: self.directory.formerCredentials(generation: member.storage.generation.rawValue)),
-        jobs: jobs, logger: self.logger),
+        jobs: jobs, logger: self.logger, trust: server.context.network.trust),
       MembershipKeeper(
         cluster: cluster, connections: member.connections, incarnations: member.incarnations, run: run,
         dialer: member.dialer, transfers: member.transfers,

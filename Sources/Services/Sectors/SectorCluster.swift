@@ -68,6 +68,7 @@ package final class SectorCluster: Sendable {
   package let members: ClusterMembers
   package let roles: CallerRoles
   package let credentialRemovals: CredentialRemovals
+  package let statements: ClusterStatements
   package let credentialCopies: MemberCredentialCopies
   package let locks: ClusterLocks
   package let openFiles: OpenFileRegistry
@@ -159,6 +160,8 @@ package final class SectorCluster: Sendable {
     self.roles = CallerRoles(
       log: log, credentials: self.credentials, remotePrincipals: remotePrincipals, ownCredential: member.credential)
     self.credentialRemovals = CredentialRemovals(log: log, credentials: self.credentials)
+    self.statements = ClusterStatements(
+      log: log, credentials: self.credentials, root: verifier.root, warrant: self.incarnation.warrant)
     self.credentialCopies = MemberCredentialCopies(log: log)
     self.locks = ClusterLocks(log: log, roles: self.roles, state: features.locks, openInodes: features.openInodes)
     self.openFiles = OpenFileRegistry(log: log, state: features.openInodes)

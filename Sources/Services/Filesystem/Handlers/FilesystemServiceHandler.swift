@@ -27,10 +27,14 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
     package let rootCertificate: [UInt8]
     /// Processes to connect to first, with "host:port" addresses.
     package let startFrom: @Sendable () -> [(path: TreePath, addresses: [String])]
+    /// The statements that a new profile or node starts with.
+    let news: (@Sendable () -> Blocktree_V1_TrustNews)?
 
     package init(
-      rootCertificate: [UInt8], startFrom: @escaping @Sendable () -> [(path: TreePath, addresses: [String])]
+      rootCertificate: [UInt8], startFrom: @escaping @Sendable () -> [(path: TreePath, addresses: [String])],
+      news: (@Sendable () -> Blocktree_V1_TrustNews)? = nil
     ) {
+      self.news = news
       self.rootCertificate = rootCertificate
       self.startFrom = startFrom
     }
@@ -108,6 +112,7 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
           }
         }
         self.addStartingProcesses(to: &join)
+        if let news = self.bootstrapInfo.news?(), news != Blocktree_V1_TrustNews() { join.news = news }
         if let readcap = admission.readcap {
           join.readcaps = [
             .with {

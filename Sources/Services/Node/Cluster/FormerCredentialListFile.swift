@@ -39,6 +39,8 @@ struct FormerCredentialKeeper: ServiceLifecycle.Service {
   let file: FormerCredentialListFile
   let jobs: JobMonitor
   let logger: Logger
+  /// Gets the cluster's statements, so that this node's own calls to other clusters obey them, too.
+  var trust: KnownTrust?
 
   private static let readRetryInterval = Duration.seconds(1)
 
@@ -56,6 +58,8 @@ struct FormerCredentialKeeper: ServiceLifecycle.Service {
       }
       revision = await self.writeIfChanged(&known, after: revision)
       let written = revision
+      if let warrant = self.cluster.incarnation.warrant { self.trust?.learn(warrant) }
+      self.trust?.learn(self.cluster.statements.published)
       let hasEnded =
         (try? await cancelWhenGracefulShutdown {
           try await ProcessWideTimer.next(every: .seconds(8)) {

@@ -22,7 +22,7 @@ enum LoginPolicy {
     "blocktree.v1.WebLinkService": ["MakeWebLink", "ListWebLinks", "WithdrawWebLink", "OpenWebLink"],
     // Clients need these to find and reach the leader, and to list people.
     "blocktree.v1.ClusterService": ["GetStatus"],
-    "blocktree.v1.DiscoveryService": ["Find", "ReadCredential"],
+    "blocktree.v1.DiscoveryService": ["Find", "ReadCredential", "GetNodeProof"],
     "blocktree.v1.LinkService": ["Connect"],
     "blocktree.v1.SectorService": ["ReadRecords", "Status"],
   ]

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import BlocktreeSchema
 internal import Discovery
 internal import Filesystem
 internal import Inodes
@@ -26,6 +27,8 @@ struct NodeDiscovery: Sendable {
   private(set) var roles: CallerRoles?
   /// Set when the process can host programs.
   var hostedServices: HostedServiceSearch?
+  /// Set before the node serves.
+  var proofs: NodeProofs?
 
   /// Makes the discovery of a cluster member.
   ///
@@ -94,7 +97,10 @@ struct NodeDiscovery: Sendable {
   }
 
   var handler: DiscoveryServiceHandler {
-    DiscoveryServiceHandler(self.responder, routes: self.processFinder, hosted: self.hostedServices)
+    var proof: (@Sendable () -> Blocktree_V1_GetNodeProofResponse)?
+    if let proofs = self.proofs { proof = { proofs.proof } }
+    return DiscoveryServiceHandler(
+      self.responder, routes: self.processFinder, hosted: self.hostedServices, proof: proof)
   }
 
   /// The owner of the root directory, for a member of its cluster. Uses the records that this member has applied, so it

@@ -27,7 +27,7 @@ struct CredentialReissue {
 
   struct Outcome {
     let identity: NodeDirectory.Identity
-    /// Nil if the process keeps its credential.
+    /// Nil if the node keeps its keys.
     let process: (file: CredentialFile, addresses: ProcessAddresses)?
     /// Nil if the owner needs no new profile.
     let owner: Owner?
@@ -52,7 +52,7 @@ struct CredentialReissue {
     self.isNew = !OwnerOnlyFiles.exists(directory.credential)
   }
 
-  /// Returns nil if nothing is missing.
+  /// Always issues the node's credential again, so that no revocation or reset applies to it. Nil for a gateway.
   func run(in place: String, _ source: RestoreImport.Outcome, _ former: inout FormerCredentials) async throws
     -> Outcome?
   {
@@ -80,7 +80,6 @@ struct CredentialReissue {
     var identity: NodeDirectory.Identity? = self.present.flatMap { credentials.isSectorHost($0.credential) ? $0 : nil }
     let ownerEntry: CredentialEntry? = credentials.entry(top.attributes.part.rules.owner)
     let isOwnerLockedOut: Bool = ownerEntry.map { self.isLockedOut($0, by: former) } ?? false
-    if identity != nil, !isOwnerLockedOut { return nil }
     let entry: CredentialEntry = try self.process(toReplace: credentials, maker: source.summary.process)
     // The header has the addresses of the node that made the backup.
     let header: Blocktree_V1_BackupHeader =
@@ -88,9 +87,12 @@ struct CredentialReissue {
     let addresses: ProcessAddresses = try RestoredAddresses.choose(
       self.isNew ? self.restoration.processSettings : .init(), in: self.directory, header, entry.credential)
     let verifier: ChainVerifier = ChainVerifier(root: self.root.root)
-    if identity == nil {
+    if let kept = identity {
+      identity = try await self.renew(kept, entry, above: former, in: store, term: source.term)
+    } else {
       let keys: PrincipalKeys = OwnerOnlyFiles.exists(self.directory.key) ? try self.directory.keys() : PrincipalKeys()
-      let file: CredentialFile = try self.issue(.process, replacing: entry, keys, addresses: addresses.published)
+      let file: CredentialFile = try self.issue(
+        .process, replacing: entry, keys, addresses: addresses.published, above: former[entry.path]?.serial ?? 0)
       identity = .init(root: self.root.root, keys: keys, file: try file.verify(with: verifier, at: self.now))
       replacements.append((entry, file))
     }
@@ -113,14 +115,37 @@ struct CredentialReissue {
       owner?.authority = try self.makeAuthority()
       newAuthority = owner?.authority?.keys.signing.verifyingKey.keyID
     }
-    try await self.write(
-      replacements, authority: newAuthority, compromised: isOwnerLockedOut ? ownerEntry?.path : nil, top, to: store,
-      as: identity, term: source.term)
+    if !replacements.isEmpty {
+      try await self.write(
+        replacements, authority: newAuthority, compromised: isOwnerLockedOut ? ownerEntry?.path : nil, top, to: store,
+        as: identity, term: source.term)
+    }
     for (old, new) in replacements where old.credential.claims.keyID != new.claims.keyID {
       former.note(
         FormerCredential(old.credential, removed: WallClock.nanoseconds(), isReplaced: true, verifier: verifier))
     }
     return Outcome(identity: identity, process: process, owner: owner, addresses: addresses)
+  }
+
+  /// Issues a credential with a higher serial for a node that keeps its keys, services and addresses.
+  private func renew(
+    _ node: NodeDirectory.Identity, _ entry: CredentialEntry, above former: FormerCredentials, in store: SectorStore,
+    term: UInt64
+  ) async throws -> NodeDirectory.Identity {
+    let issued: CredentialFile = try self.issue(
+      .process, replacing: entry, node.keys, addresses: [], services: node.file.services,
+      above: max(node.file.claims.serial, former[entry.path]?.serial ?? 0))
+    let file: VerifiedCredentialFile = try issued.replacing(addresses: node.file.signed.addresses)
+      .verify(with: ChainVerifier(root: node.root), at: self.now)
+    let time: Int64 = WallClock.nanoseconds()
+    let recovery: RootClusterRecovery = RootClusterRecovery(
+      root: self.rootKeys, process: file.credential, key: node.keys.signing, time: time)
+    let record: InodeRecord = recovery.replacing(
+      try await Self.record(entry.fileID, in: store), by: issued.replacing(addresses: entry.credential.addresses))
+    try await UnservedStore.replaceRecords(
+      [record], in: store, acceptedBy: .init(credential: file.credential, key: node.keys.signing), term: term,
+      time: time)
+    return NodeDirectory.Identity(root: node.root, keys: node.keys, file: file)
   }
 
   /// Whether the user got new keys after the backup, and the operator has not decided otherwise.
@@ -185,18 +210,20 @@ struct CredentialReissue {
 
   private func issue(
     _ kind: VerifiedCredential.PrincipalKind, replacing former: CredentialEntry, _ keys: PrincipalKeys,
-    addresses: [NetworkAddress]
+    addresses: [NetworkAddress], services kept: [Service]? = nil, above floor: UInt64 = 0
   ) throws(TrustError) -> CredentialFile {
     let (milliseconds, marks) = (WallClock.milliseconds(), former.credential.claims)
     // No credential can follow one with the highest serial.
-    guard marks.serial < .max else { throw .malformed }
+    let last: UInt64 = max(marks.serial, floor)
+    guard last < .max else { throw .malformed }
     let request: CredentialRequest = try CredentialRequest(
       keys: keys, addresses: addresses, addressesSerial: milliseconds, issuedAtMilliseconds: milliseconds)
     // This is the only process, so it needs all services of the domain.
-    let services: [Service] = kind == .process ? marks.services + [.sector, .filesystem] : []
+    let needed: [Service] = kind == .process ? marks.services + [.sector, .filesystem] : []
     return try self.root.issueCredentialFile(
-      kind, at: former.path, request: request, services: services, validity: self.root.validity(from: self.now),
-      serial: max(milliseconds, marks.serial + 1), issuedAtMilliseconds: milliseconds)
+      kind, at: former.path, request: request, services: kept ?? needed,
+      validity: self.root.validity(from: self.now), serial: max(milliseconds, last + 1),
+      issuedAtMilliseconds: milliseconds)
   }
 
   /// The owner from a profile that was not lost, if the backup knows that user. A profile that was named explicitly
@@ -250,9 +277,8 @@ extension CredentialReissue.Outcome {
         authority: owner.authority, path: owner.path,
         processes: [.init(path: self.identity.credential.path.description, addresses: self.addresses.forLocalProfile)])
     }
-    guard let process else { return }
     let isNew: Bool = !OwnerOnlyFiles.exists(directory.credential)
-    do { try OwnerOnlyFiles.write(process.file.bytes, to: directory.credential) } catch {
+    do { try OwnerOnlyFiles.write(self.identity.file.signed.bytes, to: directory.credential) } catch {
       // Another attempt makes other keys.
       for path in [directory.credential, directory.profile] where isNew { OwnerOnlyFiles.removeTree(path) }
       throw error

@@ -78,6 +78,10 @@ enum SoleMemberTransition {
           "the backup does not have the credential of this node (\(credential.path)); restore it into an empty "
             + "directory, with --root-key")
       }
+      // Clients give up a revocation only with a new warrant.
+      if key == nil, let revoked = choice.readmitted.first(where: { former.revocations[$0] != nil }) {
+        throw NodeError.restoreFailed("clients refuse \(revoked), because it was revoked; \(RootKeyFile.optionAdvice)")
+      }
       let principals: [ClusterRestoration.PrincipalInBackup] = try Self.principalsInBackup(
         credentials, identity, &former, choice)
       if let home = try ClusterHome(of: store) {
@@ -102,6 +106,11 @@ enum SoleMemberTransition {
       }
       try await ClusterRecovery.makeStoreSoleMember(
         store, as: credential.path, term: term, warrant: warrant, former: former)
+      if let key, let warrant {
+        try await RestoredStatements.sign(
+          in: store, by: try CertificateAuthority(rootKey: key, root: identity.root), warrant: warrant, term: term,
+          former: &former)
+      }
       let report: RestoredKeys.Report = try await keys.apply(to: store, term: term, at: WallClock.nanoseconds())
       try await UnservedStore.skipLostNumbers(in: store, term: term)
       try await store.checkpoint()

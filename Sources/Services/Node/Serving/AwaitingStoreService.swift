@@ -16,7 +16,7 @@ struct AwaitingStoreService: RegistrableRPCService {
     + Blocktree_V1_InvitationService.Method.descriptors
 
   func registerMethods<Transport: ServerTransport>(with router: inout RPCRouter<Transport>) {
-    for method in Self.methods {
+    for method in Self.methods where method != NodeProofs.method {
       // No request is read, so its type does not matter.
       router.registerHandler(
         forMethod: method, deserializer: ProtobufDeserializer<Blocktree_V1_StatRequest>(),

@@ -11,6 +11,8 @@ struct CallAdmission: Sendable {
   let protocolCheck: ProtocolCheck
 
   func admit(_ context: ServerContext) async throws {
+    // Everyone may have the proof, also from a removed node, or while the caller's own cluster is unreachable.
+    if context.descriptor == NodeProofs.method { return }
     try LoginPolicy.admit(context)
     try self.removal?.admit(context)
     try await self.remotePrincipals.admit(context)

@@ -32,9 +32,9 @@ struct CallerConfirmation: Sendable {
   /// time, see `RemotePrincipalCheck`.
   func check(of credential: VerifiedCredential, calling method: MethodDescriptor) -> CallerCheck? {
     let principals: any PrincipalValidator = self.principals
-    guard Self.services.contains(method.service), principals.isAuthoritativeForCredential(credential.path) else {
-      return nil
-    }
+    guard Self.services.contains(method.service), method != NodeProofs.method,
+      principals.isAuthoritativeForCredential(credential.path)
+    else { return nil }
     return CallerCheck(mayRemoveCaller: Self.credentialChanges.contains(method)) {
       principals.confirms(credential) ? nil : RPCError(SectorError.permissionDenied)
     }

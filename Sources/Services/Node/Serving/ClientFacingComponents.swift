@@ -33,6 +33,9 @@ extension Node {
     startFrom: @escaping @Sendable () -> [(path: TreePath, addresses: [String])]
   ) -> ClientFacingComponents {
     var discovery = discovery
+    let proofs: NodeProofs = NodeProofs(
+      identity: context.identity, cluster: member?.sectors, trust: context.network.trust)
+    discovery.proofs = proofs
     let hub = MessageHub(
       process: context.identity.credential.path, executor: EventLoopExecutor(context.eventLoops.next()))
     let exposedServers = ExposedServers()
@@ -41,8 +44,10 @@ extension Node {
     if let filesystem, let openFiles {
       files = FilesystemServiceHandler(
         filesystem, openFiles,
-        introduction: .init(rootCertificate: context.identity.root.der, startFrom: startFrom), traces: self.traces,
-        watch: self.makeSessionOperationObserver(context.metrics))
+        introduction: .init(
+          rootCertificate: context.identity.root.der, startFrom: startFrom,
+          news: { proofs.news(byteCountMax: NodeProofs.joinPackageByteCountMax) }),
+        traces: self.traces, watch: self.makeSessionOperationObserver(context.metrics))
     }
     let judge = MessageRelayServiceHandler.MessagePermissions(
       discovery.principals, home: hub.processDirectory, operators: discovery.operators,

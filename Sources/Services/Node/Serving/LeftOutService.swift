@@ -30,7 +30,7 @@ struct LeftOutService: RegistrableRPCService {
       GoogleRPCStatus(
         .unavailable, "The cluster was restored without this node, which keeps its store, and does not serve.",
         reason: "NOT_SERVING", metadata))
-    for method in Self.methods {
+    for method in Self.methods where method != NodeProofs.method {
       // No request is read, so its type does not matter.
       router.registerHandler(
         forMethod: method, deserializer: ProtobufDeserializer<Blocktree_V1_StatRequest>(),

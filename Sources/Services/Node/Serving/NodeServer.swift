@@ -72,7 +72,7 @@ extension Node {
     }
     handlers.append(
       links.handler(outboundLinks, transport, components.clients?.discovery.operators, pool: context.network.pool))
-    handlers += try self.standardHandlers(describing: handlers, components)
+    handlers += try self.standardHandlers(describing: handlers, components, context)
     var interceptors: [any ServerInterceptor] = [FailureInterceptor(logger: self.logger)]
     if components.clients != nil {
       interceptors = self.traceInterceptors + interceptors
@@ -158,12 +158,16 @@ extension Node {
     return messages
   }
 
-  /// Makes health and reflection. A process that waits for a store has only health, and refuses the calls of clients.
+  /// Makes health and reflection. A process that waits for a store has only health and its proof.
   private func standardHandlers(
-    describing handlers: [any RegistrableRPCService], _ components: ServerComponents
+    describing handlers: [any RegistrableRPCService], _ components: ServerComponents, _ context: NodeContext
   ) throws -> [any RegistrableRPCService] {
     guard components.clients != nil else {
-      return [HealthService(state: components.health, services: []), components.refusal]
+      // A node that a restore has left out must not pass on that restore's warrant.
+      let proofs: NodeProofs = NodeProofs(
+        identity: context.identity, cluster: nil,
+        trust: components.refusal is LeftOutService ? nil : context.network.trust)
+      return [HealthService(state: components.health, services: []), components.refusal, proofs]
     }
     var router: RPCRouter<NodeServerTransport> = RPCRouter()
     for handler in handlers { handler.registerMethods(with: &router) }

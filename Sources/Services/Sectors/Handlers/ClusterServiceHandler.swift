@@ -88,11 +88,18 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
         Blocktree_V1_ClusterSite.with { ($0.path, $0.generation) = (site.path.description, site.generation.rawValue) }
       }
     }
+    if request.listsNodes {
+      guard try await self.cluster.roles.mayMaintain(caller) else { throw SectorError.permissionDenied }
+      response.nodeKeys = try await self.nodeKeys()
+    }
     let failures: [JobMonitor.Failure] = self.jobs.failures
     if failures.isEmpty, caller.kind == .process { return response }
     // Errors can name paths. A store that cannot tell its owner must still report its status.
     let showsErrors: Bool = (try? await self.cluster.roles.mayMaintain(caller)) ?? false
-    if showsErrors, caller.kind == .user { await self.reportKeys(&response) }
+    if showsErrors, caller.kind == .user {
+      await self.reportKeys(&response)
+      self.reportMissingStatements(&response)
+    }
     // Every caller can see the members, but not the nodes of other directories.
     let outdated: [TreePath] = (self.outdatedNodes?.paths() ?? []).filter { node in
       self.cluster.credentials.entry(node) != nil || self.cluster.credentials.former(node) == nil
@@ -108,6 +115,43 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
       }
     }
     return response
+  }
+
+  private func reportMissingStatements(_ response: inout Blocktree_V1_ClusterServiceGetStatusResponse) {
+    response.lacksCaReset = self.cluster.statements.lacksReset
+    response.unrevokedKeys = self.cluster.statements.unrevoked.prefix(ClusterStatements.batchCountMax).map { former in
+      Blocktree_V1_ClusterFormerKey.with {
+        $0.path = former.path.description
+        $0.keyID = Data(former.keyID.bytes)
+        $0.serial = former.serial
+        $0.removedNs = former.removedAtNanoseconds
+      }
+    }
+  }
+
+  /// A reset locks out the nodes that it omits, so the list must be current and complete.
+  private func nodeKeys() async throws -> [Blocktree_V1_ClusterNodeKey] {
+    try await self.cluster.log.waitUntilCurrent()
+    let nodes: [CredentialEntry] = self.cluster.credentials.nodes
+    guard nodes.count <= AuthorityReset.countMax else {
+      throw SectorError.limitReached("nodes", limit: AuthorityReset.countMax)
+    }
+    return nodes.map { node in
+      Blocktree_V1_ClusterNodeKey.with {
+        $0.path = node.path.description
+        $0.keyID = Data(node.credential.claims.keyID.bytes)
+        $0.services = node.credential.claims.services.map(\.name)
+      }
+    }
+  }
+
+  package func addStatements(
+    request: Blocktree_V1_AddStatementsRequest, context: ServerContext
+  ) async throws -> Blocktree_V1_AddStatementsResponse {
+    // The signatures grant the permission, so any principal may bring them.
+    _ = try self.cluster.roles.caller(context)
+    try await self.cluster.statements.add(request.statements.map { [UInt8]($0) })
+    return Blocktree_V1_AddStatementsResponse()
   }
 
   private func sites(after text: String) async throws -> [ChildCluster] {

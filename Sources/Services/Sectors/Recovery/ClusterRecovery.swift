@@ -103,7 +103,8 @@ package struct ClusterRecovery: Sendable {
     try CredentialRemovals.noteFormerCredentials(of: store, in: present)
     var all = present.formerCredentials.all
     all.merge(former)
-    let facts = all.all.map(CredentialRemovals.fact) + all.minimumNewSerials.map(CredentialRemovals.fact)
+    var facts = all.all.map(CredentialRemovals.fact) + all.minimumNewSerials.map(CredentialRemovals.fact)
+    facts += all.revocations.values.map(\.fact).sorted { $0.key < $1.key }
     try await UnservedStore.write(facts, to: store, term: term)
   }
 }

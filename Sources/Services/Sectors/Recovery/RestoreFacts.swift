@@ -12,7 +12,7 @@ package struct RestoreFacts: Sendable {
 
   /// The keys of these facts begin with one of these.
   package static let keyPrefixes: [String] = [
-    CredentialRemovals.formerCredentialFactPrefix, ClusterIncarnation.factKey,
+    CredentialRemovals.formerCredentialFactPrefix, ClusterIncarnation.factKey, StatementFacts.revocationPrefix,
   ]
 
   /// - Throws: `damaged` if a fact is malformed, or the root principal has not signed the warrant for this generation.
@@ -24,6 +24,11 @@ package struct RestoreFacts: Sendable {
         guard let former = try? FormerCredential(bytes: fact.value) else { throw .damaged(.fact(fact.key)) }
         self.removals.note(former)
       }
+    }
+    // A revocation counts only with its former credential, so these come last.
+    for fact in facts where !fact.value.isEmpty && fact.key.hasPrefix(StatementFacts.revocationPrefix) {
+      guard let revocation = try? StoredRevocation(bytes: fact.value) else { throw .damaged(.fact(fact.key)) }
+      self.removals.note(revocation)
     }
   }
 }

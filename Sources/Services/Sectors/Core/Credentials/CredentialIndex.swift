@@ -67,7 +67,8 @@ package final class CredentialIndex: Sendable {
     /// Whether only copies are valid, because the parent cluster has taken the directory back.
     var isRetired = false
     var former = FormerCredentials()
-    /// Increases with each change of `former`.
+    var statements: StatementFacts = StatementFacts()
+    /// Increases with each change of `former` or `statements`.
     var formerRevision: UInt64 = 0
     /// Increases with each change that may affect ``entry(_:)``.
     var revision: UInt64 = 0
@@ -137,6 +138,12 @@ package final class CredentialIndex: Sendable {
     return entries.sorted { $0.path < $1.path }
   }
 
+  /// The entries of nodes, by path.
+  package var nodes: [Entry] {
+    self.processDirectories.flatMap { self.processes(in: $0) }
+      .filter { !$0.isPerson && $0.device == nil && $0.credential.claims.namesNodeService }.sorted { $0.path < $1.path }
+  }
+
   /// The entries whose files exist although they are not valid, as after a restore. Sorted by path.
   package var lockedOut: [Entry] {
     self.state.withLock { state in
@@ -181,27 +188,39 @@ package final class CredentialIndex: Sendable {
 
   func noteDamage(of file: FileID) { self.state.withLock { $0.damaged.append(file) } }
 
-  /// Whether the principal's credential file is in the tree with this key, and its person has not expired.
+  /// Whether the principal's credential file is in the tree with this key, and has not expired.
   package func confirms(_ credential: VerifiedCredential) -> Bool {
     guard let entry = self.entry(credential.path) else { return false }
     return entry.credential.claims.keyID == credential.keyID && credential.actsAs(entry.device)
-      && !self.hasExpiredPerson(entry, shownBy: credential.authorityKeyIDs)
+      && !self.hasExpired(entry, shownBy: credential.authorityKeyIDs)
   }
 
-  /// Whether a path has no access because its person's stored certificate has expired. Its entry stays for a renewal.
+  /// Whether a path has no access because a stored certificate has expired. Its entry stays for a renewal.
   ///
-  /// That ends a device. The person may hold a renewed certificate, unless a retired authority could have signed it.
+  /// A device ends with its person's stored certificate. Otherwise the caller may hold a renewed certificate, unless a
+  /// retired authority could have signed it.
   ///
   /// - Parameter authorities: the key ids above the certificate that the caller has shown, the root's last.
-  package func hasExpiredPerson(_ path: TreePath, shownBy authorities: [Digest32] = []) -> Bool {
-    self.entry(path).map { self.hasExpiredPerson($0, shownBy: authorities) } ?? false
+  package func hasExpired(_ path: TreePath, shownBy authorities: [Digest32] = []) -> Bool {
+    self.entry(path).map { self.hasExpired($0, shownBy: authorities) } ?? false
   }
 
-  private func hasExpiredPerson(_ entry: Entry, shownBy authorities: [Digest32]) -> Bool {
-    let end: Date = entry.device.flatMap { self.entry($0.person)?.notAfter } ?? entry.notAfter
-    guard end.timeIntervalSince1970 < Double(self.now()) / 1e9 else { return false }
-    if entry.device != nil { return true }
-    guard entry.isPerson, let sole = self.state.withLock({ $0.soleAuthority })?() else { return false }
+  private func hasExpired(_ entry: Entry, shownBy authorities: [Digest32]) -> Bool {
+    let now: Double = Double(self.now()) / 1e9
+    if let device = entry.device, let person = self.entry(device.person), person.notAfter.timeIntervalSince1970 < now {
+      return true
+    }
+    return entry.notAfter.timeIntervalSince1970 < now && self.isRetired(authorities)
+  }
+
+  /// The key id of the only valid authority; nil if the owner was never recovered.
+  var soleAuthority: Digest32? { self.state.withLock({ $0.soleAuthority })?() }
+
+  /// Whether a recovery of the owner has retired an authority.
+  ///
+  /// - Parameter authorities: its key id and those above it, the root's last.
+  func isRetired(_ authorities: [Digest32]) -> Bool {
+    guard let sole = self.soleAuthority else { return false }
     return authorities.count != 1 && !authorities.contains(sole)
   }
 
@@ -236,9 +255,22 @@ package final class CredentialIndex: Sendable {
 
   // MARK: Former credentials
 
-  /// All remembered former credentials, and a number that increases with each change of them.
+  /// All remembered former credentials with their revocations, and a number that increases with each change of them.
   package var formerCredentials: (all: FormerCredentials, revision: UInt64) {
-    self.state.withLock { ($0.former, $0.formerRevision) }
+    self.state.withLock { state in
+      var all: FormerCredentials = state.former
+      for revocation in state.statements.revocations.values { all.note(revocation) }
+      return (all, state.formerRevision)
+    }
+  }
+
+  var statementFacts: StatementFacts { self.state.withLock { $0.statements } }
+
+  func noteStatement(_ fact: Change.Fact) {
+    self.state.withLock { state in
+      state.formerRevision += 1
+      state.statements.note(fact)
+    }
   }
 
   /// The revision number of ``formerCredentials``, without a copy of the credentials.

@@ -31,11 +31,13 @@ package struct CredentialRemovals: Sendable {
 
   static func isFormerCredentialFact(_ fact: Change.Fact) -> Bool {
     fact.key.hasPrefix(self.formerCredentialFactPrefix) || fact.key.hasPrefix(self.minimumSerialFactPrefix)
+      || fact.key.hasPrefix(StatementFacts.prefix)
   }
 
-  /// Adds a former credential or minimum serial to the index. Ignores values that it cannot decode; the store detects
-  /// damage.
+  /// Adds a former credential, minimum serial or statement to the index. Ignores values that it cannot decode; the
+  /// store detects damage.
   static func noteFormerCredential(_ fact: Change.Fact, in credentials: CredentialIndex) {
+    if fact.key.hasPrefix(StatementFacts.prefix) { return credentials.noteStatement(fact) }
     if fact.value.isEmpty { return }
     if fact.key.hasPrefix(self.minimumSerialFactPrefix) {
       if let floor = try? FormerCredentials.DirectoryMinimumNewSerial(bytes: fact.value) { credentials.note(floor) }
@@ -44,9 +46,9 @@ package struct CredentialRemovals: Sendable {
     }
   }
 
-  /// Adds all former credentials and minimum serials of a store to the index.
+  /// Adds all former credentials, minimum serials and statements of a store to the index.
   static func noteFormerCredentials(of store: SectorStore, in credentials: CredentialIndex) throws(StoreError) {
-    for prefix in [self.formerCredentialFactPrefix, self.minimumSerialFactPrefix] {
+    for prefix in [self.formerCredentialFactPrefix, self.minimumSerialFactPrefix, StatementFacts.prefix] {
       for (key, value) in try store.facts(prefix: prefix) {
         self.noteFormerCredential(.init(key: key, value: value), in: credentials)
       }
@@ -140,6 +142,11 @@ package struct CredentialRemovals: Sendable {
       try await self.log.write([Self.fact(floor)], in: nil)
     }
     for former in missing { try await self.remember(one: former) }
+    let stored: FormerCredentials = self.credentials.formerCredentials.all
+    for (path, revocation) in former.revocations
+    where stored[path] != nil && stored.revocations[path]?.serial ?? 0 < revocation.serial {
+      try await self.log.write([revocation.fact], in: nil)
+    }
     return missing.count
   }
 

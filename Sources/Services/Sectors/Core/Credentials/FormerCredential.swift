@@ -18,11 +18,13 @@ package struct FormerCredential: Hashable, Sendable {
   package let expiresAtSeconds: Int64
   /// Whether another credential replaced this one. If not, it was removed.
   package let isReplaced: Bool
+  /// Whether a node has had this path, so that clients need a revocation. True for a process with unknown services.
+  package let needsRevocation: Bool
 
   package init(
     path: TreePath, kind: VerifiedCredential.PrincipalKind, keyID: Digest32, serial: UInt64, removed: Int64,
     expires: Int64,
-    isReplaced: Bool
+    isReplaced: Bool, needsRevocation: Bool? = nil
   ) {
     self.path = path
     self.kind = kind
@@ -31,6 +33,7 @@ package struct FormerCredential: Hashable, Sendable {
     self.removedAtNanoseconds = removed
     self.expiresAtSeconds = expires
     self.isReplaced = isReplaced
+    self.needsRevocation = needsRevocation ?? (kind == .process)
   }
 
   /// - Parameter verifier: the domain's verifier. A credential that fails verification is treated as never expiring.
@@ -40,7 +43,7 @@ package struct FormerCredential: Hashable, Sendable {
       path: file.claims.domainPath.path, kind: credential?.kind ?? (file.claims.services.isEmpty ? .user : .process),
       keyID: file.claims.keyID, serial: file.claims.serial, removed: removed,
       expires: credential.map { Int64(min(max($0.notAfter.timeIntervalSince1970, 0), 1e15)) } ?? .max,
-      isReplaced: isReplaced)
+      isReplaced: isReplaced, needsRevocation: credential?.kind != .user && file.claims.namesNodeService)
   }
 
   /// Combines two former credentials of one path: the one that was removed later, with the higher serial and the later
@@ -50,7 +53,7 @@ package struct FormerCredential: Hashable, Sendable {
     return FormerCredential(
       path: later.path, kind: later.kind, keyID: later.keyID, serial: max(self.serial, other.serial),
       removed: later.removedAtNanoseconds, expires: max(self.expiresAtSeconds, other.expiresAtSeconds),
-      isReplaced: later.isReplaced)
+      isReplaced: later.isReplaced, needsRevocation: self.needsRevocation || other.needsRevocation)
   }
 
   private static let label = "blocktree/former-credential"
@@ -58,7 +61,7 @@ package struct FormerCredential: Hashable, Sendable {
   static let byteCountMax = TreePath.byteCountMax + 256
 
   /// `CanonicalWriter`'s encoding, version 1, of: path, kind (0 for a user, 1 for a process), key id, serial, time of
-  /// removal, expiry, whether it was replaced.
+  /// removal, expiry, whether it was replaced; and ``needsRevocation``, only if the kind suggests the opposite.
   package var bytes: [UInt8] {
     var writer = CanonicalWriter(label: Self.label)
     writer.write(bytes: self.path.bytes)
@@ -68,6 +71,7 @@ package struct FormerCredential: Hashable, Sendable {
     writer.write(UInt64(bitPattern: self.removedAtNanoseconds))
     writer.write(UInt64(bitPattern: self.expiresAtSeconds))
     writer.write(self.isReplaced ? 1 as UInt8 : 0)
+    if self.needsRevocation != (self.kind == .process) { writer.write(self.needsRevocation ? 1 as UInt8 : 0) }
     return writer.bytes
   }
 
@@ -83,9 +87,15 @@ package struct FormerCredential: Hashable, Sendable {
     let removed = Int64(bitPattern: try reader.integer(UInt64.self))
     let expires = Int64(bitPattern: try reader.integer(UInt64.self))
     let isReplaced = try reader.flag()
+    var needsRevocation: Bool = kind == .process
+    if !reader.isAtEnd {
+      needsRevocation.toggle()
+      guard try reader.flag() == needsRevocation else { throw .malformed }
+    }
     try reader.requireAtEnd()
     self.init(
-      path: path, kind: kind, keyID: keyID, serial: serial, removed: removed, expires: expires, isReplaced: isReplaced)
+      path: path, kind: kind, keyID: keyID, serial: serial, removed: removed, expires: expires, isReplaced: isReplaced,
+      needsRevocation: needsRevocation)
   }
 }
 
@@ -145,6 +155,8 @@ package struct FormerCredentials: Hashable, Sendable {
 
   private var credentials: [TreePath: FormerCredential] = [:]
   private var minimumNewSerialByDirectory: [TreePath: UInt64] = [:]
+  /// The latest revocation of each former credential that has one.
+  package private(set) var revocations: [TreePath: StoredRevocation] = [:]
 
   package init() {}
 
@@ -169,12 +181,24 @@ package struct FormerCredentials: Hashable, Sendable {
       self.minimumNewSerialByDirectory[floor.directory] ?? 0, floor.serial)
   }
 
+  /// Ignores a revocation that reaches beyond the former credential at its path.
+  package mutating func note(_ revocation: StoredRevocation) {
+    guard let former = self.credentials[revocation.path], revocation.serial <= former.serial,
+      revocation.serial >= self.revocations[revocation.path]?.serial ?? 0
+    else { return }
+    self.revocations[revocation.path] = revocation
+  }
+
   package mutating func merge(_ other: FormerCredentials) {
     for former in other.credentials.values { self.note(former) }
+    for revocation in other.revocations.values { self.note(revocation) }
     for floor in other.minimumNewSerials { self.note(floor) }
   }
 
-  package mutating func forget(_ path: TreePath) { self.credentials[path] = nil }
+  package mutating func forget(_ path: TreePath) {
+    self.credentials[path] = nil
+    self.revocations[path] = nil
+  }
 
   /// Whether this credential, or a later one at its path, was removed or replaced.
   package func contains(_ claims: CredentialClaims) -> Bool {
@@ -216,7 +240,7 @@ package struct FormerCredentials: Hashable, Sendable {
     let forgotten = order.prefix(self.credentials.count + count - limit + Self.extraEvictionCount)
     var floor: DirectoryMinimumNewSerial?
     for former in forgotten {
-      self.credentials[former.path] = nil
+      self.forget(former.path)
       guard former.expiresAtSeconds >= time, former.serial < .max else { continue }
       floor = DirectoryMinimumNewSerial(directory: .root, serial: max(floor?.serial ?? 0, former.serial + 1))
     }
@@ -233,8 +257,8 @@ extension FormerCredentials {
   private static let encodingLabel = "blocktree/former-credentials"
   private static let minimumSerialsMax = 1 << 16
 
-  /// `CanonicalWriter`'s encoding, version 1, of: the former credentials, by path, and the minimum serials, by
-  /// directory.
+  /// `CanonicalWriter`'s encoding, version 1, of: the former credentials, by path; the minimum serials, by
+  /// directory; and the revocations, by path, if there are any.
   package var fileBytes: [UInt8] {
     var writer = CanonicalWriter(label: Self.encodingLabel)
     let (all, floors) = (self.all, self.minimumNewSerials)
@@ -242,6 +266,9 @@ extension FormerCredentials {
     for former in all { writer.write(bytes: former.bytes) }
     writer.write(count: floors.count)
     for floor in floors { writer.write(bytes: floor.bytes) }
+    if self.revocations.isEmpty { return writer.bytes }
+    writer.write(count: self.revocations.count)
+    for revocation in all.compactMap({ self.revocations[$0.path] }) { writer.write(bytes: revocation.bytes) }
     return writer.bytes
   }
 
@@ -254,6 +281,10 @@ extension FormerCredentials {
     }
     for _ in 0..<(try reader.count(max: Self.minimumSerialsMax)) {
       self.note(try DirectoryMinimumNewSerial(bytes: try reader.bytes(countMax: FormerCredential.byteCountMax)))
+    }
+    if reader.isAtEnd { return }
+    for _ in 0..<(try reader.count(max: 2 * Self.listCountMax)) {
+      self.note(try StoredRevocation(bytes: try reader.bytes(countMax: StoredRevocation.byteCountMax)))
     }
     try reader.requireAtEnd()
   }
