@@ -99,6 +99,49 @@ struct FormerCredentialTests {
     #expect(all.highestRefusedSerial(at: path("/new")).map { $0 < 1_300 } == true)
   }
 
+  @Test("Only a former node needs a revocation, also if a user has had its path since")
+  func needsRevocation() throws {
+    let program = FormerCredential(
+      path: path("/p"), kind: .process, keyID: .zero, serial: 1, removed: 1, expires: 1, isReplaced: false,
+      needsRevocation: false)
+    let user = self.former("/p", serial: 2, kind: .user)
+    let merged = self.former("/p", serial: 1, kind: .process).merged(with: user)
+    #expect(merged.needsRevocation && !program.merged(with: user).needsRevocation)
+    for former in [program, user, merged] { #expect(try FormerCredential(bytes: former.bytes) == former) }
+  }
+
+  @Test("A list keeps a revocation only with its former credential, and survives damaged bytes")
+  func revocations() throws {
+    let authority = try CertificateAuthority(newRoot: PrincipalKeys().signing, at: .now)
+    let statement = try TrustStatement(
+      .revocation(.init(path: path("/node2"), serial: 5)), in: IncarnationID(generation: 1, warrant: nil),
+      signedBy: authority)
+    let revocation = try #require(StoredRevocation(statement))
+    var all = FormerCredentials()
+    for serial: UInt64 in [4, 5] {
+      #expect(all.revocations.isEmpty)
+      all.note(self.former("/node2", serial: serial, kind: .process))
+      all.note(revocation)
+    }
+    #expect(try FormerCredentials(bytes: all.fileBytes).revocations == [path("/node2"): revocation])
+    let bytes = revocation.bytes
+    for count in bytes.indices {
+      #expect(throws: TrustError.self) { try StoredRevocation(bytes: Array(bytes.prefix(count))) }
+    }
+    all.forget(path("/node2"))
+    #expect(all.revocations.isEmpty)
+  }
+
+  @Test("A reset that is longer than a fact is stored whole, and a shorter one replaces it")
+  func longReset() {
+    var stored = StatementFacts()
+    for count in [TrustStatement.byteCountMax, 70_000, 10] {
+      let bytes = (0..<count).map { UInt8($0 % 251) }
+      for fact in StatementFacts.facts(reset: bytes) { stored.note(fact) }
+      #expect(stored.reset == bytes)
+    }
+  }
+
   @Test("A former credential is remembered as long as its file exists, as in a restored store")
   func existingFile() throws {
     let eve = try TestDomain().principal(.process, "/eve", serial: 10)

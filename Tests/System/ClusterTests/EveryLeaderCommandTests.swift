@@ -123,6 +123,7 @@ struct EveryLeaderCommandTests {
       result=$?; btrpc umount folder && rmdir folder && test $result = 0
       """#),
     Case(["node drain"], #"btrpc node drain $d 2>&1 | grep "no cluster of its own""#),
+    Case(["node revoke"], "btrpc node revoke"),
     // The doctor may find a problem with a member that has just led.
     Case(["doctor"], #"{ btrpc doctor || test $? = 1; } | grep -q ."#),
     // On a busy machine, another member may lead by now, or none for a moment.

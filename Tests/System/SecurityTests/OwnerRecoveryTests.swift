@@ -5,6 +5,7 @@ import EmbeddedClusters
 import Node
 import TestSupport
 import Testing
+import Trust
 
 @Suite("The recovery of the owner", .needsMake, .timeLimit(.minutes(10)))
 struct OwnerRecoveryTests {
@@ -36,7 +37,8 @@ struct OwnerRecoveryTests {
           try await recovery.run(as: "/ann", into: directory, client)
         }
         #expect(taken?.code == .alreadyExists)
-        _ = try await recovery.run(as: nil, into: directory, client)
+        let reset = try await recovery.run(as: nil, into: directory, client).reset.get()
+        #expect(reset.nodes.map(\.path.description) == [cluster.path(of: 0)] && reset.unlistedSites.isEmpty)
       }
       let refusal = await #expect(throws: BlocktreeError.self) { try await withClient(lost) { try await $0.stat("/") } }
       #expect(refusal?.reason == .credentialRefused)

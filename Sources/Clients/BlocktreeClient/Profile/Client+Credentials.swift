@@ -23,7 +23,8 @@ extension Client {
   ///   - path: the path of the new credential; must be below the authority's directory.
   ///   - request: the receiver's public keys, signed by the receiver, in PEM.
   ///   - lifetime: how long the certificate is valid, at most as long as the authority's own; nil for that maximum.
-  ///   - replaces: whether to replace an existing credential, whose keys then no longer work.
+  ///   - replaces: whether to replace an existing credential, whose keys then no longer work. If a node gets other
+  ///     keys, its former ones are revoked.
   ///   - refusesFormerPath: whether to refuse a new user the path of a removed principal. Files and permissions refer
   ///     to paths, so the new user would inherit them.
   /// - Throws: `BlocktreeError` with ``BlocktreeError/Reason/formerPrincipal`` in that case. Nothing was done.
@@ -48,17 +49,22 @@ extension Client {
         code: .alreadyExists, reason: .alreadyExists, message: "The name is taken.", metadata: ["path": path])
     }
     let file = try self.signCredential(kind, at: path, request: request, lifetime: lifetime, device: device)
+    var revocations: [TrustStatement] = []
+    if replaces { revocations = await self.prepareRevocation(of: path, keeping: file.claims.keyID) }
+    let issued: JoinPackage
     do {
-      return try await self.addCredential(
+      issued = try await self.addCredential(
         file, at: path, refusesFormerPath: refusesFormerPath, mustBeNew: !replaces)
     } catch let error as BlocktreeError {
       guard let serial = error.retrySerial(after: file.claims.serial) else { throw error }
       // This machine's clock is behind, or another one was ahead. The certificate's dates do not depend on the serial.
       let later = try self.signCredential(
         kind, at: path, request: request, lifetime: lifetime, serial: serial, device: device)
-      return try await self.addCredential(
+      issued = try await self.addCredential(
         later, at: path, refusesFormerPath: refusesFormerPath, mustBeNew: !replaces)
     }
+    await self.adopt(revocations)
+    return issued
   }
 
   /// Renews the stored credential of a user or device with the profile's authority. Never shortens its validity.
@@ -114,6 +120,8 @@ extension Client {
   /// The request goes to the processes above the credential's directory, because a process that has just lost its own
   /// credential could not answer.
   ///
+  /// If the profile has an intermediate CA above a node, this also revokes the node, so that clients refuse it.
+  ///
   /// - Parameter force: whether to remove a site's node without asking the site, which can lose its quorum or the only
   ///   copy of its files.
   public func removeCredential(_ path: String, force: Bool = false) async throws {
@@ -123,7 +131,17 @@ extension Client {
   /// Removes a credential file.
   ///
   /// - Parameter keysOnly: for a process: whether to replace its keys without encrypting existing data again.
-  package func removeCredential(_ path: String, keysOnly: Bool, force: Bool) async throws {
+  /// - Returns: whether a node was revoked.
+  @discardableResult
+  package func removeCredential(_ path: String, keysOnly: Bool, force: Bool) async throws -> Bool {
+    let revocations: [TrustStatement] = await self.prepareRevocation(of: path)
+    try await self.removeCredentialFile(path, keysOnly: keysOnly, force: force)
+    await self.adopt(revocations)
+    return !revocations.isEmpty
+  }
+
+  /// Removes a credential file without a revocation, which only nodes need.
+  package func removeCredentialFile(_ path: String, keysOnly: Bool = false, force: Bool = false) async throws {
     _ = try await self.callWithOperationID(path, levels: 2) { path, id, service, options in
       try await service.remove(
         .with {
@@ -143,7 +161,7 @@ extension Client {
       kind, at: path, request: Profile.credentialRequest(for: PrincipalKeys()), lifetime: lifetime)
   }
 
-  private func issuer() throws(BlocktreeError) -> CertificateAuthority {
+  func issuer() throws(BlocktreeError) -> CertificateAuthority {
     let profile: Profile = self.core.profile
     guard let authority = profile.authority else {
       throw BlocktreeError(

@@ -122,7 +122,7 @@ package struct Devices: Sendable {
     } catch let error as BlocktreeError {
       guard try await self.client.removableCredential(at: path, after: error).device != nil else { throw error }
     }
-    try await self.client.removeCredential(path)
+    try await self.client.removeCredentialFile(path)
     return path
   }
 

@@ -4,10 +4,17 @@ internal import BlocktreeSchema
 internal import FoundationEssentials
 internal import SwiftProtobuf
 internal import Transport
-internal import Trust
+package import Trust
 
 /// Makes a new owner's profile in a running domain, with the root key. That key never leaves this machine.
 package struct OwnerProfileRecovery: Sendable {
+  package struct Outcome: Sendable {
+    package let owner: String
+    package let formerOwner: String
+    /// The profile works even if the reset has failed, but clients then still trust the retired authorities.
+    package let reset: Result<AuthorityReset, any Error>
+  }
+
   private let root: CertificateAuthority
   /// An anonymous profile for the key's domain, which may lack addresses.
   package let profile: Profile
@@ -26,15 +33,15 @@ package struct OwnerProfileRecovery: Sendable {
   }
 
   /// Creates the profile, and then makes it the owner's, so that a lost answer loses no keys. Removes the profile again
-  /// if the domain refuses it.
+  /// if the domain refuses it. Finally stores a CA reset, which tells clients of the new authority.
   ///
   /// - Parameters:
   ///   - path: the new owner; nil for the present one.
   ///   - replaces: whether to replace another person than the present owner.
   ///   - client: a client with ``profile``.
-  package func run(as path: String?, replaces: Bool = false, into directory: String, _ client: Client) async throws -> (
-    owner: String, formerOwner: String
-  ) {
+  package func run(
+    as path: String?, replaces: Bool = false, into directory: String, _ client: Client
+  ) async throws -> Outcome {
     let (domain, reached) = try await self.send([], client)
     let owner: TreePath = try TreePath(parsing: try client.treePath(path ?? domain.rootOwner))
     guard !owner.isRoot else { throw BlocktreeError.invalid("/ cannot be the path of a user.", field: "path") }
@@ -67,7 +74,23 @@ package struct OwnerProfileRecovery: Sendable {
       try? await LocalFile.onThread { try Profile.discardRefusedProfile(at: directory) }
       throw error
     }
-    return (owner.description, domain.rootOwner)
+    let reset: Result<AuthorityReset, any Error> = await self.storeReset(
+      to: authorityKeys.signing.verifyingKey.keyID, asOwnerIn: directory, at: now, client.core.configuration)
+    return Outcome(owner: owner.description, formerOwner: domain.rootOwner, reset: reset)
+  }
+
+  private func storeReset(
+    to authority: Digest32, asOwnerIn directory: String, at now: UInt64, _ configuration: ClientConfiguration
+  ) async -> Result<AuthorityReset, any Error> {
+    do {
+      let profile: Profile = try await LocalFile.onThread { try Profile(contentsOf: directory) }
+      let reset: AuthorityReset = try await withClient(profile, configuration: configuration) { client in
+        try await AuthorityResetIssue(root: self.root, authority: authority, client: client).run(at: now)
+      }
+      return .success(reset)
+    } catch {
+      return .failure(error)
+    }
   }
 
   /// Whether the domain has refused the new owner's path or credential, and has changed nothing.

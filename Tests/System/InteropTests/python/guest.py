@@ -531,6 +531,7 @@ def try_other_reads(domain):
         ("SectorService.ReadCertificates", {"digests": [bytes(32)]}),
         ("FilesystemService.FindFileLock", {"open_file": domain.hidden[-1].path, "kind": "LOCK_KIND_EXCLUSIVE"}),
         ("ExposureService.CheckExposed", {"scope": domain.top or "/", "service": "shop"}),
+        ("DiscoveryService.GetNodeProof", {}),
         ("ClusterService.GetStatus", {}),
         ("ClusterService.ListQuotas", {}),
         ("LinkService.ListLinks", {}),

@@ -86,6 +86,10 @@ enum Clusters {
   static let listSites: Attempt = {
     try await $0.ask(Blocktree_V1_ClusterServiceGetStatusRequest.with { $0.listsSites = true })
   }
+  static let listNodes: Attempt = {
+    try await $0.ask(Blocktree_V1_ClusterServiceGetStatusRequest.with { $0.listsNodes = true })
+  }
+  static let addStatements: Attempt = { try await $0.ask(Blocktree_V1_AddStatementsRequest()) }
   static let transferLeadership: Attempt = { try await $0.ask(Blocktree_V1_TransferLeadershipRequest()) }
   static let removeMember: Attempt = {
     try await $0.ask(Blocktree_V1_RemoveMemberRequest.with { $0.process = "/vault/stranger" })

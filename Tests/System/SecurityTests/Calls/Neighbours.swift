@@ -29,6 +29,7 @@ enum Neighbours {
     { try await $0.ask(Blocktree_V1_ReadCredentialRequest.with { $0.path = path }) }
   }
 
+  static let proof: Attempt = { try await $0.ask(Blocktree_V1_GetNodeProofRequest()) }
   static let routes: Attempt = { try await $0.ask(Blocktree_V1_ListRoutesRequest()) }
 
   // MARK: Connecting

@@ -9,6 +9,12 @@ extension Table {
           try: Clusters.getStatus, why: "Clients look for who leads."),
       Row("with its sites",                              yes, no,  no,  no,   yes, yes, no,  no,   no,  no,
           try: Clusters.listSites, why: "Their paths may be private, so only for callers who may back it up."),
+      Row("with its nodes",                              yes, no,  no,  no,   yes, yes, no,  no,   no,  no,
+          try: Clusters.listNodes, why: "As for its sites."),
+    ]),
+    CallRows("blocktree.v1.ClusterService/AddStatements", [
+      Row("none",                                        yes, yes, yes, yes,  yes, yes, yes, yes,  yes, no,
+          try: Clusters.addStatements, why: "The signature of a statement grants the permission."),
     ]),
     CallRows("blocktree.v1.ClusterService/TransferLeadership", [
       Row("to anybody",                                  yes, no,  no,  no,   yes, yes, no,  no,   no,  no,

@@ -17,6 +17,14 @@ extension Table {
           try: Neighbours.credential("/safe/zoe"), login: yes,
           why: "Processes have to know who calls them; others learn no more than by Stat."),
     ]),
+    CallRows("blocktree.v1.DiscoveryService/GetNodeProof", [
+      Row("of a node of the root directory",             yes, yes, yes, yes,  yes, yes, yes, yes,  yes, yes,
+          try: Neighbours.proof, why: "Every client checks it before its first private call."),
+      Row("of a storage-only node",                      yes, yes, yes, yes,  yes, yes, yes, yes,  yes, yes,
+          at: .vault, try: Neighbours.proof, why: "As above."),
+      Row("of a gateway",                                yes, yes, yes, yes,  yes, yes, yes, yes,  yes, yes,
+          at: .gateway, try: Neighbours.proof, why: "As above."),
+    ]),
     CallRows("blocktree.v1.DiscoveryService/ListRoutes", [
       Row("of a process of the root directory",          yes, no,  no,  no,   yes, yes, yes, no,   no,  no,
           try: Neighbours.routes, why: "They name directories that others have asked for."),

@@ -19,7 +19,9 @@ struct ProcessCommand: AsyncParsableCommand {
       A node is a running btnode. The commands 'add', 'list' and 'remove' also manage other programs that have a \
       credential, such as your own services.
       """,
-    subcommands: [ProcessInvite.self, ProcessAdd.self, ProcessList.self, ProcessRemove.self, ClusterDrain.self])
+    subcommands: [
+      ProcessInvite.self, ProcessAdd.self, ProcessList.self, ProcessRemove.self, ProcessRevoke.self, ClusterDrain.self,
+    ])
 }
 
 /// `btrpc user`

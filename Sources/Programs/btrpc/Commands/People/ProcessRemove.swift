@@ -22,6 +22,9 @@ struct ProcessRemove: ClientCommand {
       its credential is removed: all nodes refuse it and close its connections, and it is deleted from your profile. \
       Once the command has succeeded, you can stop the node. The data on its disk is not erased.
 
+      Your profile's intermediate CA also revokes the node, so that clients refuse it. Without a CA, the removal still \
+      works, but 'btrpc doctor' fails until a profile with a CA has run 'btrpc node revoke'.
+
       The node knew encryption keys, so all files that it could read get new keys, and are encrypted again in the \
       background. This rewrites up to the amount that 'btrpc df' shows as used, and the next backup copies all of it. \
       If you still trust the machine, --keys-only avoids that work.
@@ -98,14 +101,20 @@ struct ProcessRemove: ClientCommand {
       let used: UInt64? = try? await withTimeout(.seconds(2)) {
         try await client.statFilesystem(directory).usedByteCount
       }
+      var isRevoked: Bool = false
       do {
-        try await client.removeCredential(self.path.text, keysOnly: self.keysOnly, force: self.force)
+        isRevoked = try await client.removeCredential(self.path.text, keysOnly: self.keysOnly, force: self.force)
       } catch var error as BlocktreeError where !error.isRefusal {
         let asksSite: Bool = !self.force && file.services.contains(.sector) && file.credential.path.depth > 1
         error.explanation = Explanation(
           "\(ErrorText.explanation(of: error).fact); the node may not be locked out",
           remedy: "run the command again" + (asksSite ? "; if the node's site is down, see --force" : ""))
         throw error
+      }
+      if !isRevoked, file.claims.namesNodeService {
+        CommandOutput.printNote(
+          "it is removed, but clients still accept its key; run 'btrpc node revoke' with a profile that has an "
+            + "intermediate CA", about: path)
       }
       return Removed(path: path, keysOnly: self.keysOnly, rewriteBytes: self.keysOnly ? 0 : used)
     }

@@ -17,8 +17,8 @@ struct ProfileRecover: AsyncParsableCommand {
         btrpc profile recover --root-key - --address nas:7777 new-profile
 
       The new profile owns /, and gets the key of / and a new intermediate CA. The owner's previous profile, devices \
-      and logins are locked out, and previous intermediate CAs can no longer add credentials. Other users and nodes \
-      keep working.
+      and logins are locked out, and previous intermediate CAs can no longer add or prolong credentials. Other users \
+      and nodes keep working. The command lists the nodes; clients refuse all others that a previous CA has signed.
 
       The domain must be running. If this machine has no profile of the domain, name a node with --address.
       """)
@@ -57,7 +57,7 @@ struct ProfileRecover: AsyncParsableCommand {
     guard !profile.startingPoints.isEmpty || profile.dns != nil else {
       throw CommandFailure("\(present) is not a profile of this key's domain; check the key, or give --address")
     }
-    let result: (owner: String, formerOwner: String)
+    let result: OwnerProfileRecovery.Outcome
     do {
       result = try await withClient(profile, configuration: self.options.clientConfiguration) {
         try await recovery.run(as: self.owner?.text, replaces: self.replace, into: self.directory, $0)
@@ -79,6 +79,23 @@ struct ProfileRecover: AsyncParsableCommand {
           + "'btrpc chown' of its directory if you may not write there")
     }
     CommandOutput.printNote("after a theft, check 'btrpc user list', 'btrpc node list' and 'btrpc access /'")
+    try Self.report(result.reset)
+  }
+
+  private static func report(_ result: Result<AuthorityReset, any Error>) throws {
+    switch result {
+    case .success(let reset):
+      CommandOutput.printNote("these nodes stay valid: " + reset.nodes.map(\.path.description).joined(separator: ", "))
+      for site in reset.unlistedSites {
+        CommandOutput.printNote(
+          "the site did not list its nodes, so clients still trust previous CAs in its subdirectories; run the "
+            + "command again when the site is reachable", about: site.description)
+      }
+    case .failure(let error):
+      throw CommandFailure(
+        "the new profile works, but clients still trust previous CAs: \(ErrorText.sentence(for: error)); run the "
+          + "command again with a new directory")
+    }
   }
 
   private static func advice(after error: BlocktreeError) -> String {

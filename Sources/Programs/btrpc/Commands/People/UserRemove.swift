@@ -75,7 +75,7 @@ struct CredentialRemoval {
   func remove(_ path: RemotePath, json: Bool) async throws {
     try await withErrorPath(path.text) {
       try await self.requireKind(of: path)
-      try await self.client.removeCredential(path.text)
+      try await self.client.removeCredentialFile(path.text)
     }
     if json { try JSONOutput.print(Removed(path: path.pathInDomain)) }
   }
