@@ -105,11 +105,15 @@ class Domain:
         self._start("/node1")
 
     def _join(self, process: str, *options: str, services: str = "sector,filesystem") -> None:
+        self._enrol(process, *options, services=services)
+        self._start(process)
+
+    def _enrol(self, process: str, *options: str, services: str, replaces: bool = False) -> None:
         request, package = self._folder / "request", self._folder / "package"
         request.write_bytes(self.run("btnode", "request", *self._assign_address(process), *options))
-        package.write_bytes(self.btrpc("node", "add", process, "--services", services, "--request", request))
+        add = ["node", "add", process, "--services", services, "--request", request]
+        package.write_bytes(self.btrpc(*add, *["--replace"] * replaces))
         self.run("btnode", "join", "--dir", self._directory(process), "--credential", package)
-        self._start(process)
 
     def _start(self, process: str) -> None:
         log = self._directory(process).with_suffix(".log")
