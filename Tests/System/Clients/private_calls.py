@@ -252,7 +252,7 @@ class MockedDomain(ProxiedDomain):
             expect_equal(at_image(), [])
 
     def site(self) -> None:
-        """A site starts without its parent's real node, and has a mock as its seed."""
+        """A site starts without its parent's real node, and knows only a mock besides it."""
         self._join(SITE_NODE)
 
         def ask_site(method: str, request: Any) -> bytes:
@@ -264,8 +264,8 @@ class MockedDomain(ProxiedDomain):
                     return b""
 
         def work() -> None:
-            """Makes the site ask its parent about a directory outside the site."""
-            scope = f"/office/{time.monotonic_ns()}"
+            """Makes the site ask its parent about a new directory, for which it has cached no answer."""
+            scope = f"/secret-{time.monotonic_ns()}"
             ask_site(FIND, discovery_pb2.FindRequest(scope=scope, service="filesystem", kind="FIND_KIND_NEAREST"))
 
         def keep_working() -> None:
@@ -280,7 +280,9 @@ class MockedDomain(ProxiedDomain):
                 with self.stopped(SITE_NODE):
                     self.proxy.cut(refuse=True)
                     file = self._directory(SITE_NODE) / "node.json"
-                    file.write_text(json.dumps(json.loads(file.read_text()) | {"cluster": {"seeds": [mock.address]}}))
+                    addresses = {node: mock.address, "/node1": f"{self._host}:{PROXY_PORT}"}
+                    known = {path: {"path": path, "addresses": [address]} for path, address in addresses.items()}
+                    file.write_text(json.dumps(json.loads(file.read_text()) | {"startFrom": known}))
                 yield mock
             self.proxy.cut()
 
