@@ -294,17 +294,17 @@ func TestServices(t *testing.T) {
 	}
 }
 
-func TestMessagesTryStorageOnlyNodesLast(t *testing.T) {
+func TestMessagesAvoidStorageOnlyNodes(t *testing.T) {
 	domain := newDomain(t, 1)
 	domain.addWithServices("/disk", "sector")
 	client, ctx := domain.client(), limited(t)
 	var processes []*process
 	eventually(t, "both nodes are found", func() bool {
 		processes, _ = client.members(ctx, "/")
-		return len(processes) == 2
+		return len(processes) > 0 && len(client.nodesIn("/")) == 2
 	})
-	if processes[0].path != "/node1" {
-		t.Errorf("%s comes first", processes[0].path)
+	if len(processes) != 1 || processes[0].path != "/node1" {
+		t.Errorf("%d nodes carry messages, first %s", len(processes), processes[0].path)
 	}
 }
 

@@ -33,25 +33,34 @@ type channel struct {
 	scope, service string
 	// Whether the caller's own metadata names the server, if any.
 	keepsMetadata bool
+	// Whether that metadata leaves the directory to the node.
+	hasNoScope bool
 }
 
 // foreignChannel returns the channel for a call on the client itself; nil for a call of the schema to a process.
 func (c *Client) foreignChannel(ctx context.Context, method string) *channel {
-	result := &channel{client: c, scope: "/", keepsMetadata: true}
-	isForeign := !strings.HasPrefix(method, "/blocktree.v1.")
+	scope, isNamed := exposedScope(ctx)
+	if !isNamed && isOfSchema(method) {
+		return nil
+	} else if len(scope) == 0 {
+		return &channel{client: c, scope: "/", keepsMetadata: true, hasNoScope: true}
+	}
+	return &channel{client: c, scope: scope[0], keepsMetadata: true}
+}
+
+// exposedScope reports whether the metadata of a call names an exposed server, and returns its scope if it has one.
+func exposedScope(ctx context.Context) (scope []string, isNamed bool) {
 	fields, _ := metadata.FromOutgoingContext(ctx)
 	for key, values := range fields {
 		key = strings.ToLower(key)
-		isForeign = isForeign || key == scopeKey || key == serviceKey
+		isNamed = isNamed || key == scopeKey || key == serviceKey
 		if key == scopeKey && len(values) > 0 {
 			// A malformed scope becomes empty, which NewStream refuses.
-			result.scope, _ = url.PathUnescape(values[0])
+			directory, _ := url.PathUnescape(values[0])
+			scope = []string{directory}
 		}
 	}
-	if !isForeign {
-		return nil
-	}
-	return result
+	return scope, isNamed
 }
 
 func (c channel) Invoke(ctx context.Context, method string, request, answer any, options ...grpc.CallOption) error {
@@ -74,7 +83,7 @@ func (c channel) NewStream(
 	if !c.keepsMetadata {
 		ctx = c.withMetadata(ctx)
 	}
-	operation := operation{path: c.scope, class: longCall, isForeign: true}
+	operation := operation{path: c.scope, class: longCall, isForeign: true, showsNoPath: c.hasNoScope}
 	for _, option := range options {
 		if choice, ok := option.(grpc.FailFastCallOption); ok {
 			operation.waitsForever = !choice.FailFast

@@ -28,6 +28,8 @@ type Client struct {
 	// Both are nil if the caller has chosen the processes, and finder also without a DNS name.
 	memory *memory
 	finder *dnsFinder
+	trust  *knownTrust
+	checks *newsChecks
 	// By path.
 	processes map[string]*process
 	// By directory.
@@ -54,6 +56,7 @@ func (c *Client) Close() error {
 	for _, process := range c.processes {
 		process.pool.close()
 	}
+	c.trust.close()
 	c.isClosed = true
 	return nil
 }
@@ -93,6 +96,8 @@ func (c *Client) begin() error {
 	}
 	c.profile, c.home, c.isClosed = profile, nil, false
 	c.background, c.stop = context.WithCancel(context.Background())
+	c.trust = newKnownTrust(profile, len(c.Processes) > 0)
+	c.checks = &newsChecks{ctx: c.background, trust: c.trust, nodes: c.nodesIn, directories: map[string]*newsCheck{}}
 	c.processes, c.clusters, c.scopes = map[string]*process{}, map[string]*cluster{}, map[string]*cluster{}
 	for _, one := range starting {
 		cluster := c.cluster(path.Dir(one.Path))
@@ -133,7 +138,7 @@ func (c *Client) clusterOf(process *process) *cluster {
 func (c *Client) process(description Process) *process {
 	known := c.processes[description.Path]
 	if known == nil {
-		known = &process{path: description.Path, profile: c.profile, relays: c.relays}
+		known = &process{path: description.Path, profile: c.profile, relays: c.relays, trust: c.trust, checks: c.checks}
 		if c.memory != nil && c.memory.directories[path.Dir(known.path)] {
 			known.memory = c.memory
 		}
@@ -143,6 +148,18 @@ func (c *Client) process(description Process) *process {
 	}
 	known.learn(description.Addresses)
 	return known
+}
+
+// nodesIn returns all known nodes of a directory, including those that only Find has named.
+func (c *Client) nodesIn(directory string) (nodes []*process) {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	for name, known := range c.processes {
+		if path.Dir(name) == directory {
+			nodes = append(nodes, known)
+		}
+	}
+	return nodes
 }
 
 // learn notes processes of a directory, and returns its cluster.

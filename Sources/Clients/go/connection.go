@@ -39,7 +39,8 @@ func (c *Client) Invoke(ctx context.Context, method string, request, answer inte
 		return &Error{Code: codes.Internal, Message: "the request of " + method + " is no message of the schema"}
 	}
 	fields := message.ProtoReflect().Descriptor().Fields()
-	operation := operation{path: pathOf(message), hasTwoPaths: len(pathsOf(message)) > 1, isRepeatable: isReading(method)}
+	operation := operationOf(method, message)
+	operation.isRepeatable = isReading(method)
 	operation.subject = strings.Join(pathsOf(message), " to ")
 	operation.isChange = !operation.isRepeatable
 	number := fields.ByName("operation")
@@ -97,9 +98,23 @@ func pathsOf(message proto.Message) []string {
 	return paths
 }
 
-// pathOf returns what a request is about: the deepest directory above all of its paths.
-func pathOf(message proto.Message) string {
-	paths := pathsOf(message)
+// operationOf returns where a request of the schema must go. The request may be nil.
+func operationOf(method string, request proto.Message) operation {
+	var paths []string
+	isPrivate := levelOf(method) == confidential
+	if isPrivate {
+		paths = shownPaths(request)
+	} else if request != nil {
+		paths = pathsOf(request)
+	}
+	return operation{
+		path: commonPath(paths), hasTwoPaths: len(paths) > 1, showsNoPath: !isPrivate || len(paths) == 0,
+		isFind: method == findMethod,
+	}
+}
+
+// commonPath returns the deepest directory above all paths.
+func commonPath(paths []string) string {
 	if len(paths) == 0 {
 		return "/"
 	}
@@ -131,12 +146,11 @@ func (c *Client) processOf(ctx context.Context, message proto.Message) (*process
 	}
 	name := ""
 	for _, address := range addresses {
-		// An address is the path of the process, "@" and numbers. Any process can refuse a malformed one.
-		if end := strings.LastIndex(address, "@"); end > 0 && isClean(address[:end]) {
-			if name != "" && name != address[:end] {
+		if node := nodeOf(address); node != "" {
+			if name != "" && name != node {
 				return nil, newInvalidError("the files are open at different nodes: make one call for each node")
 			}
-			name = address[:end]
+			name = node
 		}
 	}
 	if name == "" {

@@ -27,7 +27,8 @@ type Error struct {
 	// Code is the status code of gRPC.
 	Code codes.Code
 	// Reason says more than the code, and does not change between releases: see blocktreev1.Reason, whose names it has
-	// without "REASON_". It is PROFILE if the client cannot use the profile, and empty if there is no reason.
+	// without "REASON_". It is PROFILE if the client cannot use the profile, NODE_REFUSED if it has sent nothing
+	// because no node has proved its right to the call, and empty if there is no reason.
 	Reason string
 	// Message is for users, and may change.
 	Message string
@@ -42,6 +43,8 @@ type Error struct {
 	redirect *redirect
 	// Whether this client has refused the node for its protocol number. The node has changed nothing.
 	isOutdated bool
+	// Whether this client has refused the node for its proof, and has sent it nothing.
+	isWithheld bool
 	// The underlying error, if it is not from a process.
 	cause error
 }
@@ -65,6 +68,7 @@ const (
 	reasonLocked            = "LOCKED"
 	reasonLoop              = "LOOP"
 	reasonMessageRefused    = "MESSAGE_REFUSED"
+	reasonNodeRefused       = "NODE_REFUSED"
 	reasonNoSuchActor       = "NO_SUCH_ACTOR"
 	reasonNoSuchService     = "NO_SUCH_SERVICE"
 	reasonNotDirectory      = "NOT_DIRECTORY"
@@ -168,6 +172,36 @@ func newScopeError(scope string) *Error {
 	}
 }
 
+var refusalTexts = map[verdict]string{
+	verdictUnproven: " has not proved its credential",
+	verdictRevoked:  " has a revoked key; use another node",
+	verdictRetired:  " was certified by a retired CA; use another node",
+	verdictOutdated: " was left out of a recovery of its cluster; use another node",
+	verdictKeyless:  " is storage-only; start a node with keys in its directory, or add a gateway",
+	verdictForeign:  " is outside the directory of the call",
+}
+
+func newRefusedError(node string, cause verdict) *Error {
+	return &Error{
+		Code: codes.Unavailable, Reason: reasonNodeRefused, Message: node + refusalTexts[cause],
+		Metadata: map[string]string{"process": node, "cause": string(cause)}, isWithheld: true,
+	}
+}
+
+func newForeignError(node string) *Error {
+	return &Error{
+		Code: codes.FailedPrecondition, Reason: reasonCrossGeneration,
+		Message: "a path lies outside the directory of " + node + ": use a node further up",
+	}
+}
+
+func (e *Error) isKeyless() bool {
+	return e.isWithheld && e.Metadata["cause"] == string(verdictKeyless)
+}
+
+// lacksService reports whether the node never serves such calls.
+func (e *Error) lacksService() bool { return e.isUnknownCall() || e.isKeyless() }
+
 // isTransient reports whether the operation may succeed at another process, or later.
 func (e *Error) isTransient() bool {
 	return e.Code == codes.Unavailable || e.Reason == reasonBusy || e.Reason == reasonStaleIncarnation ||
@@ -183,7 +217,7 @@ func (e *Error) isUndone() bool {
 	case reasonNotServing:
 		return e.isOutdated || e.Metadata["cause"] == "REMOVED"
 	}
-	return e.isUnknownCall()
+	return e.isUnknownCall() || e.isWithheld
 }
 
 // isRefusal reports whether a process has refused the request itself, so that retries would not help.
@@ -199,10 +233,10 @@ func (e *Error) isOutcomeUnknown() bool {
 
 // isLasting reports whether waiting does not help once all processes of a cluster have said the same.
 func (e *Error) isLasting() bool {
-	return e.Reason == reasonParentUnreachable || e.Reason == reasonCredentialRefused || e.isUnknownCall()
+	return e.Reason == reasonParentUnreachable || e.Reason == reasonCredentialRefused || e.lacksService()
 }
 
-// isUnknownCall reports whether the node lacks the service: it is a gateway, is storage-only, or has no store yet.
+// isUnknownCall reports whether the node lacks the service: it is a gateway, or has no store yet.
 func (e *Error) isUnknownCall() bool { return e.Code == codes.Unimplemented && e.Reason == "" }
 
 // retryDelay is how long to wait at least before the operation is repeated.

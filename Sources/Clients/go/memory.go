@@ -171,8 +171,9 @@ func (m *memory) noteReached(place endpoint) {
 	})
 }
 
-// noteMembers replaces the members of a directory, unless none is listed. One without addresses keeps the known ones.
-func (m *memory) noteMembers(directory string, members []Process) {
+// noteMembers replaces the addresses of the listed members. One without addresses keeps the known ones. The list may
+// come from a removed node, so an unlisted member stays until isGone says otherwise.
+func (m *memory) noteMembers(directory string, members []Process, isGone func(path string) bool) {
 	m.update(func() bool {
 		if !m.directories[directory] {
 			return false
@@ -186,13 +187,16 @@ func (m *memory) noteMembers(directory string, members []Process) {
 				}
 			}
 		}
-		var kept []endpoint
+		var kept, unlisted []endpoint
 		for _, one := range m.content.Members {
-			if len(members) == 0 || hasNoAddress[one.Path] || contains(present, one) || path.Dir(one.Path) != directory {
+			keepsAddresses, isListed := hasNoAddress[one.Path]
+			if len(members) == 0 || keepsAddresses || contains(present, one) || path.Dir(one.Path) != directory {
 				kept = append(kept, one)
+			} else if !isListed && !isGone(one.Path) {
+				unlisted = append(unlisted, one)
 			}
 		}
-		mustSave := m.keep(append(kept, present...)) || m.mustCheck
+		mustSave := m.keep(append(append(kept, present...), unlisted...)) || m.mustCheck
 		m.mustCheck = false
 		return mustSave
 	})
@@ -215,7 +219,12 @@ func (m *memory) save() error {
 	if former, _ := m.read(); reflect.DeepEqual(former, m.content) {
 		return os.Chtimes(m.file, time.Now(), time.Now())
 	}
-	file, err := os.CreateTemp(filepath.Dir(m.file), ".members.json.*.new")
+	return replaceJSON(m.file, m.content)
+}
+
+// replaceJSON replaces a file in one step.
+func replaceJSON(name string, content any) error {
+	file, err := os.CreateTemp(filepath.Dir(name), "."+filepath.Base(name)+".*.new")
 	if err != nil {
 		return err
 	}
@@ -223,8 +232,8 @@ func (m *memory) save() error {
 	defer file.Close()
 	encoder := json.NewEncoder(file)
 	encoder.SetIndent("", "  ")
-	if encoder.Encode(m.content) != nil || file.Sync() != nil || file.Close() != nil {
+	if encoder.Encode(content) != nil || file.Sync() != nil || file.Close() != nil {
 		return errors.New("cannot write " + file.Name())
 	}
-	return os.Rename(file.Name(), m.file)
+	return os.Rename(file.Name(), name)
 }

@@ -16,16 +16,19 @@ func TestRememberedMembers(t *testing.T) {
 			t.Errorf("the next program begins with %s, not %s", found, expected)
 		}
 	}
+	isGone := func(string) bool { return true }
 	var members []Process
 	for i := 0; i < 100; i++ {
 		members = append(members, Process{fmt.Sprint("/n", i), []string{"n:1"}})
 	}
-	newMemory(known).noteMembers("/", members)
+	newMemory(known).noteMembers("/", members, isGone)
 	if count := len(newMemory(known).startingProcesses()); count != 1+rememberedCountMax {
 		t.Errorf("%d processes are known", count)
 	}
 	members = []Process{known.processes[0], {"/b", []string{"b:1"}}, {"/site/c", []string{"c:1"}}}
-	newMemory(known).noteMembers("/", members)
+	newMemory(known).noteMembers("/", members, isGone)
+	expect("[{/a [a:1]} {/b [b:1]}]")
+	newMemory(known).noteMembers("/", members[:1], func(string) bool { return false })
 	expect("[{/a [a:1]} {/b [b:1]}]")
 	newMemory(known).noteUnreachable("a:1", dialTimeout)
 	expect("[{/b [b:1]} {/a [a:1]}]")
@@ -34,7 +37,7 @@ func TestRememberedMembers(t *testing.T) {
 	before, err := os.Stat(next.file)
 	must(t, err)
 	isDue := next.isCheckDue("/")
-	next.noteMembers("/", members)
+	next.noteMembers("/", members, isGone)
 	if after, err := os.Stat(next.file); err != nil || isDue || !os.SameFile(before, after) {
 		t.Error("unchanged members cost a call or a write")
 	}

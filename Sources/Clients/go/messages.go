@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"path"
-	"sort"
 	"time"
 
 	"example.org/blocktree/blocktreev1"
@@ -108,7 +107,7 @@ func (m outgoing) toFirst(ctx context.Context, processes []*process) (data []byt
 		switch answer, failure, isSent := m.deliver(ctx, bringForward(ctx, processes[i:])); {
 		case failure == nil:
 			return answer, nil, false
-		case failure.Reason == reasonNoSuchService, failure.isUnknownCall():
+		case failure.Reason == reasonNoSuchService, failure.lacksService():
 		case failure.isTransient() && !isSent:
 			// The service may be there.
 			if !missing.isOutdated {
@@ -122,7 +121,7 @@ func (m outgoing) toFirst(ctx context.Context, processes []*process) (data []byt
 	return nil, missing, !missing.isOutdated
 }
 
-// members finds the processes in a directory.
+// members finds the nodes in a directory that carry messages.
 func (c *Client) members(ctx context.Context, directory string) ([]*process, error) {
 	_, processes, err := c.find(ctx, directory, blocktreev1.FindKind_FIND_KIND_CONTAINED)
 	return processes, err
@@ -162,7 +161,7 @@ func (c *Client) ask(ctx context.Context, scope string, kind blocktreev1.FindKin
 		return scope, c.cluster(scope).all(), nil
 	}
 	var found *blocktreev1.FoundProcesses
-	operation := operation{path: scope, subject: scope, isRepeatable: true}
+	operation := operation{path: scope, subject: scope, isRepeatable: true, isFind: true}
 	err := c.perform(ctx, operation, func(a *attempt) error {
 		request := &blocktreev1.FindRequest{Scope: scope, Kind: kind}
 		answer, err := blocktreev1.NewDiscoveryServiceClient(a.ClientConn).Find(ctx, request)
@@ -170,7 +169,8 @@ func (c *Client) ask(ctx context.Context, scope string, kind blocktreev1.FindKin
 			return err
 		}
 		for _, named := range []*blocktreev1.FoundProcesses{answer.GetRedirect().GetNearestAbove(), answer.GetFound()} {
-			if isClean(named.GetDirectory()) && isWithin(scope, named.Directory) {
+			if isClean(named.GetDirectory()) && isWithin(scope, named.Directory) &&
+				(kind == blocktreev1.FindKind_FIND_KIND_NEAREST || named.Directory == scope) {
 				found = named
 			}
 		}
@@ -186,19 +186,15 @@ func (c *Client) ask(ctx context.Context, scope string, kind blocktreev1.FindKin
 	defer c.mutex.Unlock()
 	var processes []*process
 	for _, one := range found.GetProcesses() {
-		if isClean(one.Path) && len(one.Addresses) > 0 {
-			process := c.process(Process{Path: one.Path, Addresses: one.Addresses})
-			process.isStorageOnly.Store(contains(one.Services, "sector") && !contains(one.Services, "filesystem"))
+		hasKeys := contains(one.Services, "filesystem")
+		if !isClean(one.Path) || path.Dir(one.Path) != found.Directory || len(one.Addresses) == 0 ||
+			!hasKeys && !contains(one.Services, "sector") {
+			continue
+		}
+		// A storage-only node carries no messages, but it brings news, and relays connections.
+		if process := c.process(Process{Path: one.Path, Addresses: one.Addresses}); hasKeys {
 			processes = append(processes, process)
 		}
 	}
-	putStorageOnlyLast(processes)
 	return found.GetDirectory(), processes, nil
-}
-
-// putStorageOnlyLast prefers nodes with keys, because a node can read and forge the messages that pass through it.
-func putStorageOnlyLast(processes []*process) {
-	sort.SliceStable(processes, func(i, j int) bool {
-		return !processes[i].isStorageOnly.Load() && processes[j].isStorageOnly.Load()
-	})
 }

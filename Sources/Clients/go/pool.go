@@ -129,6 +129,21 @@ func (p *connectionPool) connection(index int) (*nodeConnection, error) {
 	return p.connections[index], err
 }
 
+// prove asks the process for its proof. Without a connection it opens one only for that, because grpc-go would keep
+// dialling a process that is down.
+func (p *connectionPool) prove(ctx context.Context) (err error) {
+	p.mutex.Lock()
+	connection := p.connections[0]
+	p.mutex.Unlock()
+	if connection == nil {
+		if connection, err = p.connect(); err != nil {
+			return err
+		}
+		defer connection.Close()
+	}
+	return connection.gate.prove(ctx, connection)
+}
+
 func (p *connectionPool) isConnected() bool {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()

@@ -34,13 +34,13 @@ type process struct {
 	profile *profile
 	pool    *connectionPool
 	memory  *memory
+	trust   *knownTrust
+	checks  *newsChecks
 	relays  func(*process) []*process
 	// The dialResult of each net.Conn, until grpc-go asks for its handshake.
 	dialled sync.Map
 	// Whether the caller has chosen the addresses.
 	isFixed bool
-	// Whether Find has last reported it as a node without keys.
-	isStorageOnly atomic.Bool
 
 	mutex     sync.Mutex
 	addresses []string
@@ -69,15 +69,6 @@ func (p *process) learn(addresses []string) {
 	p.addresses = merged
 }
 
-func contains[T comparable](list []T, wanted T) bool {
-	for _, one := range list {
-		if one == wanted {
-			return true
-		}
-	}
-	return false
-}
-
 // connection returns the connection for calls of a class.
 func (p *process) connection(class callClass) grpc.ClientConnInterface {
 	return pooledConnection{p.pool, class}
@@ -86,15 +77,26 @@ func (p *process) connection(class callClass) grpc.ClientConnInterface {
 // connect returns a new connection.
 func (p *process) connect() (*nodeConnection, error) {
 	retries := backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second}
+	gate := &proofGate{process: p, turn: make(chan struct{}, 1)}
 	return newNodeConnection(
-		p.path, p.dial,
-		grpc.WithTransportCredentials(&refusalCredentials{p.profile.transportCredentials(p.path), p}),
+		p.path, gate, p.dial,
+		grpc.WithPerRPCCredentials(gate),
+		grpc.WithTransportCredentials(&refusalCredentials{p.profile.transportCredentials(p.path), p, gate}),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: retries, MinConnectTimeout: 4 * dialTimeout}),
 		// Notices a machine that is gone, and a process that hangs.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 10 * time.Second}),
 		grpc.WithStatsHandler(requestCounter{}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(receiveByteCountMax)),
 	)
+}
+
+// keyIn returns the key with which the process has made a TLS handshake.
+func (p *process) keyIn(info credentials.AuthInfo) nodeKey {
+	key := nodeKey{path: p.path}
+	if secured, ok := info.(credentials.TLSInfo); ok && len(secured.State.PeerCertificates) > 0 {
+		key.keyID = keyIDOf(secured.State.PeerCertificates[0])
+	}
+	return key
 }
 
 func (p *process) knownAddresses() []string {
@@ -227,6 +229,7 @@ func (p *process) refused(err error) {
 type refusalCredentials struct {
 	credentials.TransportCredentials
 	process *process
+	gate    *proofGate
 }
 
 func (c *refusalCredentials) ClientHandshake(
@@ -237,16 +240,24 @@ func (c *refusalCredentials) ClientHandshake(
 	if !isKnown {
 		return nil, nil, errors.New("the connection has had no handshake")
 	}
-	return &refusalConnection{result.secured, c.process}, result.info, nil
+	c.gate.last.Store(nil)
+	c.process.trust.with(func() { c.process.trust.links[result.plain] = c.process.keyIn(result.info) })
+	return &refusalConnection{result.secured, result.plain, c.process}, result.info, nil
 }
 
 func (c *refusalCredentials) Clone() credentials.TransportCredentials {
-	return &refusalCredentials{c.TransportCredentials.Clone(), c.process}
+	return &refusalCredentials{c.TransportCredentials.Clone(), c.process, c.gate}
 }
 
 type refusalConnection struct {
 	net.Conn
+	plain   net.Conn
 	process *process
+}
+
+func (c *refusalConnection) Close() error {
+	c.process.trust.with(func() { delete(c.process.trust.links, c.plain) })
+	return c.Conn.Close()
 }
 
 func (c *refusalConnection) Read(buffer []byte) (int, error) {

@@ -35,6 +35,7 @@ type Process struct {
 type profile struct {
 	folder    string
 	roots     *x509.CertPool
+	root      *subject
 	domain    string
 	processes []Process
 	// The domain's DNS name; empty for none.
@@ -100,11 +101,15 @@ func readProfile(folder string) (*profile, error) {
 	if description.Version > profileVersion {
 		return nil, fmt.Errorf("it has version %d: use a newer release of this package", description.Version)
 	}
-	key := sha256.Sum256(certificate.RawSubjectPublicKeyInfo)
+	authority, err := newRootSubject(certificate)
+	if err != nil {
+		return nil, err
+	}
 	roots := x509.NewCertPool()
 	roots.AddCert(certificate)
 	result := &profile{
-		folder: folder, roots: roots, domain: encode(key[:]), processes: description.Processes, dns: description.DNS,
+		folder: folder, roots: roots, root: authority, domain: authority.domain, processes: description.Processes,
+		dns: description.DNS,
 	}
 	result.hadCredential = !result.isAnonymous()
 	return result, nil

@@ -6,6 +6,7 @@ import (
 	"context"
 	"io"
 	"net"
+	"path"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -33,6 +34,7 @@ const (
 type nodeConnection struct {
 	*grpc.ClientConn
 	node string
+	gate gate
 	// Whether an answer has had a sufficient number since the last dial.
 	hasNumber atomic.Bool
 }
@@ -55,9 +57,9 @@ func hasOption[T grpc.CallOption](options []grpc.CallOption) bool {
 
 // newNodeConnection returns a connection that grpc-go makes and renews by itself.
 func newNodeConnection(
-	node string, dial func(context.Context, string) (net.Conn, error), options ...grpc.DialOption,
+	node string, gate gate, dial func(context.Context, string) (net.Conn, error), options ...grpc.DialOption,
 ) (*nodeConnection, error) {
-	c := &nodeConnection{node: node}
+	c := &nodeConnection{node: node, gate: gate}
 	dialer := grpc.WithContextDialer(func(ctx context.Context, name string) (net.Conn, error) {
 		// Another program may answer now.
 		c.hasNumber.Store(false)
@@ -83,10 +85,47 @@ func isHarmless(method string, request any) bool {
 	case *blocktreev1.OpenFileRequest:
 		return !request.GetWrites() && !request.GetCreates()
 	}
-	return strings.HasPrefix(method, "/blocktree.v1.") && isReading(method)
+	return isOfSchema(method) && isReading(method)
 }
 
+func isOfSchema(method string) bool { return strings.HasPrefix(method, "/blocktree.v1.") }
+
 func (c *nodeConnection) Invoke(
+	ctx context.Context, method string, request, answer any, options ...grpc.CallOption,
+) error {
+	call := callPrivacy(ctx, method, request, c.node)
+	if call.isForeignTo(path.Dir(c.node)) {
+		return newForeignError(c.node)
+	}
+	return c.gate.pass(ctx, c, call, func(ctx context.Context) error {
+		return c.invoke(ctx, method, request, answer, options...)
+	})
+}
+
+func (c *nodeConnection) NewStream(
+	ctx context.Context, description *grpc.StreamDesc, method string, options ...grpc.CallOption,
+) (stream grpc.ClientStream, err error) {
+	call := callPrivacy(ctx, method, nil, c.node)
+	if call.isForeignTo(path.Dir(c.node)) {
+		return nil, newForeignError(c.node)
+	}
+	open := func(ctx context.Context) (err error) {
+		stream, err = c.newStream(ctx, description, method, options...)
+		return err
+	}
+	if _, isExposed := exposedScope(ctx); isExposed || !isOfSchema(method) || call.level != confidential {
+		err = c.gate.pass(ctx, c, call, open)
+		return stream, err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	if err := c.gate.pass(ctx, c, call, open); err != nil {
+		cancel()
+		return nil, err
+	}
+	return &confinedStream{ClientStream: stream, node: c.node, cancel: cancel, isUnary: !description.ServerStreams}, nil
+}
+
+func (c *nodeConnection) invoke(
 	ctx context.Context, method string, request, answer any, options ...grpc.CallOption,
 ) error {
 	if !c.isChecked() && !hasOption[unchecked](options) {
@@ -100,7 +139,7 @@ func (c *nodeConnection) Invoke(
 	return c.ClientConn.Invoke(ctx, method, request, answer, options...)
 }
 
-func (c *nodeConnection) NewStream(
+func (c *nodeConnection) newStream(
 	ctx context.Context, description *grpc.StreamDesc, method string, options ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
 	if c.isChecked() {
@@ -123,9 +162,7 @@ func (c *nodeConnection) NewStream(
 
 // check makes a health check. Any answer with the number will do, even an error.
 func (c *nodeConnection) check(ctx context.Context) error {
-	// The caller's metadata could pass the check on to an exposed server.
-	ctx = metadata.NewOutgoingContext(ctx, nil)
-	isCurrent, err := c.invokeAndCheck(ctx, healthCheck, &emptypb.Empty{}, &emptypb.Empty{})
+	isCurrent, err := c.invokeAndCheck(withoutRestriction(ctx), healthCheck, &emptypb.Empty{}, &emptypb.Empty{})
 	if isCurrent {
 		return nil
 	}
@@ -199,7 +236,7 @@ type outdatedNodes struct {
 }
 
 func (o *outdatedNodes) note(node *process, err *Error) {
-	if !err.isOutdated && err.Reason != "" {
+	if !err.isOutdated && err.Reason != "" && !err.isWithheld {
 		o.answer = err
 	} else if err.isOutdated && o.refusal == nil {
 		o.node, o.refusal = node, err

@@ -94,6 +94,9 @@ func malformed(field string) *Error {
 // isClean reports whether a text is a path as processes write it.
 func isClean(text string) bool { return strings.HasPrefix(text, "/") && path.Clean(text) == text }
 
+// isBelow reports whether a path lies below a directory.
+func isBelow(to string, directory string) bool { return to != directory && isWithin(to, directory) }
+
 // isWithin reports whether a path is a directory, or lies below it.
 func isWithin(to string, directory string) bool {
 	return directory == "/" || to == directory || strings.HasPrefix(to, directory+"/")

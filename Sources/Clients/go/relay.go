@@ -7,7 +7,6 @@ import (
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
-	"crypto/sha256"
 	"crypto/tls"
 	"encoding/binary"
 	"errors"
@@ -108,11 +107,8 @@ func newOffer(identity *tls.Certificate, target string, now time.Time) (*blocktr
 	offer = binary.BigEndian.AppendUint64(offer, uint64(now.Add(offerLifetime).UnixMilli()))
 	offer = binary.BigEndian.AppendUint32(offer, addressCount)
 
-	leaf := sha256.Sum256(offer)
-	root := sha256.Sum256(append([]byte{0}, leaf[:]...))
-	signed := binary.BigEndian.AppendUint32(canonical("blocktree/batch-signature", "connection offer"), leafCount)
-	digest := sha256.Sum256(append(signed, root[:]...))
-	r, s, err := ecdsa.Sign(rand.Reader, key, digest[:])
+	signed := batchDigest("connection offer", leafCount, leafDigest(offer))
+	r, s, err := ecdsa.Sign(rand.Reader, key, signed[:])
 	if err != nil {
 		return nil, err
 	}
@@ -120,13 +116,4 @@ func newOffer(identity *tls.Certificate, target string, now time.Time) (*blocktr
 	signature := append([]byte{1, 0, 0, 0, leafCount}, r.FillBytes(make([]byte, 32))...)
 	signature = append(signature, s.FillBytes(make([]byte, 32))...)
 	return &blocktreev1.ConnectRequest{Offer: offer, Signature: signature, Certificates: identity.Certificate}, nil
-}
-
-// canonical begins a signed message: its version, and each text after its length.
-func canonical(texts ...string) []byte {
-	message := []byte{1}
-	for _, text := range texts {
-		message = append(binary.BigEndian.AppendUint32(message, uint32(len(text))), text...)
-	}
-	return message
 }

@@ -6,12 +6,14 @@ import (
 	"context"
 	"errors"
 	"math/rand"
+	"path"
 	"strings"
 	"time"
 
 	"example.org/blocktree/blocktreev1"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 )
 
 const (
@@ -37,6 +39,10 @@ type operation struct {
 	path string
 	// Whether the request has two paths, which both lie at or below path.
 	hasTwoPaths bool
+	// Whether path only says where to begin, because the call shows the node no private path.
+	showsNoPath bool
+	// Whether the call is Find, which a node may get for the directories above it.
+	isFind bool
 	// Begins the text of errors; empty if they name the path anyway.
 	subject string
 	// Whether it changes something, so that only one cluster may perform it.
@@ -63,6 +69,12 @@ func (o operation) timeout() time.Duration {
 		return foreignPatience
 	}
 	return patience
+}
+
+// isOutside reports whether the nodes of a directory must not see the operation's path.
+func (o operation) isOutside(directory string) bool {
+	return !o.showsNoPath && !(o.isFind && isWithin(directory, o.path)) &&
+		privacy{confidential, []string{o.path}}.isForeignTo(directory)
 }
 
 // An attempt is one call for an operation, to one process.
@@ -108,6 +120,8 @@ type search struct {
 	awaitsProcess bool
 	// Whether findOthers has run.
 	hasSoughtOthers bool
+	// Whether leaveKeyless has asked for members, and whether it has turned to the cluster above.
+	hasSoughtKeys, hasTurnedUp bool
 	// When an operation without a deadline fails; zero while all is well.
 	end  time.Time
 	last *Error
@@ -156,6 +170,7 @@ func (s *search) run(ctx context.Context, try func(*attempt) error) error {
 		if err == nil {
 			s.cluster.prefer(process)
 			s.client.learnMembers(ctx, s.cluster, process.connection(shortCall))
+			process.checks.awaitFirst(ctx, path.Dir(process.path))
 			return nil
 		}
 		if attempt.isFinal {
@@ -167,8 +182,11 @@ func (s *search) run(ctx context.Context, try func(*attempt) error) error {
 			s.end, s.awaitsProcess = time.Now().Add(s.timeout()), false
 		}
 		failure := newError(err)
-		if failure.isRefusal() || failure.Reason == reasonRedirected {
+		if failure.isRefusal() || failure.Reason == reasonRedirected || failure.isKeyless() {
 			s.client.learnMembers(ctx, s.cluster, process.connection(shortCall))
+		}
+		if failure.isRefusal() && failure.Reason != reasonRedirected {
+			process.checks.awaitFirst(ctx, path.Dir(process.path))
 		}
 		err = s.failed(ctx, process, attempt, failure)
 		if err != nil && s.canCancel && s.isUncertain && failure.isRefusal() && failure.Reason != reasonSessionUnknown {
@@ -196,8 +214,8 @@ func (s *search) renew() {
 func (s *search) cancel(ctx context.Context, refusal *Error) error {
 	// Only this cluster knows the session, so the cancellation is uncertain from the start and never leaves it.
 	cancellation := &search{
-		client: s.client, operation: operation{path: s.path, isChange: true, isRepeatable: true}, cluster: s.cluster,
-		asked: map[*process]bool{}, isUncertain: true,
+		client: s.client, operation: operation{path: s.path, showsNoPath: true, isChange: true, isRepeatable: true},
+		cluster: s.cluster, asked: map[*process]bool{}, isUncertain: true,
 	}
 	var answer *blocktreev1.CancelOperationResponse
 	err := cancellation.run(ctx, func(a *attempt) (err error) {
@@ -241,10 +259,13 @@ func (s *search) next(ctx context.Context) (*process, error) {
 			Code: codes.Unavailable, Reason: reasonPeerUnreachable, Message: "no node of " + s.cluster.directory + " is known",
 		}
 	}
+	if s.last.isKeyless() && s.leaveKeyless(ctx) {
+		return s.next(ctx)
+	}
 	if s.last.isLasting() {
 		return nil, s.last
 	}
-	if s.last.Reason == reasonPeerUnreachable && s.findByDNS(ctx) {
+	if (s.last.Reason == reasonPeerUnreachable || s.last.isWithheld) && s.findByDNS(ctx) {
 		return s.next(ctx)
 	}
 	pause := pauseMax
@@ -308,6 +329,34 @@ func (s *search) findOthers(ctx context.Context) bool {
 	}
 	s.cluster.remember(0)
 	s.turn(s.client.route(s.path))
+	return true
+}
+
+// leaveKeyless looks for further nodes when all known ones are storage-only, and reports whether it has found any.
+func (s *search) leaveKeyless(ctx context.Context) bool {
+	if s.only != nil {
+		return false
+	}
+	limited, cancel := context.WithTimeout(ctx, outdatedMemberWaitMax)
+	defer cancel()
+	if known := s.cluster.all(); !s.hasSoughtKeys && len(s.client.Processes) == 0 && !s.cluster.isScope {
+		s.hasSoughtKeys = true
+		s.client.askForMembers(limited, s.cluster, bringForward(limited, known).connection(shortCall))
+		if len(s.cluster.all()) > len(known) {
+			return true
+		}
+	}
+	if s.hasTurnedUp || s.isUncertain {
+		return false
+	}
+	// The cluster above serves a storage-only site, or names its gateways.
+	above := s.clusterAbove(ctx)
+	if above == nil {
+		return s.findByDNS(ctx)
+	}
+	s.hasTurnedUp = true
+	s.cluster.remember(0)
+	s.turn(above)
 	return true
 }
 
@@ -379,6 +428,12 @@ func (s *search) turn(cluster *cluster) {
 func (s *search) attempt(ctx context.Context, process *process) (*attempt, error) {
 	attempt := &attempt{ClientConn: process.connection(s.class), process: process, cluster: s.cluster, path: s.path}
 	var err error
+	if s.isOutside(path.Dir(process.path)) {
+		if s.only != nil {
+			return attempt, newForeignError(process.path)
+		}
+		return attempt, askForWayUp(ctx, process, s.path)
+	}
 	if s.takesID && s.id == nil {
 		s.id, s.session, err = s.cluster.numbering.next(ctx, func() ([]byte, error) {
 			files := blocktreev1.NewFilesystemServiceClient(process.connection(shortCall))
@@ -414,7 +469,7 @@ func (s *search) failed(ctx context.Context, process *process, attempt *attempt,
 	s.lacksServer = s.lacksServer || err.Reason == reasonNotExposed || err.Reason == reasonLimitReached
 	switch {
 	case err.Reason == reasonRedirected && s.only == nil:
-		return s.redirected(err)
+		return s.redirected(process, err)
 	case err.Reason == reasonSessionUnknown && !s.isUncertain && !s.hasRenewed && s.id != nil:
 		s.session.isLost.Store(true)
 		s.releaseID()
@@ -439,17 +494,17 @@ func (s *search) failed(ctx context.Context, process *process, attempt *attempt,
 	return nil
 }
 
-// note keeps the error that decides whether another round follows. A storage-only node knows no filesystem call, so
+// note keeps the error that decides whether another round follows. A storage-only node gets no filesystem call, so
 // it must not end the wait for nodes that are restarting or electing a leader.
 func (s *search) note(err *Error) {
 	isOutage := len(s.asked) > 0 && s.last != nil && s.last.Code == codes.Unavailable && s.last.Metadata["leader"] == ""
-	if !err.isUnknownCall() || !isOutage {
+	if !err.lacksService() || !isOutage {
 		s.last = err
 	}
 }
 
 // redirected goes to the cluster that an answer names.
-func (s *search) redirected(err *Error) error {
+func (s *search) redirected(process *process, err *Error) error {
 	to, malformed := newRedirect(err)
 	if malformed != nil {
 		return malformed
@@ -483,6 +538,10 @@ func (s *search) redirected(err *Error) error {
 		return err
 	}
 	s.last = nil
+	if !s.showsNoPath && isBelow(to.directory, from) {
+		// Only an accepted node can have got this call.
+		process.trust.noteRedirect(to.directory)
+	}
 	if s.isForeign && to.directory == s.path {
 		s.turn(s.client.learnScope(to.directory, to.processes))
 	} else {
@@ -507,7 +566,7 @@ func (c *Client) learnMembers(ctx context.Context, cluster *cluster, connection 
 		return
 	}
 	c.mutex.Lock()
-	background, memory := c.background, c.memory
+	background, memory, trust := c.background, c.memory, c.trust
 	c.mutex.Unlock()
 	mustWait, done := memory.isCheckDue(cluster.directory), make(chan struct{})
 	go func() {
@@ -515,7 +574,7 @@ func (c *Client) learnMembers(ctx context.Context, cluster *cluster, connection 
 		ctx, cancel := context.WithTimeout(background, dialTimeout)
 		defer cancel()
 		if members := c.askForMembers(ctx, cluster, connection); !errors.Is(ctx.Err(), context.Canceled) {
-			memory.noteMembers(cluster.directory, members)
+			memory.noteMembers(cluster.directory, members, trust.isGone)
 		}
 	}()
 	// The program may end right after its operation.
@@ -533,6 +592,8 @@ func (c *Client) askForMembers(
 	ctx context.Context, cluster *cluster, connection grpc.ClientConnInterface, options ...grpc.CallOption,
 ) (members []Process) {
 	request := &blocktreev1.ClusterServiceGetStatusRequest{}
+	// The caller's metadata could pass the call on to an exposed server.
+	ctx = metadata.NewOutgoingContext(ctx, nil)
 	// Ignore errors: an operation that needs another process will say what is wrong.
 	answer, _ := blocktreev1.NewClusterServiceClient(connection).GetStatus(ctx, request, options...)
 	for _, member := range answer.GetMembers() {

@@ -68,6 +68,15 @@ func newScriptedClient(t *testing.T, p blocktreev1.FilesystemServiceServer) *Cli
 	return newPlainClient(t, server.Serve)
 }
 
+// An openGate passes every call, because a connection without TLS has no key. mockDomain has nodes with proofs.
+type openGate struct{}
+
+func (openGate) pass(ctx context.Context, _ *nodeConnection, _ privacy, send func(context.Context) error) error {
+	return send(ctx)
+}
+
+func (openGate) prove(context.Context, *nodeConnection) error { return nil }
+
 // newPlainClient returns a client that asks these servers in order, as the processes of the root directory.
 func newPlainClient(t *testing.T, servers ...func(net.Listener) error) *Client {
 	root := newCluster("/")
@@ -81,11 +90,12 @@ func newPlainClient(t *testing.T, servers ...func(net.Listener) error) *Client {
 			dial := func(ctx context.Context, _ string) (net.Conn, error) {
 				return (&net.Dialer{}).DialContext(ctx, "tcp", listener.Addr().String())
 			}
-			return newNodeConnection("/process", dial, grpc.WithInsecure(), grpc.WithStatsHandler(requestCounter{}))
+			return newNodeConnection(
+				"/process", openGate{}, dial, grpc.WithInsecure(), grpc.WithStatsHandler(requestCounter{}))
 		}, false)
 		t.Cleanup(pool.close)
 		pool.awaitDial(limited(t))
-		root.add(&process{path: "/process", profile: anonymous, pool: pool})
+		root.add(&process{path: "/process", profile: anonymous, pool: pool, checks: &newsChecks{}})
 	}
 	return &Client{
 		background: limited(t),

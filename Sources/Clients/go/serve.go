@@ -69,11 +69,14 @@ func (c *Client) Serve(ctx context.Context, directory string, service string, ha
 	for {
 		processes, err := c.members(ctx, directory)
 		if err == nil && len(processes) == 0 {
-			err = &Error{Code: codes.NotFound, Reason: reasonPeerUnreachable, Message: "there is no node in " + directory}
+			err = &Error{
+				Code: codes.NotFound, Reason: reasonPeerUnreachable,
+				Message: directory + " has no node with keys; add a node or a gateway there",
+			}
 		}
 		rand.Shuffle(len(processes), func(i, j int) { processes[i], processes[j] = processes[j], processes[i] })
-		putStorageOnlyLast(processes)
 		var outdated outdatedNodes
+		keylessCount := 0
 		for i := range processes {
 			var wasHosted bool
 			wasHosted, err = serveAt(ctx, bringForward(ctx, processes[i:]), service, handle, mailbox, &handlers)
@@ -82,6 +85,9 @@ func (c *Client) Serve(ctx context.Context, directory string, service string, ha
 				break
 			}
 			outdated.note(processes[i], newError(err))
+			if newError(err).isKeyless() {
+				keylessCount++
+			}
 		}
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -89,7 +95,7 @@ func (c *Client) Serve(ctx context.Context, directory string, service string, ha
 		// A running service outlasts the upgrade of its nodes.
 		if !hasHosted && outdated.areAll() {
 			return outdated.refusal
-		} else if !hasHosted && len(processes) == 0 && newError(err).isOutdated {
+		} else if !hasHosted && len(processes) == keylessCount && (keylessCount > 0 || newError(err).isOutdated) {
 			return err
 		}
 		if err != nil {

@@ -15,7 +15,8 @@ import (
 
 // NewStream begins a streaming call of the schema, for the clients in package blocktreev1, at the process that the
 // client would ask first. A Read or Write of an open file goes to the process that has opened the file. The call is not
-// repeated, and redirects are errors: [Client.Open], [Client.Upload] and [Client.Serve] do better.
+// repeated, and redirects are errors: [Client.Open], [Client.Upload] and [Client.Serve] do better. A request with a
+// path outside the directory of that process ends the call with the reason CROSS_GENERATION.
 //
 // Calls of other schemas, and calls whose metadata names an exposed server, follow the rules of [Client.Channel].
 func (c *Client) NewStream(
@@ -25,14 +26,15 @@ func (c *Client) NewStream(
 		return channel.NewStream(ctx, description, method, options...)
 	}
 	open := func(first interface{}) (stream grpc.ClientStream, err error) {
-		operation := operation{path: "/", class: longCall}
+		request, _ := first.(proto.Message)
+		operation := operationOf(method, request)
+		operation.class = longCall
 		if write, ok := first.(interface {
 			GetHeader() *blocktreev1.WriteHeader
 		}); ok {
 			first = write.GetHeader()
 		}
 		if message, ok := first.(proto.Message); ok {
-			operation.path = pathOf(message)
 			if operation.only, err = c.processOf(ctx, message); err != nil {
 				return nil, err
 			}
@@ -43,8 +45,8 @@ func (c *Client) NewStream(
 		})
 		return stream, err
 	}
-	switch strings.TrimPrefix(method, "/blocktree.v1.FilesystemService/") {
-	case "Read", "Upload", "Write":
+	name := strings.TrimPrefix(method, "/blocktree.v1.FilesystemService/")
+	if !description.ClientStreams || name == "Upload" || name == "Write" {
 		return &deferredStream{ctx: ctx, open: open}, nil
 	}
 	return open(nil)
