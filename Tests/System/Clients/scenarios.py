@@ -700,6 +700,7 @@ def slow_dial_finishes_while_others_are_tried(scene: Scene, _: Driver) -> None:
     (slow, first), (silent, second) = unused_address(scene), unused_address(scene)
     slow.listen()
     silent.listen()
+    scene.connect().do("stat", "/")  # Without a saved proof, Python needs a second connection.
     name_processes(scene.profile, {"/node1": first, "/other": second})
     request = scene.connect().start("stat", "/")
     expect(select.select([silent], [], [], HANG_SECONDS)[0], "the client has not dialled the second address")

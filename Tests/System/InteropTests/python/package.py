@@ -26,7 +26,7 @@ from blocktree.v1.filesystem_pb2_grpc import (
     FilesystemServiceStub,
     add_FilesystemServiceServicer_to_server,
 )
-from ecosystem.mock_nodes import Announcer
+from ecosystem.mock_nodes import Announcer, PlainProfile
 from google.rpc import error_details_pb2, status_pb2
 
 from checks import check, main, same
@@ -247,15 +247,7 @@ class ScriptedProcess(FilesystemServiceServicer):
         port = server.add_insecure_port("127.0.0.1:0")
         server.start()
 
-        class Profile:
-            is_anonymous = False
-            dns = None
-            processes = {"/process": [f"127.0.0.1:{port}"]}
-
-            def channel(self, path, address, options):
-                return grpc.insecure_channel(address)
-
-        router = Router(Profile(), "/process")
+        router = Router(PlainProfile({"/process": [f"127.0.0.1:{port}"]}), "/process")
         try:
             files = FilesystemServiceStub(FollowingChannel(router, 300))
             files.MakeDirectory(fs.MakeDirectoryRequest(path="/d", operation=operation))
@@ -293,13 +285,6 @@ def cancels_an_operation_whose_retry_was_refused(_):
 
 @check
 def waits_for_a_process_beside_a_storage_only_one(_):
-    class Profile:
-        is_anonymous = False
-        dns = None
-
-        def channel(self, path, address, options):
-            return grpc.insecure_channel(address)
-
     server = grpc.server(concurrent.futures.ThreadPoolExecutor(1), interceptors=[Announcer()])
     port = server.add_insecure_port("127.0.0.1:0")
     server.start()
@@ -312,7 +297,7 @@ def waits_for_a_process_beside_a_storage_only_one(_):
             raise answer
         return answer
 
-    cluster = Cluster(Profile(), "/")
+    cluster = Cluster(PlainProfile({}), "/")
     try:
         for path in ["/full", "/disk"]:
             cluster.learn(path, [f"127.0.0.1:{port}"])

@@ -105,6 +105,8 @@ class Broadcast:
                     return HostResult(host.process, host.actor, data)
                 if was_not_sent(error):
                     process.drop(process.connection)
+                elif error.reason == "NODE_REFUSED":
+                    continue
                 elif process in direct or error.reason != "NO_SUCH_ACTOR":
                     return HostResult(host.process, host.actor, error=error)
         return HostResult(host.process, host.actor, error=unreachable(f"cannot reach {host.process}"))

@@ -73,13 +73,14 @@ FIND = Method(
 class Patience:
     """The time limit for the attempts of a call. Time in which a transfer makes progress does not count."""
 
-    __slots__ = ("cancellation", "end", "has_progressed", "may_be_done", "route_check", "timeout", "transfers_left")
+    __slots__ = ("cancellation", "end", "has_progressed", "is_change", "may_be_done", "route_check", "timeout", "transfers_left")
 
     def __init__(self, timeout: float, is_transfer: bool = False, cancellation: Cancellation | None = None) -> None:
         #: Prevents further attempts.
         self.cancellation: Cancellation | None = cancellation
         #: Tells, within the given seconds, whether another cluster serves the call's path now.
         self.route_check: Callable[[float], bool] | None = None
+        self.is_change: bool = False
         self.timeout: float = timeout
         self.end = time.monotonic() + timeout
         #: Whether the running attempt has got further than all before it. The timeout then begins again.
@@ -182,6 +183,8 @@ class Cluster:
         outage: Error | None = None
         outdated = OutdatedNodes()
         has_searched = False
+        # The processes that this client has refused, with the causes.
+        refused: dict[Process, str] = {}
         while True:
             waiting = [process for process in self._processes if process not in asked]
             if not waiting:
@@ -194,7 +197,14 @@ class Cluster:
                     # The nodes of a removed site are never upgraded.
                     error._is_unreachable = bool(patience.route_check and patience.route_check(patience.left / 2))
                     raise self._outcome(error, may_be_done)
-                if error is None or (error.code is grpc.StatusCode.UNAVAILABLE and not error.reason):
+                is_unanswered = error is None or (
+                    error.code is grpc.StatusCode.UNAVAILABLE and error.reason in ("", "NODE_REFUSED")
+                )
+                keyless = [process for process, cause in refused.items() if cause == "keyless"]
+                if is_unanswered:
+                    if keyless and not has_searched:
+                        has_searched = True
+                        self._learn_members(keyless[0])
                     self._look_up(patience.left)
                     if not asked.issuperset(self._processes):
                         continue
@@ -202,9 +212,13 @@ class Cluster:
                     error = make_error(f"no node of {self.directory} is known", grpc.StatusCode.UNAVAILABLE)
                     error._is_unreachable = True
                     raise error
-                if refusing == {process.path for process in asked}:
+                if len(keyless) == len(asked):
+                    raise self._outcome(error, may_be_done)  # A cluster above may have the key.
+                if refusing and refusing >= {process.path for process in asked.difference(refused)}:
                     raise self._outcome(self._refusal(), may_be_done)
-                if patience.route_check and error.reason in DECLINED and time.monotonic() >= next_check:
+                # The parent serves a storage-only site while its gateways are off.
+                may_leave = error.reason in DECLINED or (is_unanswered and not (may_be_done and patience.is_change))
+                if patience.route_check and may_leave and time.monotonic() >= next_check:
                     if patience.route_check(patience.left / 2):
                         error.may_be_done, error._is_unreachable = may_be_done, True
                         raise error
@@ -215,6 +229,7 @@ class Cluster:
                 pause = min(pause * 2, ELECTION_PAUSE_MAX if error.reason == "NOT_LEADER" else PAUSE_MAX)
                 asked.clear()
                 refusing.clear()
+                refused.clear()
                 outage, outdated = None, OutdatedNodes()
                 continue
             candidates = [process for process in waiting if process.path == first] or waiting
@@ -225,7 +240,7 @@ class Cluster:
                 if patience.cancellation:
                     patience.cancellation.check()
                 if process is None:
-                    error = error if error and asked else not_connected()
+                    error = error if error and asked.difference(refused) else not_connected()
                     asked.update(waiting)
                     first_end = patience.end
                     continue
@@ -237,9 +252,20 @@ class Cluster:
                 answer = send(connection, patience.end - begin)
             except (grpc.RpcError, Error) as failure:
                 if patience.has_progressed:
-                    asked, pause, refusing, outdated = set(), PAUSE_MIN, set(), OutdatedNodes()
+                    asked, pause, refusing, outdated, refused = set(), PAUSE_MIN, set(), OutdatedNodes(), {}
+                latest = failure if isinstance(failure, Error) else from_call(failure)
+                if latest.reason == "NODE_REFUSED":
+                    # The error of a node that may serve the call says more.
+                    error = error if error and asked.difference(refused) else latest
+                    refused[process] = latest.metadata.get("cause", "")
+                    asked.add(process)
+                    del latest
+                    continue
                 patience.failed(begin)
-                error = failure if isinstance(failure, Error) else from_call(failure)
+                error = latest
+                del latest
+                if error._is_foreign:
+                    raise self._outcome(error, may_be_done) from None
             else:
                 if not self._has_served or error or process is not candidates[0]:
                     self._served(process)
@@ -323,6 +349,8 @@ class Cluster:
 
     def _outcome(self, error: Error, may_be_done: bool) -> Error:
         error.may_be_done = may_be_done
+        if error.reason == "NODE_REFUSED":
+            error._is_unreachable = not may_be_done
         if error.code is not grpc.StatusCode.UNAVAILABLE or error.reason:
             return error
         return unanswered(self.directory, self._processes, error)
@@ -355,15 +383,19 @@ class Cluster:
             found = process.connection.call(FIND)(self._member_query, timeout=5).found
         except (grpc.RpcError, Error):
             found = discovery.FoundProcesses()  # The result is needed only after a failure.
+        has_ended = self._dialer.checks.trust.has_ended
         if self._memory:
-            self._memory.note_members(self.directory, {member.path: member.addresses for member in found.processes})
+            listed = {member.path: member.addresses for member in found.processes}
+            self._memory.note_members(self.directory, listed, has_ended)
         if found.directory != self.directory:
             return
         for member in found.processes:
             self.learn(member.path, member.addresses)
         members = {process.path, *(member.path for member in found.processes)}
         with GUARD.lock:
-            self._processes = tuple(known for known in self._processes if known.path in members)
+            self._processes = tuple(
+                known for known in self._processes if known.path in members or not has_ended(known.path)
+            )
 
     # Operations
 

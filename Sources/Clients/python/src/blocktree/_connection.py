@@ -8,7 +8,7 @@ import os
 import threading
 import time
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple
 
 import grpc
@@ -53,7 +53,7 @@ class Connection:
         #: Whether `abandon` has ended the calls.
         self.is_abandoned: bool = False
         self._channel: grpc.Channel = channel
-        self._node: str = node
+        self.node: str = node
         # A refusal is not cached, so the node serves as soon as it is upgraded.
         self._is_checked: bool = False
         self._methods: dict[Method, Any] = {}
@@ -88,6 +88,11 @@ class Connection:
     def is_checked(self) -> bool:
         """Whether the node has shown a sufficient protocol number since gRPC last connected."""
         return self._is_checked and self.is_ready
+
+    @property
+    def is_accepted(self) -> bool:
+        """Whether the node may get private calls."""
+        return True
 
     @property
     def dial_seconds(self) -> float:
@@ -142,6 +147,22 @@ class Connection:
         """The function that a generated stub would have."""
         return functools.partial(self._answer if method.kind.endswith("unary") else self._answers, method)
 
+    def admit(
+        self,
+        method: Method,
+        request: Any,
+        timeout: float | None = None,
+        metadata: Any = None,
+        cancellation: Cancellation | None = None,
+    ) -> Any:
+        """Returns the request to send. NodeConnection raises UncheckedCall if its node must not get the call."""
+        return request
+
+    def require(
+        self, paths: Iterable[str] = (), timeout: float | None = None, cancellation: Cancellation | None = None
+    ) -> None:
+        """Like `admit`, for a private call with these paths whose request does not exist yet."""
+
     def check(self, timeout: float | None = None, cancellation: Cancellation | None = None, **options: Any) -> None:
         """Raises UncheckedCall unless the node is current. Makes a health check if no answer has shown that yet."""
         if self.is_checked:
@@ -162,13 +183,13 @@ class Connection:
         verdict: bool | None = is_current(call, has_failed)
         if verdict is False:
             call.cancel()
-            raise UncheckedCall(outdated(self._node)) from None
+            raise UncheckedCall(outdated(self.node)) from None
         if verdict:
             self._is_checked = True
 
     def ask_unchecked(self, method: Method, request: object, timeout: float) -> Any:
         """Accepts the answer of an outdated node, too. The answer must not reach the program."""
-        return self._result(self.begin(method, request, timeout=timeout))
+        return self._result(self.begin(method, self.admit(method, request), timeout=timeout))
 
     def begin(self, method: Method, *arguments: Any, **options: Any) -> Any:
         """Begins a call, and returns its future or its stream of answers. Does not check the node."""
@@ -189,6 +210,7 @@ class Connection:
         return call
 
     def _answers(self, method: Method, request: Any, timeout: float | None = None, *rest: Any, **options: Any) -> Any:
+        request = self.admit(method, request, timeout, rest[0] if rest else options.get("metadata"))
         timeout = self._check_within(timeout, None, options.get("wait_for_ready"))
         return self.begin(method, request, timeout, *rest, **options)
 
@@ -201,6 +223,9 @@ class Connection:
         cancellation: Cancellation | None = None,
         **options: Any,
     ) -> Any:
+        begin: float = time.monotonic()
+        request = self.admit(method, request, timeout, rest[0] if rest else options.get("metadata"), cancellation)
+        timeout = None if timeout is None else timeout - (time.monotonic() - begin)
         if not self.is_checked:
             if is_harmless(method.name, request):
                 return self._checked_answer(method, request, timeout, *rest, cancellation=cancellation, **options)
@@ -267,11 +292,12 @@ class Stream:
     def __init__(self, connection: Connection, method: Method, request: object) -> None:
         self._connection: Connection = connection
         self._must_check: bool = is_harmless(method.name, request) and not connection.is_checked
-        if not self._must_check:
-            try:
+        try:
+            request = connection.admit(method, request)
+            if not self._must_check:
                 connection.check()
-            except UncheckedCall as cause:
-                raise from_call(cause) from None
+        except UncheckedCall as cause:
+            raise from_call(cause) from None
         self._call: Any = connection.begin(method, request)
 
     def next(self) -> Any:

@@ -17,6 +17,7 @@ from google.rpc import error_details_pb2, status_pb2
 UNDONE = {
     "BUSY",
     "GENERATION_FROZEN",
+    "NODE_REFUSED",
     "NOT_LEADER",
     "PARENT_UNREACHABLE",
     "REDIRECTED",
@@ -58,6 +59,8 @@ class Error(Exception):
     _is_undone: bool = False
     # Whether this client has refused the node for its protocol number. The node has changed nothing.
     _is_outdated: bool = False
+    # Whether this client has not sent the call, because it names a path outside the node's directory.
+    _is_foreign: bool = False
     # For the subclasses that are an OSError, too.
     _errno: int = 0
     _path: str = ""
@@ -131,7 +134,7 @@ class Unavailable(Error):
 
 
 class UncheckedCall(grpc.RpcError):
-    """A call that has changed nothing, because its node is outdated or has not answered the check for that."""
+    """A call that has changed nothing, because its node is refused or has not answered a check."""
 
     def __init__(self, error: Error) -> None:
         super().__init__(str(error))

@@ -43,7 +43,11 @@ class Handles:
             try:
                 response: fs.OpenFileResponse = ask(connection, "OpenFile", fs.OpenFileRequest(path=path), left)
             except Error as error:
-                if error._is_outdated or error.reason in ("", "NOT_FOUND", "REDIRECTED"):
+                if (
+                    error._is_outdated
+                    or error._is_foreign
+                    or error.reason in ("", "NODE_REFUSED", "NOT_FOUND", "REDIRECTED")
+                ):
                     raise
                 return None
             return Opening(connection, response), response.info

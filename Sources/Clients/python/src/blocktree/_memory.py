@@ -8,15 +8,14 @@ import json
 import os
 import pathlib
 import re
-import stat
-import tempfile
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from ._fork import GUARD
 from ._paths import parent
 from ._profile import Profile
+from ._profile_files import is_writable, read_json, replace
 
 COUNT_MAX: int = 64
 ADDRESS_COUNT_MAX: int = 8
@@ -48,19 +47,12 @@ class Memory:
         self._silent: dict[str, int] = {}
         self._reached: dict[str, Member] = {}
         self._is_check_due: bool = True
-        self._is_writable: bool = False
+        self._is_writable: bool = is_writable(self._file.parent)
         with contextlib.suppress(OSError, ValueError, KeyError, TypeError, AttributeError):
-            folder = self._file.parent.stat()
-            is_own = not hasattr(os, "geteuid") or folder.st_uid == os.geteuid()
-            self._is_writable = is_own and bool(folder.st_mode & stat.S_IWUSR) and os.access(self._file.parent, os.W_OK)
             self._restore(self._read(), time.time())
 
     def _read(self) -> Any:
-        with contextlib.suppress(OSError, ValueError, RecursionError):
-            if self._file.is_file():
-                with self._file.open("rb") as file:
-                    return json.loads(file.read(BYTE_COUNT_MAX))
-        return None
+        return read_json(self._file, BYTE_COUNT_MAX)
 
     def _restore(self, content: Any, now: float) -> None:
         # If all addresses in the profile were replaced, it may be meant for a restored copy now.
@@ -110,8 +102,10 @@ class Memory:
         if was_silent or is_new:
             self._save()
 
-    def note_members(self, directory: str, members: Mapping[str, Sequence[str]]) -> None:
-        """Replaces the members of a directory, unless none is listed. One without addresses keeps the known ones."""
+    def note_members(
+        self, directory: str, members: Mapping[str, Sequence[str]], has_ended: Callable[[str], bool]
+    ) -> None:
+        """Replaces the addresses of the listed members. Forgets an unlisted one only if it `has_ended`."""
         if directory not in self._directories:
             return
         with GUARD.lock:
@@ -121,7 +115,9 @@ class Memory:
                     known = [member for member in self._members if member.path == path]
                     present += [Member(path, address) for address in addresses[:ADDRESS_COUNT_MAX]] or known
             kept = [each for each in self._members if not members or each in present or parent(each.path) != directory]
-            must_save = self._keep(kept + present) or self._is_check_due
+            # The list may come from the image of a removed node.
+            unlisted = [each for each in self._members if each.path not in members and not has_ended(each.path)]
+            must_save = self._keep(kept + present + unlisted) or self._is_check_due
             self._is_check_due = False
         if must_save:
             self._save()
@@ -137,11 +133,4 @@ class Memory:
             if self._read() == content:
                 os.utime(self._file)
                 return
-            descriptor, temporary = tempfile.mkstemp(".new", ".members.json.", self._file.parent)
-            try:
-                with open(descriptor, "w") as file:
-                    print(json.dumps(content, indent=2), file=file, flush=True)
-                    os.fsync(descriptor)
-                os.replace(temporary, self._file)
-            finally:
-                pathlib.Path(temporary).unlink(missing_ok=True)
+            replace(self._file, json.dumps(content, indent=2))

@@ -125,7 +125,7 @@ class Services:
             process.close()
 
     def find(self, directory: str) -> list[Process]:
-        """The processes in a directory, with all of their addresses. Storage-only nodes come last."""
+        """The nodes of a directory that carry messages, with all of their addresses."""
         try:
             processes: list[discovery.FoundProcess] = self.contained(directory)
         except PermissionError:
@@ -133,8 +133,7 @@ class Services:
                 raise
             return list(self._router.cluster(directory).processes)
         random.shuffle(processes)
-        # A node can read and forge the messages that pass through it.
-        processes.sort(key=lambda process: "sector" in process.services and "filesystem" not in process.services)
+        processes = [each for each in processes if "filesystem" in each.services and is_within(directory, parent(each.path))]
         return [place for process in processes for place in self._places(process.path, process.addresses)]
 
     def contained(self, directory: str) -> list[discovery.FoundProcess]:
@@ -171,7 +170,7 @@ class Services:
         for process in known:
             others.pop(process.address, None)
         return known + [
-            self._processes.setdefault((path, address), Process(self._router.profile, path, address))
+            self._processes.setdefault((path, address), Process(self._router.profile, path, address, self._router.dialer))
             for address in others
         ]
 
@@ -197,7 +196,7 @@ class Services:
                     raise error from None
                 if was_not_sent(error):
                     missed = error
-                elif error._is_outdated:
+                elif error._is_outdated or self._may_be_valid(error):
                     refusal = error
             else:
                 self._hosts[key] = (process, time.monotonic() + HOST_LIFETIME)
@@ -242,6 +241,10 @@ class Services:
             if not (directory := self._known_directory(scope)):
                 raise
             named.append(directory)
+        except Error as error:
+            if error.metadata.get("cause") != "keyless":
+                raise
+            named.append(self._router.cluster(scope).directory)  # The search continues above it.
         return max((name for name in named if name and is_within(scope, name)), key=depth, default="")
 
     @staticmethod
@@ -250,7 +253,13 @@ class Services:
         if was_not_sent(error):
             process.drop(process.connection)
             return True
-        return error._is_outdated or error.reason == "NO_SUCH_SERVICE" or error.code is grpc.StatusCode.UNIMPLEMENTED
+        is_declined = error._is_outdated or error._is_foreign or error.reason in ("NODE_REFUSED", "NO_SUCH_SERVICE")
+        return is_declined or error.code is grpc.StatusCode.UNIMPLEMENTED
+
+    @staticmethod
+    def _may_be_valid(error: Error) -> bool:
+        """Whether a refused node's path may still host the service. A storage-only node hosts none."""
+        return error.reason == "NODE_REFUSED" and error.metadata.get("cause") != "keyless"
 
     def host(
         self, directory: str, services: dict[str, Handler], is_hosted: Callable[[str], None] | None = None
@@ -266,7 +275,7 @@ class Services:
                 try:
                     processes = self.find(directory)
                     if not processes and not was_hosted:
-                        message = f"{directory} has no node; host the service in a directory that has one"
+                        message = f"{directory} has no node with keys; add a gateway, or host the service elsewhere"
                         raise make_error(message, grpc.StatusCode.NOT_FOUND, "PEER_UNREACHABLE")
                     outdated = OutdatedNodes()
                     for process in in_dial_order(processes, self._timeout):
@@ -300,10 +309,12 @@ class Services:
         requests.put(messages.AttachRequest(registration=registration))
         connection = process.connection
         try:
+            connection.require(timeout=self._timeout)
             connection.check(self._timeout)
         except grpc.RpcError as cause:
-            outdated.note(from_call(cause))
-            process.drop(connection)
+            outdated.note(failure := from_call(cause))
+            if failure.reason != "NODE_REFUSED":
+                process.drop(connection)
             return False
         stream = Stream(connection, ATTACH, iter(requests.get, None))
         self._streams.add(stream)

@@ -13,6 +13,10 @@ def is_within(path: str, directory: str) -> bool:
     return directory == "/" or path == directory or path.startswith(directory + "/")
 
 
+def is_above(directory: str, path: str) -> bool:
+    return path != directory and is_within(path, directory)
+
+
 def depth(path: str) -> int:
     return 0 if path == "/" else path.count("/")
 

@@ -149,12 +149,14 @@ class Profile:
         *,
         name: str | None = None,
         anonymous: bool = False,
+        certificate: bytes | None = None,
         options: tuple[tuple[str, object], ...] = (),
     ) -> grpc.Channel:
         """A plain channel of gRPC to one process, which must prove that it has this path.
 
         By default, this is the first process of the profile, at its first address. `name` replaces the name that TLS
-        checks.
+        checks. With `certificate`, in PEM, the process must show this one. The channel also accepts removed and
+        storage-only nodes, unlike those of `Domain`.
         """
         if process is None:
             process = next(iter(self.processes), "/")
@@ -165,7 +167,7 @@ class Profile:
         key = chain = None
         if not anonymous and not self.is_anonymous:
             key, chain, _ = self._identity()
-        credentials = grpc.ssl_channel_credentials(self.root, key, chain)
+        credentials = grpc.ssl_channel_credentials(certificate or self.root, key, chain)
         target = ("grpc.ssl_target_name_override", name or tls_name(self.domain, process))
         # Like btrpc, ignore https_proxy and http_proxy, which are meant for the web.
         wants_proxy = bool(os.environ.get("grpc_proxy")) or "grpc.http_proxy" in dict(options)

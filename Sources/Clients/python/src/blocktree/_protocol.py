@@ -65,7 +65,7 @@ class OutdatedNodes:
     def note(self, error: Error) -> None:
         if error._is_outdated:
             self._refusal = self._refusal or error
-        elif error.reason:
+        elif error.reason and error.reason != "NODE_REFUSED":
             self._answer = error
 
     @property

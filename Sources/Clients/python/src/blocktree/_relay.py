@@ -4,7 +4,6 @@
 from __future__ import annotations
 
 import contextlib
-import hashlib
 import os
 import socket
 import struct
@@ -19,6 +18,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 
 from ._connection import Method
+from ._encoding import batch_message, digest, encoded
 from ._errors import Error
 from ._paths import is_within, parent
 from ._process import RELAYED, Process, in_dial_order
@@ -65,18 +65,12 @@ def _signed_offer(profile: Profile, target: str) -> ConnectRequest:
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         raise ValueError("the key of the profile cannot sign offers")
     expiry: int = int(time.time() * 1000) + OFFER_LIFETIME_MS
-    offer: bytes = _encoded(b"blocktree/connection-offer", target.encode(), os.urandom(32))
+    offer: bytes = encoded(b"blocktree/connection-offer", target.encode(), os.urandom(32))
     offer += struct.pack(">QI", expiry, 0)
-    root: bytes = hashlib.sha256(b"\0" + hashlib.sha256(offer).digest()).digest()
-    batch: bytes = _encoded(b"blocktree/batch-signature", b"connection offer") + struct.pack(">I", 1) + root
+    batch: bytes = batch_message(b"connection offer", 1, digest(b"\0" + digest(offer)))
     r, s = decode_dss_signature(key.sign(batch, ec.ECDSA(SHA256())))
     return ConnectRequest(
         offer=offer,
         signature=struct.pack(">BHH", 1, 0, 1) + r.to_bytes(32, "big") + s.to_bytes(32, "big"),
         certificates=[each.public_bytes(Encoding.DER) for each in x509.load_pem_x509_certificates(chain)],
     )
-
-
-def _encoded(*fields: bytes) -> bytes:
-    """The version of the canonical encoding, and then each field with its length."""
-    return b"\1" + b"".join(struct.pack(">I", len(field)) + field for field in fields)

@@ -13,12 +13,14 @@ from urllib.parse import unquote
 
 import grpc
 
-from ._cluster import FILES, Cluster, Patience
+from ._cluster import FILES, FIND, Cluster, Patience
 from ._connection import Connection, Method
 from ._errors import Error, make_error
 from ._fork import GUARD
 from ._memory import Memory
-from ._paths import depth, is_within, parent
+from ._news_checks import NewsChecks
+from ._node_connection import foreign
+from ._paths import depth, is_above, is_within, parent
 from ._process import LONG_HEAD_START, Dialer, Process
 from ._profile import Profile
 from .v1 import discovery_pb2 as discovery
@@ -59,7 +61,7 @@ class Redirect(NamedTuple):
         )
 
     @classmethod
-    def from_message(cls, redirect: discovery.Redirect) -> Redirect:
+    def from_message(cls, redirect: discovery.Redirect | discovery.FoundProcesses) -> Redirect:
         processes = [(process.path, list(process.addresses)) for process in redirect.processes]
         return cls(redirect.directory, processes, redirect.lifetime_ms / 1000)
 
@@ -79,7 +81,7 @@ class Router:
     ) -> None:
         self.profile = profile
         self._start: tuple[str | None, str | None] = (process, address)
-        self._dialer: Dialer | None = dialer
+        self.dialer: Dialer = dialer or Dialer(profile, NewsChecks(profile, has_named_address=address is not None))
         #: Clusters by directory, with the time when each entry expires.
         self._clusters: dict[str, tuple[Cluster, float]] = {}
         # An address that the caller names may lead to a restored copy of the domain.
@@ -112,7 +114,7 @@ class Router:
 
     def _permanent(self, directory: str) -> Cluster:
         if directory not in self._clusters:
-            self._clusters[directory] = (Cluster(self.profile, directory, self._memory, self._dialer), float("inf"))
+            self._clusters[directory] = (Cluster(self.profile, directory, self._memory, self.dialer), float("inf"))
         return self._clusters[directory][0]
 
     @property
@@ -131,6 +133,7 @@ class Router:
         return router
 
     def close(self) -> None:
+        self.dialer.checks.close()
         for cluster, _ in list(self._clusters.values()):
             cluster.close()
 
@@ -169,7 +172,7 @@ class Router:
     def learn(self, redirect: Redirect) -> Cluster:
         with GUARD.lock:
             known = self._clusters.get(redirect.directory)
-            cluster = known[0] if known else Cluster(self.profile, redirect.directory, dialer=self._dialer)
+            cluster = known[0] if known else Cluster(self.profile, redirect.directory, dialer=self.dialer)
             if not known or known[1] != float("inf"):
                 end = time.monotonic() + min(redirect.lifetime, LIFETIME_MAX)
                 clusters = {**self._clusters, redirect.directory: (cluster, end)}
@@ -200,6 +203,7 @@ class Router:
         `process` is the path of the process to ask first, for a call without a path.
         """
         patience = timeout if isinstance(timeout, Patience) else Patience(timeout)
+        patience.is_change = changes
         original = path
         cluster = self.cluster_of(process) if path == "" else self.cluster(common or path)
         # The directories that have redirected the present path, and the number of redirects in all.
@@ -207,11 +211,17 @@ class Router:
         hop_count = 0
         unreachable: dict[str, Error] = {}
         has_new_session = False
+        # Whether the cluster must not see the call, and is asked only for the nodes above it.
+        goes_up = False
         while True:
             # A cluster that a redirect has just named needs no check.
             may_be_gone = not hop_count and cluster.directory != "/" and is_within(path, cluster.directory)
             patience.route_check = functools.partial(self._check_route, cluster, path) if may_be_gone else None
             try:
+                # Other calls are refused by their connection, which knows whether they are private.
+                if goes_up or changes and path and not is_within(common or path, cluster.directory):
+                    goes_up = False
+                    self._ask_for_way_up(cluster, patience)
                 if not changes:
                     return cluster.call(
                         lambda connection, left: send(connection, path, None, left), patience, is_repeatable, process
@@ -238,13 +248,21 @@ class Router:
                 traceback.clear_frames(error.__traceback__)
                 if error.may_be_done and changes:
                     raise error._about(original)  # Only these processes know whether the change was applied.
+                if error._is_foreign:
+                    goes_up = True
+                    continue
                 if error._is_unreachable:
+                    is_keyless = error.metadata.get("cause") == "keyless" and cluster.directory not in unreachable
                     # Other processes may know by now which cluster serves the path.
                     unreachable[cluster.directory] = copy.copy(error)
                     if self.profile.dns and path and "/" not in self._clusters:
                         self.learn(Redirect("/", [], LIFETIME_MAX))  # DNS will name a process.
-                    cluster = self.cluster(common or path, unreachable)
-                    if cluster.directory in unreachable:
+                    other = self.cluster(common or path, unreachable)
+                    if other.directory not in unreachable:
+                        cluster = other
+                    elif is_keyless and cluster.directory != "/" and not hops:
+                        goes_up = True
+                    else:
                         raise error._about(original)
                     continue
                 if error.reason == "SESSION_UNKNOWN" and changes and not has_new_session:
@@ -269,11 +287,26 @@ class Router:
                 raise make_error(f"too many redirects for {path}", grpc.StatusCode.FAILED_PRECONDITION, "REDIRECTED")
             self._check(redirect, cluster.directory, common or path, hops, has_two_names=common is not None)
             hops.append(cluster.directory)
+            if is_above(cluster.directory, redirect.directory):
+                self.dialer.checks.trust.note_redirect(redirect.directory)
             known = self._clusters.get(redirect.directory)
             processes = known[0].processes if known else ()
             cluster = self.learn(redirect)
             if cluster.directory in unreachable and cluster.processes == processes:
                 raise unreachable.pop(cluster.directory)._about(original)
+
+    @staticmethod
+    def _ask_for_way_up(cluster: Cluster, patience: Patience) -> NoReturn:
+        """Raises a redirect to a cluster further up, without showing a path."""
+        request = discovery.FindRequest(scope="/", service="filesystem", kind=discovery.FIND_KIND_CONTAINED)
+        patience.route_check = None
+        answer = cluster.call(lambda connection, left: connection.call(FIND)(request, timeout=left), patience, True)
+        redirect = Redirect.from_message(answer.redirect if answer.HasField("redirect") else answer.found)
+        if redirect.processes and redirect.directory and is_above(redirect.directory, cluster.directory):
+            raise Redirected(redirect)
+        error = foreign(cluster.directory)
+        error._is_foreign = False  # There is nothing more to try.
+        raise error
 
     def _check_route(self, cluster: Cluster, path: str, timeout: float) -> bool:
         """Whether a cluster above serves the path now. If so, the route to `cluster` expires."""

@@ -19,11 +19,14 @@ from ._errors import Error, from_call, is_transient, make_error, not_connected
 from ._exposed import ServiceName
 from ._fork import GUARD
 from ._freeze import is_frozen_behind
+from ._news_checks import NewsChecks
+from ._node_connection import NodeConnection
 from ._process import CALL_COUNT_MAX, PING_TIMEOUT_MS_MAX, RELAYED, Dialer, Options
 from ._profile import PING_TIMEOUT_OPTION, Profile
 from ._relay import dial_through_relay
 from ._replay import BYTE_COUNT_MAX
 from ._router import Router
+from ._statements import ProvenNode
 from ._tunnel import open_tunnel
 
 SEARCH_TIMEOUT: float = 6.0
@@ -48,31 +51,36 @@ class Route:
 
     @property
     def takes_calls(self) -> bool:
-        return not self.is_suspect and self.connection.call_count < CALL_COUNT_MAX and self.connection.is_checked
+        has_room: bool = self.connection.call_count < CALL_COUNT_MAX
+        return not self.is_suspect and has_room and self.connection.is_checked and self.connection.is_accepted
 
 
 class RelayingDialer(Dialer):
     """Opens the connections of one channel, also through relays."""
 
-    def __init__(self, profile: Profile, options: Options, relay: Callable[[str], socket.socket]) -> None:
-        super().__init__(profile)
+    def __init__(
+        self, profile: Profile, checks: NewsChecks, options: Options, relay: Callable[[str], socket.socket]
+    ) -> None:
+        super().__init__(profile, checks)
         self.can_relay: bool = hasattr(socket, "AF_UNIX")
         self._options: dict[str, object] = DEFAULT_OPTIONS | dict(options)
         self._relay: Callable[[str], socket.socket] = relay
         self._connections: weakref.WeakSet[Connection] = weakref.WeakSet()
         self.is_closed: bool = False
 
-    def connect(self, path: str, address: str, options: Options) -> Connection:
+    def connect(self, path: str, address: str, options: Options, pin: ProvenNode | None) -> NodeConnection:
         if self.is_closed:
             raise closed()
         options = tuple((dict(options) | self._options).items())
-        connection: Connection = (
-            self._connect_relayed(path, options) if address == RELAYED else super().connect(path, address, options)
+        connection: NodeConnection = (
+            self._connect_relayed(path, options, pin)
+            if address == RELAYED
+            else super().connect(path, address, options, pin)
         )
         self._connections.add(connection)
         return connection
 
-    def _connect_relayed(self, path: str, options: Options) -> Connection:
+    def _connect_relayed(self, path: str, options: Options, pin: ProvenNode | None) -> NodeConnection:
         has_received: threading.Event = threading.Event()
         # The threads of the tunnel and of its watch must not keep an unused channel alive.
         dial: Callable[[], socket.socket] = functools.partial(self._dial_relay, weakref.ref(self), path)
@@ -81,7 +89,7 @@ class RelayingDialer(Dialer):
         except OSError as error:
             message: str = f"cannot create a socket for the relay to {path}: {error}; check TMPDIR"
             raise make_error(message, grpc.StatusCode.UNAVAILABLE) from error
-        return self._open(path, address, options, lambda: is_frozen_behind(dial, has_received))
+        return self._open(path, address, options, pin, lambda: is_frozen_behind(dial, has_received))
 
     @staticmethod
     def _dial_relay(reference: weakref.ref[RelayingDialer], path: str) -> socket.socket:
@@ -103,7 +111,7 @@ class ServiceFinder:
         self.name: ServiceName = name
         #: Why the last process that answered has not taken calls, or else why none has answered.
         self.obstacle: Error = not_connected()
-        self._dialer: RelayingDialer = RelayingDialer(router.profile, options, self._relay)
+        self._dialer: RelayingDialer = RelayingDialer(router.profile, router.dialer.checks, options, self._relay)
         self._router: Router = router.with_dialer(self._dialer)
         self._has_answer: bool = False
         self._last_route: Route | None = None

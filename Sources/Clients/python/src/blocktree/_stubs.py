@@ -12,7 +12,7 @@ import grpc
 
 from ._cluster import FILES
 from ._connection import Connection, Method
-from ._errors import Error, from_call
+from ._errors import Error, UncheckedCall, from_call
 from ._exposed import ServiceName, has_not_begun
 from ._paths import common_parent
 from ._router import Router
@@ -104,6 +104,7 @@ class FollowingCall:
         """Calls an exposed server. The router sees only the errors of attempts that no server has begun."""
 
         def send(connection: Connection, path: str, operation: OperationId | None, left: float) -> Any:
+            connection.require([name.scope], left)
             if not connection.is_checked:
                 name.check(connection, left)
             try:
@@ -153,7 +154,21 @@ class FollowingChannel:
                 head = list(itertools.islice(request, 1))
                 first, request = head[0].header if head else None, itertools.chain(head, request)
             path = process_of(first) if method.name.startswith("/blocktree.v1.") else ""
-            connection = self._router.cluster_of(path).preferring(path)[0].connection
+            timeout = arguments[0] if arguments else options.get("timeout")
+            metadata = arguments[1] if arguments[1:] else options.get("metadata")
+            # Only a request that exists already can choose the node. The connection checks the later ones.
+            is_known = first is not request or method.kind == "unary_stream"
+            probe = method._replace(kind="unary_unary") if is_known and first is not None else method
+
+            def choose(connection: Connection, _: str, __: OperationId | None, left: float) -> Connection:
+                connection.admit(probe, first, left, metadata)
+                connection.check(left)
+                return connection
+
+            try:
+                connection = self._router.call("", choose, self._timeout if timeout is None else timeout, process=path)
+            except Error as error:
+                raise UncheckedCall(error) from None
             return connection.call(method)(request, *arguments, **options)
 
         return begin

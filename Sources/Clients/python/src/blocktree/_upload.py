@@ -105,6 +105,7 @@ class Upload:
 
     def _attempt(self, connection: Connection, path: str, operation: OperationId | None, left: float) -> fs.FileInfo:
         # Before the source is read: a stream cannot be read again for the next node.
+        connection.require([path], left, self._patience.cancellation)
         connection.check(left, self._patience.cancellation)
         self._header.path = path
         try:

@@ -16,7 +16,7 @@ from blocktree._process import PING_TIMEOUT_MS_MAX
 from blocktree._profile import PING_TIMEOUT_OPTION
 from blocktree._replay import BYTE_COUNT_MAX
 from blocktree.v1.discovery_pb2 import FindResponse
-from mock_nodes import Announcer
+from mock_nodes import Announcer, PlainProfile
 from test_forks import in_child
 
 HANG = 300
@@ -62,20 +62,9 @@ class Process(grpc.GenericRpcHandler):
         )
 
 
-class Profile(blocktree.Profile):
+class Profile(PlainProfile):
     def __init__(self, processes):
-        self.processes = {f"/p{number}": [each.address] for number, each in enumerate(processes)}
-        self.is_anonymous, self.dns = False, None
-
-    def check_credential(self):
-        pass
-
-    def _identity(self):
-        raise self._error("no key for relays")
-
-    def channel(self, path, address, options):
-        self.last_options = dict(options)
-        return grpc.insecure_channel(address, [*options, ("grpc.use_local_subchannel_pool", 1)])
+        super().__init__({f"/p{number}": [each.address] for number, each in enumerate(processes)})
 
 
 @pytest.fixture
@@ -170,7 +159,7 @@ def test_only_new_calls_leave_a_late_process(scripted, channel, process, spare, 
 
     chat = channel.stream_stream("/t/Echo")(iter(requests.get, None))
     chat.initial_metadata()
-    assert scripted.profile.last_options[PING_TIMEOUT_OPTION] == PING_TIMEOUT_MS_MAX
+    assert scripted.profile.options[0][PING_TIMEOUT_OPTION] == PING_TIMEOUT_MS_MAX
     channel.subscribe(lambda state: state is grpc.ChannelConnectivity.READY or left.set())
     process.check = check_late
     monkeypatch.setattr("blocktree._service_finder.CHECK_TIMEOUT", 0.5)

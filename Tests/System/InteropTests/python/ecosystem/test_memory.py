@@ -13,13 +13,15 @@ def memory(folder, address="a:1"):
 
 
 def test_members_are_bounded_replaced_and_ordered(tmp_path):
-    memory(tmp_path).note_members("/", {f"/n{number}": ["n:1"] for number in range(100)})
+    memory(tmp_path).note_members("/", {f"/n{number}": ["n:1"] for number in range(100)}, bool)
     assert len(memory(tmp_path).starting_points) == 1 + 64
     members = {"/a": ["a:1"], "/b": ["b:1"], "/site/c": ["c:1"]}
-    memory(tmp_path).note_members("/", members)
+    memory(tmp_path).note_members("/", members, lambda _: False)
+    assert len(memory(tmp_path).starting_points) == 1 + 64
+    memory(tmp_path).note_members("/", members, bool)
     memory(tmp_path).note_unreachable("a:1", 5)
     inode = (tmp_path / "members.json").stat().st_ino
-    memory(tmp_path).note_members("/", members)
+    memory(tmp_path).note_members("/", members, bool)
     assert [file.stat().st_ino for file in tmp_path.iterdir()] == [inode]
     assert memory(tmp_path).starting_points == [("/b", "b:1"), ("/a", "a:1")]
     assert not memory(tmp_path).is_check_due("/")

@@ -14,6 +14,7 @@ import grpc
 import pytest
 from blocktree._cluster import FIND
 from blocktree._errors import make_error, to_trailers
+from blocktree._process import first_dialled
 from blocktree._protocol import PROTOCOL
 from blocktree.v1 import filesystem_pb2 as fs
 from blocktree.v1 import filesystem_pb2_grpc as stubs
@@ -22,7 +23,18 @@ from mock_nodes import Announcer
 from test_channels import HANG, Profile
 
 SENTENCE: str = "/p0 runs an older release of Blocktree; upgrade it"
-HARMLESS: set[str] = {"Check", "CheckExposed", "Find", "List", "OpenFile", "OpenSession", "Read", "Stat", "Watch"}
+HARMLESS: set[str] = {
+    "Check",
+    "CheckExposed",
+    "Find",
+    "GetNodeProof",
+    "List",
+    "OpenFile",
+    "OpenSession",
+    "Read",
+    "Stat",
+    "Watch",
+}
 
 
 class Node(stubs.FilesystemServiceServicer):
@@ -174,11 +186,12 @@ def test_a_lower_or_malformed_number_is_refused(start: Callable[..., Node], numb
 def test_a_needed_answer_replaces_the_health_check(start: Callable[..., Node], number: int, first: str) -> None:
     node: Node = start(number)
     with connect(node) as domain:
-        connection: Any = domain._router.home.processes[0].connection
-        connection.begin(FIND, domain._router.home._member_query, wait_for_ready=True).result()  # Spares the probe.
+        connection: Any = first_dialled(domain._router.home.processes, HANG).connection
+        connection.begin(FIND, domain._router.home._member_query, wait_for_ready=True).result()
+        connection._is_checked, checks = False, node.calls.count("Check")
         OPERATIONS[first](domain)
         domain.remove("/file")
-    assert "Check" not in node.calls
+    assert node.calls.count("Check") == checks
 
 
 def test_an_append_is_the_first_attempt_until_it_may_be_done(start: Callable[..., Node]) -> None:
@@ -193,10 +206,12 @@ def test_an_append_is_the_first_attempt_until_it_may_be_done(start: Callable[...
 def test_a_connection_is_checked_once(start: Callable[..., Node]) -> None:
     node: Node = start(PROTOCOL)
     with connect(node) as domain:
+        counts: list[int] = []
         for _ in range(3):
             with pytest.raises(grpc.RpcError, match="UNIMPLEMENTED"):
                 domain.stub(lambda channel: channel.stream_unary("/t/Unknown"))(iter([b""]))
-    assert node.calls == ["Check"] + ["Unknown"] * 3
+            counts.append(node.calls.count("Check"))
+    assert len(set(counts)) == 1 and node.calls.count("Unknown") == 3
 
 
 def test_the_client_waits_for_an_election_beside_outdated_nodes(start: Callable[..., Node]) -> None:

@@ -15,7 +15,7 @@ from blocktree.v1 import filesystem_pb2 as fs
 from blocktree.v1 import filesystem_pb2_grpc as stubs
 from google.rpc import error_details_pb2, status_pb2
 from grpc_status import rpc_status
-from mock_nodes import Announcer
+from mock_nodes import Announcer, PlainProfile
 
 STEP = 300_000
 SHORT, LONG = 2 << 20, WINDOW + 500_000
@@ -101,8 +101,7 @@ def test_scripted_upload(request, script, size, can_seek, calls):
     address = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
     server.start()
     request.addfinalizer(lambda: server.stop(None).wait())
-    profile = SimpleNamespace(is_anonymous=False, dns=None, processes={}, check_credential=lambda: None)
-    profile.channel = lambda *_, options: grpc.insecure_channel(address, [("grpc.enable_http_proxy", 0)])
+    profile = PlainProfile({})
     source = file if can_seek else SimpleNamespace(read=file.read)
     with blocktree.Domain(profile, process="/process", address=address, timeout=300) as domain:
         if calls == "free":
