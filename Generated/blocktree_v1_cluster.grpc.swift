@@ -113,6 +113,19 @@ public enum Blocktree_V1_ClusterService: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "AddStatements" metadata.
+        public enum AddStatements: Sendable {
+            /// Request type for "AddStatements".
+            public typealias Input = Blocktree_V1_AddStatementsRequest
+            /// Response type for "AddStatements".
+            public typealias Output = Blocktree_V1_AddStatementsResponse
+            /// Descriptor for "AddStatements".
+            public static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.ClusterService"),
+                method: "AddStatements",
+                type: .unary
+            )
+        }
         /// Descriptors for all methods in the "blocktree.v1.ClusterService" service.
         public static let descriptors: [GRPCCore.MethodDescriptor] = [
             GetStatus.descriptor,
@@ -121,7 +134,8 @@ public enum Blocktree_V1_ClusterService: Sendable {
             Scrub.descriptor,
             Recover.descriptor,
             SetQuota.descriptor,
-            ListQuotas.descriptor
+            ListQuotas.descriptor,
+            AddStatements.descriptor
         ]
     }
 }
@@ -347,6 +361,34 @@ extension Blocktree_V1_ClusterService {
             request: GRPCCore.StreamingServerRequest<Blocktree_V1_ListQuotasRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_ListQuotasResponse>
+
+        /// Handle the "AddStatements" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stores revocations or a CA reset, which all nodes then pass on to clients. Removes nothing. The signatures grant
+        /// > the permission, so any principal may call. Retries are safe.
+        /// > 
+        /// > A revocation takes effect only when its credential is removed or gets other keys. Store it before that, so that
+        /// > both happen in one commit.
+        /// > 
+        /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; INVALID_REQUEST if a statement does not verify, has a
+        /// > retired authority, or is not for the present incarnation of this cluster; if a revocation matches neither a present
+        /// > nor a former credential here; or if a reset is older than the stored one, or omits a node or the present CA.
+        /// > 
+        /// > For operators; changes state.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Blocktree_V1_AddStatementsRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Blocktree_V1_AddStatementsResponse` messages.
+        func addStatements(
+            request: GRPCCore.StreamingServerRequest<Blocktree_V1_AddStatementsRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_AddStatementsResponse>
     }
 
     /// Service protocol for the "blocktree.v1.ClusterService" service.
@@ -556,6 +598,34 @@ extension Blocktree_V1_ClusterService {
             request: GRPCCore.ServerRequest<Blocktree_V1_ListQuotasRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_ListQuotasResponse>
+
+        /// Handle the "AddStatements" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stores revocations or a CA reset, which all nodes then pass on to clients. Removes nothing. The signatures grant
+        /// > the permission, so any principal may call. Retries are safe.
+        /// > 
+        /// > A revocation takes effect only when its credential is removed or gets other keys. Store it before that, so that
+        /// > both happen in one commit.
+        /// > 
+        /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; INVALID_REQUEST if a statement does not verify, has a
+        /// > retired authority, or is not for the present incarnation of this cluster; if a revocation matches neither a present
+        /// > nor a former credential here; or if a reset is older than the stored one, or omits a node or the present CA.
+        /// > 
+        /// > For operators; changes state.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_AddStatementsRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Blocktree_V1_AddStatementsResponse` message.
+        func addStatements(
+            request: GRPCCore.ServerRequest<Blocktree_V1_AddStatementsRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_AddStatementsResponse>
     }
 
     /// Simple service protocol for the "blocktree.v1.ClusterService" service.
@@ -763,6 +833,34 @@ extension Blocktree_V1_ClusterService {
             request: Blocktree_V1_ListQuotasRequest,
             context: GRPCCore.ServerContext
         ) async throws -> Blocktree_V1_ListQuotasResponse
+
+        /// Handle the "AddStatements" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stores revocations or a CA reset, which all nodes then pass on to clients. Removes nothing. The signatures grant
+        /// > the permission, so any principal may call. Retries are safe.
+        /// > 
+        /// > A revocation takes effect only when its credential is removed or gets other keys. Store it before that, so that
+        /// > both happen in one commit.
+        /// > 
+        /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; INVALID_REQUEST if a statement does not verify, has a
+        /// > retired authority, or is not for the present incarnation of this cluster; if a revocation matches neither a present
+        /// > nor a former credential here; or if a reset is older than the stored one, or omits a node or the present CA.
+        /// > 
+        /// > For operators; changes state.
+        ///
+        /// - Parameters:
+        ///   - request: A `Blocktree_V1_AddStatementsRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Blocktree_V1_AddStatementsResponse` to respond with.
+        func addStatements(
+            request: Blocktree_V1_AddStatementsRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Blocktree_V1_AddStatementsResponse
     }
 }
 
@@ -847,6 +945,17 @@ extension Blocktree_V1_ClusterService.StreamingServiceProtocol {
                 )
             }
         )
+        router.registerHandler(
+            forMethod: Blocktree_V1_ClusterService.Method.AddStatements.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_AddStatementsRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_AddStatementsResponse>(),
+            handler: { request, context in
+                try await self.addStatements(
+                    request: request,
+                    context: context
+                )
+            }
+        )
     }
 }
 
@@ -924,6 +1033,17 @@ extension Blocktree_V1_ClusterService.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_ListQuotasResponse> {
         let response = try await self.listQuotas(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    public func addStatements(
+        request: GRPCCore.StreamingServerRequest<Blocktree_V1_AddStatementsRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_AddStatementsResponse> {
+        let response = try await self.addStatements(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -1018,6 +1138,19 @@ extension Blocktree_V1_ClusterService.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_ListQuotasResponse> {
         return GRPCCore.ServerResponse<Blocktree_V1_ListQuotasResponse>(
             message: try await self.listQuotas(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    public func addStatements(
+        request: GRPCCore.ServerRequest<Blocktree_V1_AddStatementsRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_AddStatementsResponse> {
+        return GRPCCore.ServerResponse<Blocktree_V1_AddStatementsResponse>(
+            message: try await self.addStatements(
                 request: request.message,
                 context: context
             ),
@@ -1268,6 +1401,39 @@ extension Blocktree_V1_ClusterService {
             deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_ListQuotasResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_ListQuotasResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "AddStatements" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stores revocations or a CA reset, which all nodes then pass on to clients. Removes nothing. The signatures grant
+        /// > the permission, so any principal may call. Retries are safe.
+        /// > 
+        /// > A revocation takes effect only when its credential is removed or gets other keys. Store it before that, so that
+        /// > both happen in one commit.
+        /// > 
+        /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; INVALID_REQUEST if a statement does not verify, has a
+        /// > retired authority, or is not for the present incarnation of this cluster; if a revocation matches neither a present
+        /// > nor a former credential here; or if a reset is older than the stored one, or omits a node or the present CA.
+        /// > 
+        /// > For operators; changes state.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_AddStatementsRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_AddStatementsRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_AddStatementsResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func addStatements<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_AddStatementsRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_AddStatementsRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_AddStatementsResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_AddStatementsResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
     }
 
@@ -1598,6 +1764,50 @@ extension Blocktree_V1_ClusterService {
                 onResponse: handleResponse
             )
         }
+
+        /// Call the "AddStatements" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stores revocations or a CA reset, which all nodes then pass on to clients. Removes nothing. The signatures grant
+        /// > the permission, so any principal may call. Retries are safe.
+        /// > 
+        /// > A revocation takes effect only when its credential is removed or gets other keys. Store it before that, so that
+        /// > both happen in one commit.
+        /// > 
+        /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; INVALID_REQUEST if a statement does not verify, has a
+        /// > retired authority, or is not for the present incarnation of this cluster; if a revocation matches neither a present
+        /// > nor a former credential here; or if a reset is older than the stored one, or omits a node or the present CA.
+        /// > 
+        /// > For operators; changes state.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_AddStatementsRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_AddStatementsRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_AddStatementsResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        public func addStatements<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_AddStatementsRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_AddStatementsRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_AddStatementsResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_AddStatementsResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Blocktree_V1_ClusterService.Method.AddStatements.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
     }
 }
 
@@ -1862,6 +2072,45 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_ListQuotasRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_ListQuotasResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "AddStatements" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Stores revocations or a CA reset, which all nodes then pass on to clients. Removes nothing. The signatures grant
+    /// > the permission, so any principal may call. Retries are safe.
+    /// > 
+    /// > A revocation takes effect only when its credential is removed or gets other keys. Store it before that, so that
+    /// > both happen in one commit.
+    /// > 
+    /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; INVALID_REQUEST if a statement does not verify, has a
+    /// > retired authority, or is not for the present incarnation of this cluster; if a revocation matches neither a present
+    /// > nor a former credential here; or if a reset is older than the stored one, or omits a node or the present CA.
+    /// > 
+    /// > For operators; changes state.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Blocktree_V1_AddStatementsRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func addStatements<Result>(
+        request: GRPCCore.ClientRequest<Blocktree_V1_AddStatementsRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_AddStatementsResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.addStatements(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_AddStatementsRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_AddStatementsResponse>(),
             options: options,
             onResponse: handleResponse
         )
@@ -2156,6 +2405,49 @@ extension Blocktree_V1_ClusterService.ClientProtocol {
             metadata: metadata
         )
         return try await self.listQuotas(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "AddStatements" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Stores revocations or a CA reset, which all nodes then pass on to clients. Removes nothing. The signatures grant
+    /// > the permission, so any principal may call. Retries are safe.
+    /// > 
+    /// > A revocation takes effect only when its credential is removed or gets other keys. Store it before that, so that
+    /// > both happen in one commit.
+    /// > 
+    /// > Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; INVALID_REQUEST if a statement does not verify, has a
+    /// > retired authority, or is not for the present incarnation of this cluster; if a revocation matches neither a present
+    /// > nor a former credential here; or if a reset is older than the stored one, or omits a node or the present CA.
+    /// > 
+    /// > For operators; changes state.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func addStatements<Result>(
+        _ message: Blocktree_V1_AddStatementsRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_AddStatementsResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Blocktree_V1_AddStatementsRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.addStatements(
             request: request,
             options: options,
             onResponse: handleResponse

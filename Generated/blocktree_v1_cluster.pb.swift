@@ -263,6 +263,10 @@ public nonisolated struct Blocktree_V1_ClusterServiceGetStatusRequest: Sendable 
   /// malformed path is an INVALID_REQUEST.
   public var sitesAfter: String = String()
 
+  /// Whether to fill `node_keys`, for a CA reset. Needs a quorum, and the same permission as `lists_sites`. More than
+  /// 4,096 nodes give LIMIT_REACHED.
+  public var listsNodes: Bool = false
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -457,6 +461,12 @@ public nonisolated struct Blocktree_V1_ClusterServiceGetStatusResponse: @uncheck
     set {_uniqueStorage()._hasRootKey_p = newValue}
   }
 
+  /// With `has_root_key`: the path of one such file, relative to the member's directory.
+  public var rootKeyFile: String {
+    get {_storage._rootKeyFile}
+    set {_uniqueStorage()._rootKeyFile = newValue}
+  }
+
   /// The paths of the nodes that the answering member has refused in the last 90 seconds, because their protocol number
   /// is lower than its own. At most 64. Owners get nodes of all kinds, and other callers only members.
   public var nodesToUpgrade: [String] {
@@ -481,6 +491,24 @@ public nonisolated struct Blocktree_V1_ClusterServiceGetStatusResponse: @uncheck
   public var isRolledBack: Bool {
     get {_storage._isRolledBack}
     set {_uniqueStorage()._isRolledBack = newValue}
+  }
+
+  /// The removed or replaced keys of nodes that no revocation covers, sorted by path. At most 256. Only for owners.
+  public var unrevokedKeys: [Blocktree_V1_ClusterFormerKey] {
+    get {_storage._unrevokedKeys}
+    set {_uniqueStorage()._unrevokedKeys = newValue}
+  }
+
+  /// Whether the domain's owner was recovered, but no CA reset tells clients so. Only for owners.
+  public var lacksCaReset: Bool {
+    get {_storage._lacksCaReset}
+    set {_uniqueStorage()._lacksCaReset = newValue}
+  }
+
+  /// For `lists_nodes`: the nodes whose credentials this cluster has, sorted by path. At most 4,096.
+  public var nodeKeys: [Blocktree_V1_ClusterNodeKey] {
+    get {_storage._nodeKeys}
+    set {_uniqueStorage()._nodeKeys = newValue}
   }
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -1080,6 +1108,74 @@ public nonisolated struct Blocktree_V1_ClusterDamage: Sendable {
   public init() {}
 }
 
+/// The present key of a node.
+public nonisolated struct Blocktree_V1_ClusterNodeKey: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The path of the node's credential file.
+  public var path: String = String()
+
+  /// The id of the key, 32 bytes.
+  public var keyID: Data = Data()
+
+  /// The services that the credential names.
+  public var services: [String] = []
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
+/// A former key of a node.
+public nonisolated struct Blocktree_V1_ClusterFormerKey: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The path of the node's credential file.
+  public var path: String = String()
+
+  /// The id of the key, 32 bytes.
+  public var keyID: Data = Data()
+
+  /// The serial that a revocation must name.
+  public var serial: UInt64 = 0
+
+  /// When the key was removed or replaced, in nanoseconds since 1970 UTC.
+  public var removedNs: Int64 = 0
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
+/// Asks to store statements.
+public nonisolated struct Blocktree_V1_AddStatementsRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The statements, in the encoding of docs/sealed-format.md. At most 256.
+  public var statements: [Data] = []
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
+/// Answers AddStatements.
+public nonisolated struct Blocktree_V1_AddStatementsResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
 
 fileprivate nonisolated let _protobuf_package = "blocktree.v1"
@@ -1102,7 +1198,7 @@ nonisolated extension Blocktree_V1_ClusterDamageCause: SwiftProtobuf._ProtoNameP
 
 nonisolated extension Blocktree_V1_ClusterServiceGetStatusRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ClusterServiceGetStatusRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lists_sites\0\u{3}sites_after\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lists_sites\0\u{3}sites_after\0\u{3}lists_nodes\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1112,6 +1208,7 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusRequest: SwiftProtobuf
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularBoolField(value: &self.listsSites) }()
       case 2: try { try decoder.decodeSingularStringField(value: &self.sitesAfter) }()
+      case 3: try { try decoder.decodeSingularBoolField(value: &self.listsNodes) }()
       default: break
       }
     }
@@ -1124,12 +1221,16 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusRequest: SwiftProtobuf
     if !self.sitesAfter.isEmpty {
       try visitor.visitSingularStringField(value: self.sitesAfter, fieldNumber: 2)
     }
+    if self.listsNodes != false {
+      try visitor.visitSingularBoolField(value: self.listsNodes, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_ClusterServiceGetStatusRequest, rhs: Blocktree_V1_ClusterServiceGetStatusRequest) -> Bool {
     if lhs.listsSites != rhs.listsSites {return false}
     if lhs.sitesAfter != rhs.sitesAfter {return false}
+    if lhs.listsNodes != rhs.listsNodes {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1137,7 +1238,7 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusRequest: SwiftProtobuf
 
 nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ClusterServiceGetStatusResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}member\0\u{1}process\0\u{1}role\0\u{1}term\0\u{1}leader\0\u{3}commit_index\0\u{3}applied_index\0\u{3}last_log_index\0\u{3}persisted_index\0\u{1}members\0\u{3}membership_index\0\u{3}membership_is_changing\0\u{1}disk\0\u{3}is_writable\0\u{3}store_failure\0\u{3}transfer_target\0\u{1}incarnation\0\u{3}last_log_term\0\u{1}scrub\0\u{3}stores_set_aside\0\u{3}clock_ms\0\u{1}release\0\u{4}\u{4}nearer_member\0\u{3}failing_jobs\0\u{3}stray_keys\0\u{3}has_root_key\0\u{3}nodes_to_upgrade\0\u{1}sites\0\u{3}omits_sites\0\u{3}is_rolled_back\0\u{b}format_level\0\u{b}supported_format_level\0\u{b}capabilities\0\u{c}\u{18}\u{3}")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}generation\0\u{1}member\0\u{1}process\0\u{1}role\0\u{1}term\0\u{1}leader\0\u{3}commit_index\0\u{3}applied_index\0\u{3}last_log_index\0\u{3}persisted_index\0\u{1}members\0\u{3}membership_index\0\u{3}membership_is_changing\0\u{1}disk\0\u{3}is_writable\0\u{3}store_failure\0\u{3}transfer_target\0\u{1}incarnation\0\u{3}last_log_term\0\u{1}scrub\0\u{3}stores_set_aside\0\u{3}clock_ms\0\u{1}release\0\u{4}\u{4}nearer_member\0\u{3}failing_jobs\0\u{3}stray_keys\0\u{3}has_root_key\0\u{3}nodes_to_upgrade\0\u{1}sites\0\u{3}omits_sites\0\u{3}is_rolled_back\0\u{3}unrevoked_keys\0\u{4}\u{2}lacks_ca_reset\0\u{3}node_keys\0\u{3}root_key_file\0\u{b}format_level\0\u{b}supported_format_level\0\u{b}capabilities\0\u{c}\u{18}\u{3}")
 
   fileprivate class _StorageClass {
     var _generation: UInt64 = 0
@@ -1167,10 +1268,14 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
     var _failingJobs: [Blocktree_V1_ClusterFailingJob] = []
     var _strayKeys: [Blocktree_V1_ClusterStrayKey] = []
     var _hasRootKey_p: Bool = false
+    var _rootKeyFile: String = String()
     var _nodesToUpgrade: [String] = []
     var _sites: [Blocktree_V1_ClusterSite] = []
     var _omitsSites: Bool = false
     var _isRolledBack: Bool = false
+    var _unrevokedKeys: [Blocktree_V1_ClusterFormerKey] = []
+    var _lacksCaReset: Bool = false
+    var _nodeKeys: [Blocktree_V1_ClusterNodeKey] = []
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -1208,10 +1313,14 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
       _failingJobs = source._failingJobs
       _strayKeys = source._strayKeys
       _hasRootKey_p = source._hasRootKey_p
+      _rootKeyFile = source._rootKeyFile
       _nodesToUpgrade = source._nodesToUpgrade
       _sites = source._sites
       _omitsSites = source._omitsSites
       _isRolledBack = source._isRolledBack
+      _unrevokedKeys = source._unrevokedKeys
+      _lacksCaReset = source._lacksCaReset
+      _nodeKeys = source._nodeKeys
     }
   }
 
@@ -1261,6 +1370,10 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
         case 32: try { try decoder.decodeRepeatedMessageField(value: &_storage._sites) }()
         case 33: try { try decoder.decodeSingularBoolField(value: &_storage._omitsSites) }()
         case 34: try { try decoder.decodeSingularBoolField(value: &_storage._isRolledBack) }()
+        case 35: try { try decoder.decodeRepeatedMessageField(value: &_storage._unrevokedKeys) }()
+        case 37: try { try decoder.decodeSingularBoolField(value: &_storage._lacksCaReset) }()
+        case 38: try { try decoder.decodeRepeatedMessageField(value: &_storage._nodeKeys) }()
+        case 39: try { try decoder.decodeSingularStringField(value: &_storage._rootKeyFile) }()
         default: break
         }
       }
@@ -1366,6 +1479,18 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
       if _storage._isRolledBack != false {
         try visitor.visitSingularBoolField(value: _storage._isRolledBack, fieldNumber: 34)
       }
+      if !_storage._unrevokedKeys.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._unrevokedKeys, fieldNumber: 35)
+      }
+      if _storage._lacksCaReset != false {
+        try visitor.visitSingularBoolField(value: _storage._lacksCaReset, fieldNumber: 37)
+      }
+      if !_storage._nodeKeys.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._nodeKeys, fieldNumber: 38)
+      }
+      if !_storage._rootKeyFile.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._rootKeyFile, fieldNumber: 39)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -1402,10 +1527,14 @@ nonisolated extension Blocktree_V1_ClusterServiceGetStatusResponse: SwiftProtobu
         if _storage._failingJobs != rhs_storage._failingJobs {return false}
         if _storage._strayKeys != rhs_storage._strayKeys {return false}
         if _storage._hasRootKey_p != rhs_storage._hasRootKey_p {return false}
+        if _storage._rootKeyFile != rhs_storage._rootKeyFile {return false}
         if _storage._nodesToUpgrade != rhs_storage._nodesToUpgrade {return false}
         if _storage._sites != rhs_storage._sites {return false}
         if _storage._omitsSites != rhs_storage._omitsSites {return false}
         if _storage._isRolledBack != rhs_storage._isRolledBack {return false}
+        if _storage._unrevokedKeys != rhs_storage._unrevokedKeys {return false}
+        if _storage._lacksCaReset != rhs_storage._lacksCaReset {return false}
+        if _storage._nodeKeys != rhs_storage._nodeKeys {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -2445,6 +2574,140 @@ nonisolated extension Blocktree_V1_ClusterDamage: SwiftProtobuf.Message, SwiftPr
     if lhs.index != rhs.index {return false}
     if lhs.cause != rhs.cause {return false}
     if lhs.detail != rhs.detail {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_ClusterNodeKey: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".ClusterNodeKey"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{3}key_id\0\u{1}services\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.path) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self.keyID) }()
+      case 3: try { try decoder.decodeRepeatedStringField(value: &self.services) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.path.isEmpty {
+      try visitor.visitSingularStringField(value: self.path, fieldNumber: 1)
+    }
+    if !self.keyID.isEmpty {
+      try visitor.visitSingularBytesField(value: self.keyID, fieldNumber: 2)
+    }
+    if !self.services.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.services, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_ClusterNodeKey, rhs: Blocktree_V1_ClusterNodeKey) -> Bool {
+    if lhs.path != rhs.path {return false}
+    if lhs.keyID != rhs.keyID {return false}
+    if lhs.services != rhs.services {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_ClusterFormerKey: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".ClusterFormerKey"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{3}key_id\0\u{1}serial\0\u{3}removed_ns\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.path) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self.keyID) }()
+      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.serial) }()
+      case 4: try { try decoder.decodeSingularInt64Field(value: &self.removedNs) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.path.isEmpty {
+      try visitor.visitSingularStringField(value: self.path, fieldNumber: 1)
+    }
+    if !self.keyID.isEmpty {
+      try visitor.visitSingularBytesField(value: self.keyID, fieldNumber: 2)
+    }
+    if self.serial != 0 {
+      try visitor.visitSingularUInt64Field(value: self.serial, fieldNumber: 3)
+    }
+    if self.removedNs != 0 {
+      try visitor.visitSingularInt64Field(value: self.removedNs, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_ClusterFormerKey, rhs: Blocktree_V1_ClusterFormerKey) -> Bool {
+    if lhs.path != rhs.path {return false}
+    if lhs.keyID != rhs.keyID {return false}
+    if lhs.serial != rhs.serial {return false}
+    if lhs.removedNs != rhs.removedNs {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_AddStatementsRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".AddStatementsRequest"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}statements\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedBytesField(value: &self.statements) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.statements.isEmpty {
+      try visitor.visitRepeatedBytesField(value: self.statements, fieldNumber: 1)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_AddStatementsRequest, rhs: Blocktree_V1_AddStatementsRequest) -> Bool {
+    if lhs.statements != rhs.statements {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_AddStatementsResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".AddStatementsResponse"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap()
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    // Load everything into unknown fields
+    while try decoder.nextFieldNumber() != nil {}
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_AddStatementsResponse, rhs: Blocktree_V1_AddStatementsResponse) -> Bool {
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -65,11 +65,22 @@ public nonisolated struct Blocktree_V1_JoinPackage: Sendable {
   /// 0, the new node keeps the generation that it knows.
   public var generation: UInt64 = 0
 
+  /// The statements that the answering node knows.
+  public var news: Blocktree_V1_TrustNews {
+    get {_news ?? Blocktree_V1_TrustNews()}
+    set {_news = newValue}
+  }
+  /// Returns true if `news` has been explicitly set.
+  public var hasNews: Bool {self._news != nil}
+  /// Clears the value of `news`. Subsequent reads from it will return its default value.
+  public mutating func clearNews() {self._news = nil}
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
 
   fileprivate var _directory: Blocktree_V1_FileId? = nil
+  fileprivate var _news: Blocktree_V1_TrustNews? = nil
 }
 
 /// A directory with a cluster of its own.
@@ -162,13 +173,30 @@ public nonisolated struct Blocktree_V1_DirectoryReadcap: Sendable {
   fileprivate var _readcap: Blocktree_V1_Readcap? = nil
 }
 
+/// Signed statements about nodes, which anyone can pass on. Their encodings are in docs/sealed-format.md.
+public nonisolated struct Blocktree_V1_TrustNews: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Revocations, and the latest CA reset. At most 1,024, with 2 MiB together.
+  public var statements: [Data] = []
+
+  /// The latest warrant that the sender knows for each recovered cluster. At most 1,024.
+  public var warrants: [Data] = []
+
+  public var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  public init() {}
+}
+
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
 
 fileprivate nonisolated let _protobuf_package = "blocktree.v1"
 
 nonisolated extension Blocktree_V1_JoinPackage: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".JoinPackage"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}root_certificate\0\u{1}credential\0\u{3}start_from\0\u{1}readcaps\0\u{1}directory\0\u{1}above\0\u{1}dns\0\u{1}generation\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}root_certificate\0\u{1}credential\0\u{3}start_from\0\u{1}readcaps\0\u{1}directory\0\u{1}above\0\u{1}dns\0\u{1}generation\0\u{1}news\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -184,6 +212,7 @@ nonisolated extension Blocktree_V1_JoinPackage: SwiftProtobuf.Message, SwiftProt
       case 6: try { try decoder.decodeRepeatedMessageField(value: &self.above) }()
       case 7: try { try decoder.decodeSingularStringField(value: &self.dns) }()
       case 8: try { try decoder.decodeSingularUInt64Field(value: &self.generation) }()
+      case 9: try { try decoder.decodeSingularMessageField(value: &self._news) }()
       default: break
       }
     }
@@ -218,6 +247,9 @@ nonisolated extension Blocktree_V1_JoinPackage: SwiftProtobuf.Message, SwiftProt
     if self.generation != 0 {
       try visitor.visitSingularUInt64Field(value: self.generation, fieldNumber: 8)
     }
+    try { if let v = self._news {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 9)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -230,6 +262,7 @@ nonisolated extension Blocktree_V1_JoinPackage: SwiftProtobuf.Message, SwiftProt
     if lhs.above != rhs.above {return false}
     if lhs.dns != rhs.dns {return false}
     if lhs.generation != rhs.generation {return false}
+    if lhs._news != rhs._news {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -353,6 +386,41 @@ nonisolated extension Blocktree_V1_DirectoryReadcap: SwiftProtobuf.Message, Swif
     if lhs.path != rhs.path {return false}
     if lhs._fileID != rhs._fileID {return false}
     if lhs._readcap != rhs._readcap {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Blocktree_V1_TrustNews: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  public static let protoMessageName: String = _protobuf_package + ".TrustNews"
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}statements\0\u{1}warrants\0")
+
+  public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedBytesField(value: &self.statements) }()
+      case 2: try { try decoder.decodeRepeatedBytesField(value: &self.warrants) }()
+      default: break
+      }
+    }
+  }
+
+  public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.statements.isEmpty {
+      try visitor.visitRepeatedBytesField(value: self.statements, fieldNumber: 1)
+    }
+    if !self.warrants.isEmpty {
+      try visitor.visitRepeatedBytesField(value: self.warrants, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  public static func ==(lhs: Blocktree_V1_TrustNews, rhs: Blocktree_V1_TrustNews) -> Bool {
+    if lhs.statements != rhs.statements {return false}
+    if lhs.warrants != rhs.warrants {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -61,11 +61,25 @@ public enum Blocktree_V1_DiscoveryService: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "GetNodeProof" metadata.
+        public enum GetNodeProof: Sendable {
+            /// Request type for "GetNodeProof".
+            public typealias Input = Blocktree_V1_GetNodeProofRequest
+            /// Response type for "GetNodeProof".
+            public typealias Output = Blocktree_V1_GetNodeProofResponse
+            /// Descriptor for "GetNodeProof".
+            public static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "blocktree.v1.DiscoveryService"),
+                method: "GetNodeProof",
+                type: .unary
+            )
+        }
         /// Descriptors for all methods in the "blocktree.v1.DiscoveryService" service.
         public static let descriptors: [GRPCCore.MethodDescriptor] = [
             Find.descriptor,
             ReadCredential.descriptor,
-            ListRoutes.descriptor
+            ListRoutes.descriptor,
+            GetNodeProof.descriptor
         ]
     }
 }
@@ -112,8 +126,8 @@ extension Blocktree_V1_DiscoveryService {
         /// > path.
         /// > 
         /// > A process hosts the services that its credential names, and those of the programs that are attached to it now.
-        /// > Every node also hosts "relay" and "discovery". Answers about a service that programs can host may be cached for two
-        /// > seconds.
+        /// > Every node also hosts "discovery", and every node with "filesystem" hosts "relay". Answers about a service that
+        /// > programs can host may be cached for two seconds.
         /// > 
         /// > These callers may ask:
         /// > - principals with permission to read the scope, or with a readcap for it or a directory above it;
@@ -187,6 +201,28 @@ extension Blocktree_V1_DiscoveryService {
             request: GRPCCore.StreamingServerRequest<Blocktree_V1_ListRoutesRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_ListRoutesResponse>
+
+        /// Handle the "GetNodeProof" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the credential of the answering node, and the revocations that it knows. A client checks them before it
+        /// > sends names, contents or messages. Everyone may ask, including anonymous callers. Every node answers from its own
+        /// > state, even without a quorum.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Blocktree_V1_GetNodeProofRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Blocktree_V1_GetNodeProofResponse` messages.
+        func getNodeProof(
+            request: GRPCCore.StreamingServerRequest<Blocktree_V1_GetNodeProofRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_GetNodeProofResponse>
     }
 
     /// Service protocol for the "blocktree.v1.DiscoveryService" service.
@@ -217,8 +253,8 @@ extension Blocktree_V1_DiscoveryService {
         /// > path.
         /// > 
         /// > A process hosts the services that its credential names, and those of the programs that are attached to it now.
-        /// > Every node also hosts "relay" and "discovery". Answers about a service that programs can host may be cached for two
-        /// > seconds.
+        /// > Every node also hosts "discovery", and every node with "filesystem" hosts "relay". Answers about a service that
+        /// > programs can host may be cached for two seconds.
         /// > 
         /// > These callers may ask:
         /// > - principals with permission to read the scope, or with a readcap for it or a directory above it;
@@ -292,6 +328,28 @@ extension Blocktree_V1_DiscoveryService {
             request: GRPCCore.ServerRequest<Blocktree_V1_ListRoutesRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_ListRoutesResponse>
+
+        /// Handle the "GetNodeProof" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the credential of the answering node, and the revocations that it knows. A client checks them before it
+        /// > sends names, contents or messages. Everyone may ask, including anonymous callers. Every node answers from its own
+        /// > state, even without a quorum.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_GetNodeProofRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Blocktree_V1_GetNodeProofResponse` message.
+        func getNodeProof(
+            request: GRPCCore.ServerRequest<Blocktree_V1_GetNodeProofRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_GetNodeProofResponse>
     }
 
     /// Simple service protocol for the "blocktree.v1.DiscoveryService" service.
@@ -320,8 +378,8 @@ extension Blocktree_V1_DiscoveryService {
         /// > path.
         /// > 
         /// > A process hosts the services that its credential names, and those of the programs that are attached to it now.
-        /// > Every node also hosts "relay" and "discovery". Answers about a service that programs can host may be cached for two
-        /// > seconds.
+        /// > Every node also hosts "discovery", and every node with "filesystem" hosts "relay". Answers about a service that
+        /// > programs can host may be cached for two seconds.
         /// > 
         /// > These callers may ask:
         /// > - principals with permission to read the scope, or with a readcap for it or a directory above it;
@@ -395,6 +453,28 @@ extension Blocktree_V1_DiscoveryService {
             request: Blocktree_V1_ListRoutesRequest,
             context: GRPCCore.ServerContext
         ) async throws -> Blocktree_V1_ListRoutesResponse
+
+        /// Handle the "GetNodeProof" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the credential of the answering node, and the revocations that it knows. A client checks them before it
+        /// > sends names, contents or messages. Everyone may ask, including anonymous callers. Every node answers from its own
+        /// > state, even without a quorum.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
+        ///
+        /// - Parameters:
+        ///   - request: A `Blocktree_V1_GetNodeProofRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Blocktree_V1_GetNodeProofResponse` to respond with.
+        func getNodeProof(
+            request: Blocktree_V1_GetNodeProofRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Blocktree_V1_GetNodeProofResponse
     }
 }
 
@@ -435,6 +515,17 @@ extension Blocktree_V1_DiscoveryService.StreamingServiceProtocol {
                 )
             }
         )
+        router.registerHandler(
+            forMethod: Blocktree_V1_DiscoveryService.Method.GetNodeProof.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_GetNodeProofRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_GetNodeProofResponse>(),
+            handler: { request, context in
+                try await self.getNodeProof(
+                    request: request,
+                    context: context
+                )
+            }
+        )
     }
 }
 
@@ -468,6 +559,17 @@ extension Blocktree_V1_DiscoveryService.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_ListRoutesResponse> {
         let response = try await self.listRoutes(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    public func getNodeProof(
+        request: GRPCCore.StreamingServerRequest<Blocktree_V1_GetNodeProofRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Blocktree_V1_GetNodeProofResponse> {
+        let response = try await self.getNodeProof(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -516,6 +618,19 @@ extension Blocktree_V1_DiscoveryService.SimpleServiceProtocol {
             metadata: [:]
         )
     }
+
+    public func getNodeProof(
+        request: GRPCCore.ServerRequest<Blocktree_V1_GetNodeProofRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Blocktree_V1_GetNodeProofResponse> {
+        return GRPCCore.ServerResponse<Blocktree_V1_GetNodeProofResponse>(
+            message: try await self.getNodeProof(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
 }
 
 // MARK: blocktree.v1.DiscoveryService (client)
@@ -547,8 +662,8 @@ extension Blocktree_V1_DiscoveryService {
         /// > path.
         /// > 
         /// > A process hosts the services that its credential names, and those of the programs that are attached to it now.
-        /// > Every node also hosts "relay" and "discovery". Answers about a service that programs can host may be cached for two
-        /// > seconds.
+        /// > Every node also hosts "discovery", and every node with "filesystem" hosts "relay". Answers about a service that
+        /// > programs can host may be cached for two seconds.
         /// > 
         /// > These callers may ask:
         /// > - principals with permission to read the scope, or with a readcap for it or a directory above it;
@@ -637,6 +752,33 @@ extension Blocktree_V1_DiscoveryService {
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_ListRoutesResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
+
+        /// Call the "GetNodeProof" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the credential of the answering node, and the revocations that it knows. A client checks them before it
+        /// > sends names, contents or messages. Everyone may ask, including anonymous callers. Every node answers from its own
+        /// > state, even without a quorum.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_GetNodeProofRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_GetNodeProofRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_GetNodeProofResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func getNodeProof<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_GetNodeProofRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_GetNodeProofRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_GetNodeProofResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_GetNodeProofResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
     }
 
     /// Generated client for the "blocktree.v1.DiscoveryService" service.
@@ -675,8 +817,8 @@ extension Blocktree_V1_DiscoveryService {
         /// > path.
         /// > 
         /// > A process hosts the services that its credential names, and those of the programs that are attached to it now.
-        /// > Every node also hosts "relay" and "discovery". Answers about a service that programs can host may be cached for two
-        /// > seconds.
+        /// > Every node also hosts "discovery", and every node with "filesystem" hosts "relay". Answers about a service that
+        /// > programs can host may be cached for two seconds.
         /// > 
         /// > These callers may ask:
         /// > - principals with permission to read the scope, or with a readcap for it or a directory above it;
@@ -798,6 +940,44 @@ extension Blocktree_V1_DiscoveryService {
                 onResponse: handleResponse
             )
         }
+
+        /// Call the "GetNodeProof" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the credential of the answering node, and the revocations that it knows. A client checks them before it
+        /// > sends names, contents or messages. Everyone may ask, including anonymous callers. Every node answers from its own
+        /// > state, even without a quorum.
+        /// > 
+        /// > For applications; only reads. Local endpoint: one node.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Blocktree_V1_GetNodeProofRequest` message.
+        ///   - serializer: A serializer for `Blocktree_V1_GetNodeProofRequest` messages.
+        ///   - deserializer: A deserializer for `Blocktree_V1_GetNodeProofResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        public func getNodeProof<Result>(
+            request: GRPCCore.ClientRequest<Blocktree_V1_GetNodeProofRequest>,
+            serializer: some GRPCCore.MessageSerializer<Blocktree_V1_GetNodeProofRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Blocktree_V1_GetNodeProofResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_GetNodeProofResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Blocktree_V1_DiscoveryService.Method.GetNodeProof.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
     }
 }
 
@@ -812,8 +992,8 @@ extension Blocktree_V1_DiscoveryService.ClientProtocol {
     /// > path.
     /// > 
     /// > A process hosts the services that its credential names, and those of the programs that are attached to it now.
-    /// > Every node also hosts "relay" and "discovery". Answers about a service that programs can host may be cached for two
-    /// > seconds.
+    /// > Every node also hosts "discovery", and every node with "filesystem" hosts "relay". Answers about a service that
+    /// > programs can host may be cached for two seconds.
     /// > 
     /// > These callers may ask:
     /// > - principals with permission to read the scope, or with a readcap for it or a directory above it;
@@ -920,6 +1100,39 @@ extension Blocktree_V1_DiscoveryService.ClientProtocol {
             onResponse: handleResponse
         )
     }
+
+    /// Call the "GetNodeProof" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns the credential of the answering node, and the revocations that it knows. A client checks them before it
+    /// > sends names, contents or messages. Everyone may ask, including anonymous callers. Every node answers from its own
+    /// > state, even without a quorum.
+    /// > 
+    /// > For applications; only reads. Local endpoint: one node.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Blocktree_V1_GetNodeProofRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func getNodeProof<Result>(
+        request: GRPCCore.ClientRequest<Blocktree_V1_GetNodeProofRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_GetNodeProofResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.getNodeProof(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Blocktree_V1_GetNodeProofRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Blocktree_V1_GetNodeProofResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
 }
 
 // Helpers providing sugared APIs for 'ClientProtocol' methods.
@@ -933,8 +1146,8 @@ extension Blocktree_V1_DiscoveryService.ClientProtocol {
     /// > path.
     /// > 
     /// > A process hosts the services that its credential names, and those of the programs that are attached to it now.
-    /// > Every node also hosts "relay" and "discovery". Answers about a service that programs can host may be cached for two
-    /// > seconds.
+    /// > Every node also hosts "discovery", and every node with "filesystem" hosts "relay". Answers about a service that
+    /// > programs can host may be cached for two seconds.
     /// > 
     /// > These callers may ask:
     /// > - principals with permission to read the scope, or with a readcap for it or a directory above it;
@@ -1048,6 +1261,43 @@ extension Blocktree_V1_DiscoveryService.ClientProtocol {
             metadata: metadata
         )
         return try await self.listRoutes(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "GetNodeProof" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns the credential of the answering node, and the revocations that it knows. A client checks them before it
+    /// > sends names, contents or messages. Everyone may ask, including anonymous callers. Every node answers from its own
+    /// > state, even without a quorum.
+    /// > 
+    /// > For applications; only reads. Local endpoint: one node.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    public func getNodeProof<Result>(
+        _ message: Blocktree_V1_GetNodeProofRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Blocktree_V1_GetNodeProofResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Blocktree_V1_GetNodeProofRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.getNodeProof(
             request: request,
             options: options,
             onResponse: handleResponse

@@ -1516,7 +1516,8 @@ extension Blocktree_V1_FilesystemService {
         /// > the caller needs permission to write its directory.
         /// > 
         /// > Errors: BAD_SIGNATURE for a credential that does not verify, or is older than the present one or a removed one of
-        /// > the same path; ALREADY_EXISTS; FORMER_PRINCIPAL; NOT_DIRECTORY for a path with symbolic links; LIMIT_REACHED.
+        /// > the same path; ALREADY_EXISTS; FORMER_PRINCIPAL; NOT_DIRECTORY for a path with symbolic links; LIMIT_REACHED;
+        /// > INVALID_REQUEST for a node without the service `filesystem` whose key has had that service.
         /// > 
         /// > For operators; changes state. Local endpoint: one node.
         ///
@@ -2475,7 +2476,8 @@ extension Blocktree_V1_FilesystemService {
         /// > the caller needs permission to write its directory.
         /// > 
         /// > Errors: BAD_SIGNATURE for a credential that does not verify, or is older than the present one or a removed one of
-        /// > the same path; ALREADY_EXISTS; FORMER_PRINCIPAL; NOT_DIRECTORY for a path with symbolic links; LIMIT_REACHED.
+        /// > the same path; ALREADY_EXISTS; FORMER_PRINCIPAL; NOT_DIRECTORY for a path with symbolic links; LIMIT_REACHED;
+        /// > INVALID_REQUEST for a node without the service `filesystem` whose key has had that service.
         /// > 
         /// > For operators; changes state. Local endpoint: one node.
         ///
@@ -3438,7 +3440,8 @@ extension Blocktree_V1_FilesystemService {
         /// > the caller needs permission to write its directory.
         /// > 
         /// > Errors: BAD_SIGNATURE for a credential that does not verify, or is older than the present one or a removed one of
-        /// > the same path; ALREADY_EXISTS; FORMER_PRINCIPAL; NOT_DIRECTORY for a path with symbolic links; LIMIT_REACHED.
+        /// > the same path; ALREADY_EXISTS; FORMER_PRINCIPAL; NOT_DIRECTORY for a path with symbolic links; LIMIT_REACHED;
+        /// > INVALID_REQUEST for a node without the service `filesystem` whose key has had that service.
         /// > 
         /// > For operators; changes state. Local endpoint: one node.
         ///
@@ -5920,7 +5923,8 @@ extension Blocktree_V1_FilesystemService {
         /// > the caller needs permission to write its directory.
         /// > 
         /// > Errors: BAD_SIGNATURE for a credential that does not verify, or is older than the present one or a removed one of
-        /// > the same path; ALREADY_EXISTS; FORMER_PRINCIPAL; NOT_DIRECTORY for a path with symbolic links; LIMIT_REACHED.
+        /// > the same path; ALREADY_EXISTS; FORMER_PRINCIPAL; NOT_DIRECTORY for a path with symbolic links; LIMIT_REACHED;
+        /// > INVALID_REQUEST for a node without the service `filesystem` whose key has had that service.
         /// > 
         /// > For operators; changes state. Local endpoint: one node.
         ///
@@ -7472,7 +7476,8 @@ extension Blocktree_V1_FilesystemService {
         /// > the caller needs permission to write its directory.
         /// > 
         /// > Errors: BAD_SIGNATURE for a credential that does not verify, or is older than the present one or a removed one of
-        /// > the same path; ALREADY_EXISTS; FORMER_PRINCIPAL; NOT_DIRECTORY for a path with symbolic links; LIMIT_REACHED.
+        /// > the same path; ALREADY_EXISTS; FORMER_PRINCIPAL; NOT_DIRECTORY for a path with symbolic links; LIMIT_REACHED;
+        /// > INVALID_REQUEST for a node without the service `filesystem` whose key has had that service.
         /// > 
         /// > For operators; changes state. Local endpoint: one node.
         ///
@@ -8812,7 +8817,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > the caller needs permission to write its directory.
     /// > 
     /// > Errors: BAD_SIGNATURE for a credential that does not verify, or is older than the present one or a removed one of
-    /// > the same path; ALREADY_EXISTS; FORMER_PRINCIPAL; NOT_DIRECTORY for a path with symbolic links; LIMIT_REACHED.
+    /// > the same path; ALREADY_EXISTS; FORMER_PRINCIPAL; NOT_DIRECTORY for a path with symbolic links; LIMIT_REACHED;
+    /// > INVALID_REQUEST for a node without the service `filesystem` whose key has had that service.
     /// > 
     /// > For operators; changes state. Local endpoint: one node.
     ///
@@ -10298,7 +10304,8 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > the caller needs permission to write its directory.
     /// > 
     /// > Errors: BAD_SIGNATURE for a credential that does not verify, or is older than the present one or a removed one of
-    /// > the same path; ALREADY_EXISTS; FORMER_PRINCIPAL; NOT_DIRECTORY for a path with symbolic links; LIMIT_REACHED.
+    /// > the same path; ALREADY_EXISTS; FORMER_PRINCIPAL; NOT_DIRECTORY for a path with symbolic links; LIMIT_REACHED;
+    /// > INVALID_REQUEST for a node without the service `filesystem` whose key has had that service.
     /// > 
     /// > For operators; changes state. Local endpoint: one node.
     ///

@@ -154,6 +154,9 @@ extension Blocktree_V1_RelayService {
     /// > has a scope, which is the directory of the node's credential, and a name. Each program also has an address of its
     /// > own. Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
     /// > 
+    /// > Only nodes with the service `filesystem` have this service and ExposureService. Storage-only nodes answer
+    /// > UNIMPLEMENTED, and clients must not send them messages.
+    /// > 
     /// > The node's own services (filesystem, sector, discovery) accept their calls with one request and one answer as
     /// > messages, too. The payload is the request, with the full name of its message, and the reply is the answer of the
     /// > call. Errors are those of the call.
@@ -331,7 +334,8 @@ extension Blocktree_V1_RelayService {
         /// > Source IDL Documentation:
         /// >
         /// > Delivers a message in the name of its sender, to a program that is attached to the answering node. Only between
-        /// > members of one cluster. The message is not forwarded again, and never reaches the node's own services.
+        /// > members of one cluster that both have the service `filesystem`. The message is not forwarded again, and never
+        /// > reaches the node's own services.
         /// > 
         /// > Errors: as for Call.
         /// > 
@@ -363,6 +367,9 @@ extension Blocktree_V1_RelayService {
     /// > Delivers messages to the programs that are attached to the answering node, and to the node's own services. A service
     /// > has a scope, which is the directory of the node's credential, and a name. Each program also has an address of its
     /// > own. Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
+    /// > 
+    /// > Only nodes with the service `filesystem` have this service and ExposureService. Storage-only nodes answer
+    /// > UNIMPLEMENTED, and clients must not send them messages.
     /// > 
     /// > The node's own services (filesystem, sector, discovery) accept their calls with one request and one answer as
     /// > messages, too. The payload is the request, with the full name of its message, and the reply is the answer of the
@@ -541,7 +548,8 @@ extension Blocktree_V1_RelayService {
         /// > Source IDL Documentation:
         /// >
         /// > Delivers a message in the name of its sender, to a program that is attached to the answering node. Only between
-        /// > members of one cluster. The message is not forwarded again, and never reaches the node's own services.
+        /// > members of one cluster that both have the service `filesystem`. The message is not forwarded again, and never
+        /// > reaches the node's own services.
         /// > 
         /// > Errors: as for Call.
         /// > 
@@ -571,6 +579,9 @@ extension Blocktree_V1_RelayService {
     /// > Delivers messages to the programs that are attached to the answering node, and to the node's own services. A service
     /// > has a scope, which is the directory of the node's credential, and a name. Each program also has an address of its
     /// > own. Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
+    /// > 
+    /// > Only nodes with the service `filesystem` have this service and ExposureService. Storage-only nodes answer
+    /// > UNIMPLEMENTED, and clients must not send them messages.
     /// > 
     /// > The node's own services (filesystem, sector, discovery) accept their calls with one request and one answer as
     /// > messages, too. The payload is the request, with the full name of its message, and the reply is the answer of the
@@ -751,7 +762,8 @@ extension Blocktree_V1_RelayService {
         /// > Source IDL Documentation:
         /// >
         /// > Delivers a message in the name of its sender, to a program that is attached to the answering node. Only between
-        /// > members of one cluster. The message is not forwarded again, and never reaches the node's own services.
+        /// > members of one cluster that both have the service `filesystem`. The message is not forwarded again, and never
+        /// > reaches the node's own services.
         /// > 
         /// > Errors: as for Call.
         /// > 
@@ -1032,6 +1044,9 @@ extension Blocktree_V1_RelayService {
     /// > has a scope, which is the directory of the node's credential, and a name. Each program also has an address of its
     /// > own. Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
     /// > 
+    /// > Only nodes with the service `filesystem` have this service and ExposureService. Storage-only nodes answer
+    /// > UNIMPLEMENTED, and clients must not send them messages.
+    /// > 
     /// > The node's own services (filesystem, sector, discovery) accept their calls with one request and one answer as
     /// > messages, too. The payload is the request, with the full name of its message, and the reply is the answer of the
     /// > call. Errors are those of the call.
@@ -1239,7 +1254,8 @@ extension Blocktree_V1_RelayService {
         /// > Source IDL Documentation:
         /// >
         /// > Delivers a message in the name of its sender, to a program that is attached to the answering node. Only between
-        /// > members of one cluster. The message is not forwarded again, and never reaches the node's own services.
+        /// > members of one cluster that both have the service `filesystem`. The message is not forwarded again, and never
+        /// > reaches the node's own services.
         /// > 
         /// > Errors: as for Call.
         /// > 
@@ -1274,6 +1290,9 @@ extension Blocktree_V1_RelayService {
     /// > Delivers messages to the programs that are attached to the answering node, and to the node's own services. A service
     /// > has a scope, which is the directory of the node's credential, and a name. Each program also has an address of its
     /// > own. Only for principals of the domain: anonymous callers get PERMISSION_DENIED.
+    /// > 
+    /// > Only nodes with the service `filesystem` have this service and ExposureService. Storage-only nodes answer
+    /// > UNIMPLEMENTED, and clients must not send them messages.
     /// > 
     /// > The node's own services (filesystem, sector, discovery) accept their calls with one request and one answer as
     /// > messages, too. The payload is the request, with the full name of its message, and the reply is the answer of the
@@ -1554,7 +1573,8 @@ extension Blocktree_V1_RelayService {
         /// > Source IDL Documentation:
         /// >
         /// > Delivers a message in the name of its sender, to a program that is attached to the answering node. Only between
-        /// > members of one cluster. The message is not forwarded again, and never reaches the node's own services.
+        /// > members of one cluster that both have the service `filesystem`. The message is not forwarded again, and never
+        /// > reaches the node's own services.
         /// > 
         /// > Errors: as for Call.
         /// > 
@@ -1824,7 +1844,8 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Delivers a message in the name of its sender, to a program that is attached to the answering node. Only between
-    /// > members of one cluster. The message is not forwarded again, and never reaches the node's own services.
+    /// > members of one cluster that both have the service `filesystem`. The message is not forwarded again, and never
+    /// > reaches the node's own services.
     /// > 
     /// > Errors: as for Call.
     /// > 
@@ -2114,7 +2135,8 @@ extension Blocktree_V1_RelayService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Delivers a message in the name of its sender, to a program that is attached to the answering node. Only between
-    /// > members of one cluster. The message is not forwarded again, and never reaches the node's own services.
+    /// > members of one cluster that both have the service `filesystem`. The message is not forwarded again, and never
+    /// > reaches the node's own services.
     /// > 
     /// > Errors: as for Call.
     /// > 

@@ -91,6 +91,18 @@ type ClusterServiceClient interface {
 	//
 	// For operators; only reads.
 	ListQuotas(ctx context.Context, in *ListQuotasRequest, opts ...grpc.CallOption) (*ListQuotasResponse, error)
+	// Stores revocations or a CA reset, which all nodes then pass on to clients. Removes nothing. The signatures grant
+	// the permission, so any principal may call. Retries are safe.
+	//
+	// A revocation takes effect only when its credential is removed or gets other keys. Store it before that, so that
+	// both happen in one commit.
+	//
+	// Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; INVALID_REQUEST if a statement does not verify, has a
+	// retired authority, or is not for the present incarnation of this cluster; if a revocation matches neither a present
+	// nor a former credential here; or if a reset is older than the stored one, or omits a node or the present CA.
+	//
+	// For operators; changes state.
+	AddStatements(ctx context.Context, in *AddStatementsRequest, opts ...grpc.CallOption) (*AddStatementsResponse, error)
 }
 
 type clusterServiceClient struct {
@@ -158,6 +170,15 @@ func (c *clusterServiceClient) SetQuota(ctx context.Context, in *SetQuotaRequest
 func (c *clusterServiceClient) ListQuotas(ctx context.Context, in *ListQuotasRequest, opts ...grpc.CallOption) (*ListQuotasResponse, error) {
 	out := new(ListQuotasResponse)
 	err := c.cc.Invoke(ctx, "/blocktree.v1.ClusterService/ListQuotas", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterServiceClient) AddStatements(ctx context.Context, in *AddStatementsRequest, opts ...grpc.CallOption) (*AddStatementsResponse, error) {
+	out := new(AddStatementsResponse)
+	err := c.cc.Invoke(ctx, "/blocktree.v1.ClusterService/AddStatements", in, out, opts...)
 	if err != nil {
 		return nil, err
 	}
@@ -242,6 +263,18 @@ type ClusterServiceServer interface {
 	//
 	// For operators; only reads.
 	ListQuotas(context.Context, *ListQuotasRequest) (*ListQuotasResponse, error)
+	// Stores revocations or a CA reset, which all nodes then pass on to clients. Removes nothing. The signatures grant
+	// the permission, so any principal may call. Retries are safe.
+	//
+	// A revocation takes effect only when its credential is removed or gets other keys. Store it before that, so that
+	// both happen in one commit.
+	//
+	// Errors: NOT_LEADER; PERMISSION_DENIED; NOT_SERVING; BUSY; INVALID_REQUEST if a statement does not verify, has a
+	// retired authority, or is not for the present incarnation of this cluster; if a revocation matches neither a present
+	// nor a former credential here; or if a reset is older than the stored one, or omits a node or the present CA.
+	//
+	// For operators; changes state.
+	AddStatements(context.Context, *AddStatementsRequest) (*AddStatementsResponse, error)
 	mustEmbedUnimplementedClusterServiceServer()
 }
 
@@ -269,6 +302,9 @@ func (UnimplementedClusterServiceServer) SetQuota(context.Context, *SetQuotaRequ
 }
 func (UnimplementedClusterServiceServer) ListQuotas(context.Context, *ListQuotasRequest) (*ListQuotasResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method ListQuotas not implemented")
+}
+func (UnimplementedClusterServiceServer) AddStatements(context.Context, *AddStatementsRequest) (*AddStatementsResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method AddStatements not implemented")
 }
 func (UnimplementedClusterServiceServer) mustEmbedUnimplementedClusterServiceServer() {}
 
@@ -409,6 +445,24 @@ func _ClusterService_ListQuotas_Handler(srv interface{}, ctx context.Context, de
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ClusterService_AddStatements_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AddStatementsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).AddStatements(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/blocktree.v1.ClusterService/AddStatements",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).AddStatements(ctx, req.(*AddStatementsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 var _ClusterService_serviceDesc = grpc.ServiceDesc{
 	ServiceName: "blocktree.v1.ClusterService",
 	HandlerType: (*ClusterServiceServer)(nil),
@@ -440,6 +494,10 @@ var _ClusterService_serviceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListQuotas",
 			Handler:    _ClusterService_ListQuotas_Handler,
+		},
+		{
+			MethodName: "AddStatements",
+			Handler:    _ClusterService_AddStatements_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

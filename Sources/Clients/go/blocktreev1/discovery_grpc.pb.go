@@ -21,8 +21,8 @@ type DiscoveryServiceClient interface {
 	// path.
 	//
 	// A process hosts the services that its credential names, and those of the programs that are attached to it now.
-	// Every node also hosts "relay" and "discovery". Answers about a service that programs can host may be cached for two
-	// seconds.
+	// Every node also hosts "discovery", and every node with "filesystem" hosts "relay". Answers about a service that
+	// programs can host may be cached for two seconds.
 	//
 	// These callers may ask:
 	// - principals with permission to read the scope, or with a readcap for it or a directory above it;
@@ -53,6 +53,12 @@ type DiscoveryServiceClient interface {
 	//
 	// For operators; only reads. Local endpoint: one node.
 	ListRoutes(ctx context.Context, in *ListRoutesRequest, opts ...grpc.CallOption) (*ListRoutesResponse, error)
+	// Returns the credential of the answering node, and the revocations that it knows. A client checks them before it
+	// sends names, contents or messages. Everyone may ask, including anonymous callers. Every node answers from its own
+	// state, even without a quorum.
+	//
+	// For applications; only reads. Local endpoint: one node.
+	GetNodeProof(ctx context.Context, in *GetNodeProofRequest, opts ...grpc.CallOption) (*GetNodeProofResponse, error)
 }
 
 type discoveryServiceClient struct {
@@ -90,6 +96,15 @@ func (c *discoveryServiceClient) ListRoutes(ctx context.Context, in *ListRoutesR
 	return out, nil
 }
 
+func (c *discoveryServiceClient) GetNodeProof(ctx context.Context, in *GetNodeProofRequest, opts ...grpc.CallOption) (*GetNodeProofResponse, error) {
+	out := new(GetNodeProofResponse)
+	err := c.cc.Invoke(ctx, "/blocktree.v1.DiscoveryService/GetNodeProof", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // DiscoveryServiceServer is the server API for DiscoveryService service.
 // All implementations must embed UnimplementedDiscoveryServiceServer
 // for forward compatibility
@@ -98,8 +113,8 @@ type DiscoveryServiceServer interface {
 	// path.
 	//
 	// A process hosts the services that its credential names, and those of the programs that are attached to it now.
-	// Every node also hosts "relay" and "discovery". Answers about a service that programs can host may be cached for two
-	// seconds.
+	// Every node also hosts "discovery", and every node with "filesystem" hosts "relay". Answers about a service that
+	// programs can host may be cached for two seconds.
 	//
 	// These callers may ask:
 	// - principals with permission to read the scope, or with a readcap for it or a directory above it;
@@ -130,6 +145,12 @@ type DiscoveryServiceServer interface {
 	//
 	// For operators; only reads. Local endpoint: one node.
 	ListRoutes(context.Context, *ListRoutesRequest) (*ListRoutesResponse, error)
+	// Returns the credential of the answering node, and the revocations that it knows. A client checks them before it
+	// sends names, contents or messages. Everyone may ask, including anonymous callers. Every node answers from its own
+	// state, even without a quorum.
+	//
+	// For applications; only reads. Local endpoint: one node.
+	GetNodeProof(context.Context, *GetNodeProofRequest) (*GetNodeProofResponse, error)
 	mustEmbedUnimplementedDiscoveryServiceServer()
 }
 
@@ -145,6 +166,9 @@ func (UnimplementedDiscoveryServiceServer) ReadCredential(context.Context, *Read
 }
 func (UnimplementedDiscoveryServiceServer) ListRoutes(context.Context, *ListRoutesRequest) (*ListRoutesResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method ListRoutes not implemented")
+}
+func (UnimplementedDiscoveryServiceServer) GetNodeProof(context.Context, *GetNodeProofRequest) (*GetNodeProofResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method GetNodeProof not implemented")
 }
 func (UnimplementedDiscoveryServiceServer) mustEmbedUnimplementedDiscoveryServiceServer() {}
 
@@ -213,6 +237,24 @@ func _DiscoveryService_ListRoutes_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _DiscoveryService_GetNodeProof_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetNodeProofRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DiscoveryServiceServer).GetNodeProof(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/blocktree.v1.DiscoveryService/GetNodeProof",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DiscoveryServiceServer).GetNodeProof(ctx, req.(*GetNodeProofRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 var _DiscoveryService_serviceDesc = grpc.ServiceDesc{
 	ServiceName: "blocktree.v1.DiscoveryService",
 	HandlerType: (*DiscoveryServiceServer)(nil),
@@ -228,6 +270,10 @@ var _DiscoveryService_serviceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListRoutes",
 			Handler:    _DiscoveryService_ListRoutes_Handler,
+		},
+		{
+			MethodName: "GetNodeProof",
+			Handler:    _DiscoveryService_GetNodeProof_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -329,7 +329,8 @@ type FilesystemServiceClient interface {
 	// the caller needs permission to write its directory.
 	//
 	// Errors: BAD_SIGNATURE for a credential that does not verify, or is older than the present one or a removed one of
-	// the same path; ALREADY_EXISTS; FORMER_PRINCIPAL; NOT_DIRECTORY for a path with symbolic links; LIMIT_REACHED.
+	// the same path; ALREADY_EXISTS; FORMER_PRINCIPAL; NOT_DIRECTORY for a path with symbolic links; LIMIT_REACHED;
+	// INVALID_REQUEST for a node without the service `filesystem` whose key has had that service.
 	//
 	// For operators; changes state. Local endpoint: one node.
 	AddCredential(ctx context.Context, in *AddCredentialRequest, opts ...grpc.CallOption) (*AddCredentialResponse, error)
@@ -1161,7 +1162,8 @@ type FilesystemServiceServer interface {
 	// the caller needs permission to write its directory.
 	//
 	// Errors: BAD_SIGNATURE for a credential that does not verify, or is older than the present one or a removed one of
-	// the same path; ALREADY_EXISTS; FORMER_PRINCIPAL; NOT_DIRECTORY for a path with symbolic links; LIMIT_REACHED.
+	// the same path; ALREADY_EXISTS; FORMER_PRINCIPAL; NOT_DIRECTORY for a path with symbolic links; LIMIT_REACHED;
+	// INVALID_REQUEST for a node without the service `filesystem` whose key has had that service.
 	//
 	// For operators; changes state. Local endpoint: one node.
 	AddCredential(context.Context, *AddCredentialRequest) (*AddCredentialResponse, error)

@@ -86,7 +86,8 @@ type RelayServiceClient interface {
 	// For applications; only reads. Local endpoint: routed.
 	ListHosts(ctx context.Context, in *ListHostsRequest, opts ...grpc.CallOption) (*ListHostsResponse, error)
 	// Delivers a message in the name of its sender, to a program that is attached to the answering node. Only between
-	// members of one cluster. The message is not forwarded again, and never reaches the node's own services.
+	// members of one cluster that both have the service `filesystem`. The message is not forwarded again, and never
+	// reaches the node's own services.
 	//
 	// Errors: as for Call.
 	//
@@ -282,7 +283,8 @@ type RelayServiceServer interface {
 	// For applications; only reads. Local endpoint: routed.
 	ListHosts(context.Context, *ListHostsRequest) (*ListHostsResponse, error)
 	// Delivers a message in the name of its sender, to a program that is attached to the answering node. Only between
-	// members of one cluster. The message is not forwarded again, and never reaches the node's own services.
+	// members of one cluster that both have the service `filesystem`. The message is not forwarded again, and never
+	// reaches the node's own services.
 	//
 	// Errors: as for Call.
 	//
