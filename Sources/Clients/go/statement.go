@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"path"
 	"reflect"
+	"time"
 )
 
 const (
@@ -128,12 +129,14 @@ type authorityReset struct {
 type listedNode struct {
 	nodeKey
 	services []string
+	// When its stored certificates end, in milliseconds since 1970.
+	end uint64
 }
 
 func decodeReset(d *decoder) *authorityReset {
 	r := &authorityReset{serial: d.number(8), authority: d.digest()}
 	for count := d.count(resetCountMax); count > 0; count-- {
-		r.nodes = append(r.nodes, listedNode{nodeKey{d.path(), d.digest()}, d.list(serviceCountMax)})
+		r.nodes = append(r.nodes, listedNode{nodeKey{d.path(), d.digest()}, d.list(serviceCountMax), d.number(8)})
 	}
 	for count := d.count(resetCountMax); count > 0; count-- {
 		r.unlistedSites = append(r.unlistedSites, d.path())
@@ -155,13 +158,13 @@ func (r *authorityReset) retires(signer *subject, node string) bool {
 	return signer.issuer != nil && !contains(signer.keyIDs, r.authority) && r.appliesTo(node)
 }
 
-func (r *authorityReset) admits(node *provenNode) bool {
-	if !r.appliesTo(node.path) || contains(node.signer.keyIDs, r.authority) ||
-		node.signer.issuer == nil && node.serial > r.serial {
+func (r *authorityReset) admits(node *provenNode, now time.Time) bool {
+	isByRoot := node.signer.issuer == nil
+	if !r.appliesTo(node.path) || contains(node.signer.keyIDs, r.authority) || isByRoot && node.serial > r.serial {
 		return true
 	}
 	for _, listed := range r.nodes {
-		isListed := listed.nodeKey == node.nodeKey
+		isListed := listed.nodeKey == node.nodeKey && (isByRoot || uint64(now.UnixMilli()) <= listed.end)
 		for _, service := range node.services {
 			isListed = isListed && contains(listed.services, service)
 		}

@@ -7,6 +7,7 @@ import (
 	"path"
 	"sort"
 	"strings"
+	"time"
 )
 
 const (
@@ -37,9 +38,11 @@ const (
 type news struct{ statements, warrants [][]byte }
 
 // A nodeTrust decides which node may get which call, by "Which node gets which call" in Sources/Clients/README.md. It
-// performs no I/O, and needs no clock.
+// performs no I/O.
 type nodeTrust struct {
 	root *subject
+	// Only decides whether a node in the reset has ended.
+	clock func() time.Time
 	// By generation.
 	warrants map[uint64]*warrant
 	// The most important first.
@@ -53,7 +56,7 @@ type nodeTrust struct {
 }
 
 func newNodeTrust(root *subject) *nodeTrust {
-	return &nodeTrust{root: root, warrants: map[uint64]*warrant{}}
+	return &nodeTrust{root: root, clock: time.Now, warrants: map[uint64]*warrant{}}
 }
 
 func (t *nodeTrust) verdict(call privacy, peer nodeKey) verdict {
@@ -93,7 +96,7 @@ func (t *nodeTrust) node(key nodeKey) *provenNode {
 func (t *nodeTrust) standing(node *provenNode) verdict {
 	if serial, isRevoked := t.revokedSerials[node.path]; isRevoked && node.serial <= serial {
 		return verdictRevoked
-	} else if t.reset != nil && !t.reset.admits(node) {
+	} else if t.reset != nil && !t.reset.admits(node, t.clock()) {
 		return verdictRetired
 	}
 	return verdictAccepted

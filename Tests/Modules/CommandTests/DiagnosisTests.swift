@@ -141,6 +141,17 @@ struct DiagnosisTests {
     #expect(twins.findings.first?.about == ["/node2", "/node3"])
   }
 
+  @Test("An old image of a removed node must be stopped, even if its term is higher")
+  func removedImage() {
+    var image = Self.status(4, of: 4)
+    image.members.removeFirst(3)
+    (image.role, image.leader.member, image.term) = (.leader, 4, 99)
+    let diagnosis = Self.diagnosis(Self.members() + [Self.process(image)]) { $0.revokedNodes = ["/node4"] }
+    let problems = diagnosis.findings.map(\.problem)
+    #expect(problems.contains("/node4 was removed, but still runs with its revoked key and old data"))
+    #expect(!problems.contains { $0.contains("before the restore") })
+  }
+
   @Test("Backups that all share the store's disk are a remark, and an incomplete one is a problem")
   func backupsBesideStore() {
     func diagnosis(_ disks: [UInt8], lostFiles: [String]? = nil) -> Diagnosis {

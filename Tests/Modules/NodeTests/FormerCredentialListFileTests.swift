@@ -41,6 +41,17 @@ struct FormerCredentialListFileTests {
     #expect(try cluster.group.credentials.formerCredentials.all.all == [new])
   }
 
+  @Test("Only a credential that was removed before a restore, and is valid after it, counts as readmitted")
+  func readmitted() throws {
+    var list = FormerCredentials()
+    for path in ["/back", "/gone", "/successor"] { list.note(try self.former(path)) }
+    let serials: [String: UInt64] = ["/back": 1, "/successor": 2]
+    let paths = list.readmitted(at: 1) { serials[$0.description] }
+    #expect(paths.map(\.description) == ["/back"])
+    let removedLater = list.readmitted(at: 0) { serials[$0.description] }
+    #expect(removedLater.isEmpty)
+  }
+
   @Test("A list that cannot be read once is not replaced")
   func unreadable() async throws {
     let cluster = try await InProcessCluster()

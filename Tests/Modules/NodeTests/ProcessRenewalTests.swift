@@ -3,11 +3,12 @@
 import BlocktreeClient
 import Foundation
 import Glibc
-import Node
 import TestSupport
 import Testing
 import Transport
 import Trust
+
+@testable import Node
 
 @Suite("Recovering from credential problems", .timeLimit(.minutes(5)), .timed)
 struct ProcessRenewalTests {
@@ -34,6 +35,23 @@ struct ProcessRenewalTests {
       #expect(try await client.readAll("/after").bytes == [1, 2, 3])
     }
     #expect(process.isRunning)
+  }
+
+  @Test("A CA that the node's saved reset retires renews nothing, but the root key does")
+  func retired() async throws {
+    let node = try await NodeUnderTest.initialized()
+    let directory = NodeDirectory(node.directory)
+    let (root, rootKey) = (try directory.root(), AuthoritySource.rootKey("\(node.directory)/root-key.pem"))
+    let reset = AuthorityReset(serial: 1, authority: .zero, nodes: [], unlistedSites: [])
+    let statement = try TrustStatement(
+      .reset(reset), in: .init(generation: 1, warrant: nil), signedBy: rootKey.load(for: root, at: Date()))
+    try SavedTrustNews(directory, root: root).add(NodeTrust.News(statements: [statement.bytes]))
+    let enrollment = Enrollment(directory)
+    #expect(throws: NodeError.self) {
+      try enrollment.issueRenewedCredential(with: .profile("\(node.directory)/profile"))
+    }
+    let renewal = try enrollment.issueRenewedCredential(with: rootKey)
+    #expect(renewal.summary.hasPrefix("renewed "))
   }
 
   @Test("A running process uses a renewed certificate without a restart")

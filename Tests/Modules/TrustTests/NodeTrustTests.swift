@@ -66,6 +66,7 @@ struct NodeTrustTests {
         let warrants = try lives.map { try RecoveryWarrant(verifying: self.bytes($0), root: self.root) }
         trust = TrustFile(bytes: try file.encoded(), root: self.root, warrants: warrants).trust
       }
+      trust.now = 1_800_000_000_000
       let peer = try TreePath(parsing: item.peer)
       let privacy = CallPrivacy(
         service: item.service, method: item.method, paths: try self.paths(item.paths), atNodeIn: peer.parent ?? .root)
@@ -87,10 +88,17 @@ struct NodeTrustTests {
     }
   }
 
+  @Test func aResetWithAnUnlistedSiteIsIncomplete() throws {
+    let sites = try self.paths(["/s"])
+    let complete = AuthorityReset(serial: 1, authority: .zero, nodes: [], unlistedSites: [])
+    #expect(complete.leavesOnly(.zero) && !complete.leavesOnly(Digest32(sha256: [1] as [UInt8])))
+    #expect(!AuthorityReset(serial: 1, authority: .zero, nodes: [], unlistedSites: sites).leavesOnly(.zero))
+  }
+
   @Test func signedStatementsKeepTheirContentAndRefuseEveryChangedByte() throws {
     let authority = try CertificateAuthority(newRoot: SigningKey(), at: Date())
     let path = try TreePath(parsing: "/a/n")
-    let node = AuthorityReset.Node(path: path, keyID: .zero, services: [.sector])
+    let node = AuthorityReset.Node(path: path, keyID: .zero, services: [.sector], end: 7)
     let contents: [TrustStatement.Content] = [
       .revocation(.init(path: path, serial: 5)),
       .reset(.init(serial: 6, authority: .zero, nodes: [node], unlistedSites: [path])),

@@ -191,9 +191,7 @@ struct TrustWorld {
   private mutating func resetAuthority() throws {
     self.authority = try self.rootAuthority.makeAuthority(for: "/", validity: day)
     self.highestSerial += 1
-    let nodes = self.clusters.flatMap(\.nodes).map {
-      AuthorityReset.Node(path: $0.path, keyID: $0.file.claims.keyID, services: $0.file.claims.services)
-    }
+    let nodes = self.clusters.flatMap(\.nodes).map { AuthorityReset.Node($0.file) }
     let reset = AuthorityReset(
       serial: self.highestSerial, authority: self.authority.key.verifyingKey.keyID, nodes: nodes, unlistedSites: [])
     let statement = try self.sign(.reset(reset), by: self.rootAuthority)

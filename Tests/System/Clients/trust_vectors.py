@@ -3,6 +3,7 @@
 
 Each case begins with no knowledge, learns its `proofs` in order, and then gives `verdict` for a call to `peer`. If it
 has `lives`, it first saves trust.json, and reads it again with these warrants. Bytes are named, and in base64.
+The verdicts hold at any time from 2021 to 2118.
 """
 
 import base64
@@ -20,6 +21,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 BYTES, CASES = {}, []
 FULL = ["filesystem", "sector"]
+PAST, FUTURE = 1_600_000_000_000, 4_700_000_000_000
 
 
 def digest(data):
@@ -106,8 +108,8 @@ def revocation(name, signer, path="/n1", serial=10, life=None):
     return statement(name, signer, b"\1" + sized(path) + u64(serial), life)
 
 
-def reset(name, signer, serial, nodes=(), sites=()):
-    entries = struct.pack(">I", len(nodes)) + b"".join(sized(n.path) + n.id + listed(s) for n, s in nodes)
+def reset(name, signer, serial, nodes=(), sites=(), end=FUTURE):
+    entries = struct.pack(">I", len(nodes)) + b"".join(sized(n.path) + n.id + listed(s) + u64(end) for n, s in nodes)
     return statement(name, signer, b"\2" + u64(serial) + new_ca.id + entries + listed(sites))
 
 
@@ -169,6 +171,12 @@ case("a revocation of another domain", "accepted", proof(n1, revocation("by stra
 case("not listed", "retired", proof(n1, emptied))
 case("listed", "accepted", proof(n1, listing))
 case("listed with fewer services", "retired", proof(n1, reset("fewer", root, 20, [(one, ["sector"])])))
+by_root = Principal("/n1", root)
+ended = reset("ended", root, 20, [(one, FULL), (by_root, FULL)], end=PAST)
+case("prolonged by a retired CA", "retired", proof(n1, ended))
+renewed = credential("renewed", one, signer=new_ca)
+case("prolonged by the new CA", "accepted", proof(n1, ended), proof(renewed))
+case("prolonged by the root", "accepted", proof(credential("renewed by root", by_root), ended))
 case("an older reset", "accepted", proof(n2, listing), proof(n1, emptied))
 case("a reset by a CA", "accepted", proof(n1, reset("reset by CA", ca, 20)))
 case("claims by the new CA", "accepted", proof(credential("signed again", one, signer=new_ca), emptied))

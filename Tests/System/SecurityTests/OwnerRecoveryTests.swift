@@ -39,6 +39,7 @@ struct OwnerRecoveryTests {
         #expect(taken?.code == .alreadyExists)
         let reset = try await recovery.run(as: nil, into: directory, client).reset.get()
         #expect(reset.nodes.map(\.path.description) == [cluster.path(of: 0)] && reset.unlistedSites.isEmpty)
+        #expect(reset.nodes.allSatisfy { $0.end > reset.serial })
       }
       let refusal = await #expect(throws: BlocktreeError.self) { try await withClient(lost) { try await $0.stat("/") } }
       #expect(refusal?.reason == .credentialRefused)

@@ -1,13 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import FoundationEssentials
+
 /// Retires all authorities but one, and lists the nodes that stay valid although a retired one has certified them.
 package struct AuthorityReset: Hashable, Sendable {
   package struct Node: Hashable, Sendable {
     package let path: TreePath
     package let keyID: Digest32
     package let services: [Service]
+    /// When the node's stored certificates end, in milliseconds since 1970. A retired authority cannot prolong that.
+    package let end: UInt64
 
-    package init(path: TreePath, keyID: Digest32, services: [Service]) {
+    package init(path: TreePath, keyID: Digest32, services: [Service], end: UInt64) {
+      self.end = end
       (self.path, self.keyID, self.services) = (path, keyID, Set(services).sorted())
     }
   }
@@ -34,12 +39,18 @@ package struct AuthorityReset: Hashable, Sendable {
     signers.count > 1 && !signers.contains(self.authority) && self.applies(to: path)
   }
 
-  package func admits(_ node: ProvenNode) -> Bool {
+  /// Whether an authority is the only one that can certify nodes, anywhere in the domain.
+  package func leavesOnly(_ authority: Digest32) -> Bool { self.authority == authority && self.unlistedSites.isEmpty }
+
+  /// - Parameter now: milliseconds since 1970. The dates in the proof would not do: TLS may show other certificates.
+  package func admits(_ node: ProvenNode, at now: UInt64) -> Bool {
     let claims: CredentialClaims = node.claims
     if !self.applies(to: node.path) || node.signers.contains(self.authority) { return true }
-    if node.signers.count == 1, claims.serial > self.serial { return true }
-    return self.nodes.contains {
-      $0.keyID == claims.keyID && $0.path == node.path && claims.services.allSatisfy($0.services.contains)
+    let isByRoot: Bool = node.signers.count == 1
+    if isByRoot, claims.serial > self.serial { return true }
+    return self.nodes.contains { (listed: Node) -> Bool in
+      guard listed.keyID == claims.keyID, listed.path == node.path, isByRoot || now <= listed.end else { return false }
+      return claims.services.allSatisfy(listed.services.contains)
     }
   }
 
@@ -58,7 +69,8 @@ package struct AuthorityReset: Hashable, Sendable {
       for _ in 0..<(try reader.count(max: Service.countMax)) {
         services.append(try Service(reader.text(byteCountMax: Service.byteCountMax)))
       }
-      nodes.append(Node(path: path, keyID: keyID, services: services))
+      let end: UInt64 = try reader.integer()
+      nodes.append(Node(path: path, keyID: keyID, services: services, end: end))
     }
     var sites: [TreePath] = []
     for _ in 0..<(try reader.count(max: Self.countMax)) { sites.append(try reader.treePath()) }
@@ -74,8 +86,17 @@ package struct AuthorityReset: Hashable, Sendable {
       writer.write(node.keyID)
       writer.write(count: node.services.count)
       for service in node.services { writer.write(service.name) }
+      writer.write(node.end)
     }
     writer.write(count: self.unlistedSites.count)
     for site in self.unlistedSites { writer.write(bytes: site.bytes) }
+  }
+}
+
+extension AuthorityReset.Node {
+  /// Lists a stored credential.
+  package init(_ file: CredentialFile) {
+    let end: UInt64 = UInt64(min(max(file.notAfter.timeIntervalSince1970, 0), 1e15)) * 1_000
+    self.init(path: file.claims.domainPath.path, keyID: file.claims.keyID, services: file.claims.services, end: end)
   }
 }

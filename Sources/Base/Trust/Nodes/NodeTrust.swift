@@ -22,7 +22,7 @@ package struct NodeTrust: Sendable {
     /// Ask the node for its proof first.
     case unproven
     case revoked
-    /// Only a retired authority has certified the node.
+    /// Only a retired authority has certified the node, and the reset does not list it, or its time is over.
     case retired
     /// The node belongs to an incarnation that has ended.
     case outdated
@@ -39,6 +39,8 @@ package struct NodeTrust: Sendable {
   package static let nodeCountMax: Int = 256
 
   package let root: RootCertificate
+  /// The time of the verdicts, in milliseconds since 1970. It only decides whether a node in the reset has ended.
+  package var now: UInt64 = 0
   /// By generation.
   package private(set) var warrants: [UInt64: RecoveryWarrant] = [:]
   /// The most important first.
@@ -91,7 +93,7 @@ package struct NodeTrust: Sendable {
   /// `revoked` or `retired` if a statement makes the credential void.
   package func voidness(of node: ProvenNode) -> Verdict? {
     if let serial = self.revokedSerials[node.path], node.claims.serial <= serial { return .revoked }
-    return self.reset?.admits(node) == false ? .retired : nil
+    return self.reset?.admits(node, at: self.now) == false ? .retired : nil
   }
 
   // MARK: Learning

@@ -78,6 +78,25 @@ extension Client {
     return await self.examineOverAssistedConnection(path, addresses, limit) ?? direct
   }
 
+  /// Whether the node that answers at one of the addresses shows a revoked credential. False if none answers.
+  package func isRevoked(_ process: String, at addresses: [String], within limit: Duration) async -> Bool {
+    let trust: KnownTrust = self.core.shared.trust
+    guard let path = try? TreePath(parsing: process), trust.current.revokedSerials[path] != nil else { return false }
+    let dialer: Dialer = self.core.shared.plainDialer
+    for text in addresses.prefix(ClusterClient.addressesPerMemberMax) {
+      guard let address = try? NetworkAddress(parsing: text) else { continue }
+      let keyID: Digest32? = try? await withTimeout(limit) { () -> Digest32 in
+        try await dialer.withConnection(to: address, expecting: path) { (connection: NodeConnection) -> Digest32 in
+          try await trust.refresh(over: connection)
+          return connection.peer.keyID
+        }
+      }
+      let known: NodeTrust = trust.current
+      if let keyID, let node = known.node(at: path, keyID: keyID) { return known.voidness(of: node) == .revoked }
+    }
+    return false
+  }
+
   /// Why a relay has recently not connected to a process, as a clause for people; nil if no relay has answered.
   package func relayAnswer(about process: String?, at addresses: [String]) -> String? {
     guard let path = process.flatMap({ try? TreePath(parsing: $0) }),

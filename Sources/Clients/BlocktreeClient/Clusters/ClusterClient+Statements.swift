@@ -82,7 +82,7 @@ extension ClusterClient {
       else { throw BlocktreeError.malformedAnswer("node_keys") }
       // A site has no say about its own nodes, or those outside.
       guard self.home.isRoot || self.home.isAncestor(of: path.parent ?? .root) else { continue }
-      nodes.append(AuthorityReset.Node(path: path, keyID: keyID, services: services))
+      nodes.append(AuthorityReset.Node(path: path, keyID: keyID, services: services, end: node.expiresMs))
     }
     return nodes
   }

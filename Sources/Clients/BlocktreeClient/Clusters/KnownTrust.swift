@@ -57,7 +57,9 @@ package final class KnownTrust: Sendable {
   package var current: NodeTrust {
     let changeCount: Int = self.incarnations.changeCount
     if self.state.withLock({ $0.followedChangeCount != changeCount }) { self.change { _ in } }
-    return self.state.withLock { $0.trust }
+    var trust: NodeTrust = self.state.withLock { $0.trust }
+    trust.now = Self.now
+    return trust
   }
 
   var log: NewsLog { self.state.withLock { $0.log } }
@@ -116,6 +118,7 @@ package final class KnownTrust: Sendable {
     let warrants: [RecoveryWarrant] = self.incarnations.warrants
     let (trust, checks): (NodeTrust, [WeakCheck]) = self.state.withLock { state in
       var changed: State = state
+      changed.trust.now = Self.now
       for warrant in warrants { changed.trust.learn(warrant) }
       changed.followedChangeCount = changeCount
       body(&changed)

@@ -9,8 +9,12 @@ package struct CredentialRenewal: Sendable {
   package let credential: VerifiedCredential
   private let previousEnd: Timestamp
   private let endsWithAuthority: Bool
+  private let hasNewIssuer: Bool
 
-  package init(_ credential: VerifiedCredential, previousEnd: Date, issuer: CertificateAuthority) {
+  package init(
+    _ credential: VerifiedCredential, previousEnd: Date, issuer: CertificateAuthority, hasNewIssuer: Bool = false
+  ) {
+    self.hasNewIssuer = hasNewIssuer
     self.credential = credential
     self.previousEnd = Timestamp(previousEnd)
     self.endsWithAuthority = issuer.chainValidity.map { $0.notAfter <= credential.notAfter } ?? false
@@ -24,6 +28,7 @@ package struct CredentialRenewal: Sendable {
   /// One line for the user, without a full stop.
   package var summary: String {
     if self.hasNewDate { return "renewed \(self.credential.path) until \(self.end.day)" }
+    if self.hasNewIssuer { return "renewed \(self.credential.path) with another CA, until \(self.end.day)" }
     let fact: String = "\(self.credential.path) still ends on \(self.end.day)"
     guard self.endsWithAuthority else { return fact }
     return "\(fact), with its intermediate CA; first run 'btrpc profile renew --root-key FILE' with the CA's profile"

@@ -33,7 +33,8 @@ struct FormerCredentialListFile: Sendable {
 }
 
 /// Keeps the file of former credentials up to date with the cluster. Entries that the cluster does not have stay in the
-/// file: the store may have been replaced by an older one, or the cluster may have dropped them to make room.
+/// file: the store may have been replaced by an older one, or the cluster may have dropped them to make room. Only
+/// those that a restore has readmitted leave it, or else a recovery at this node would lock them out again.
 struct FormerCredentialKeeper: ServiceLifecycle.Service {
   let cluster: SectorCluster
   let file: FormerCredentialListFile
@@ -56,6 +57,7 @@ struct FormerCredentialKeeper: ServiceLifecycle.Service {
           try await self.cluster.credentialRemovals.beginRecordingCredentialRemovals()
         }
       }
+      let seen: UInt64 = self.cluster.credentials.revision
       revision = await self.writeIfChanged(&known, after: revision)
       let written = revision
       if let warrant = self.cluster.incarnation.warrant { self.trust?.learn(warrant) }
@@ -64,6 +66,7 @@ struct FormerCredentialKeeper: ServiceLifecycle.Service {
         (try? await cancelWhenGracefulShutdown {
           try await ProcessWideTimer.next(every: .seconds(8)) {
             self.cluster.credentials.formerCredentialsRevision != written || self.mustBeginRecordingRemovals
+              || (self.cluster.incarnation.warrant != nil && self.cluster.credentials.revision != seen)
           }
         }) == nil
       if hasEnded { break }
@@ -116,13 +119,25 @@ struct FormerCredentialKeeper: ServiceLifecycle.Service {
     }
   }
 
-  /// Writes new entries. If that fails, for example on a full disk, the next call retries.
+  /// Empty for a sole member, whose store may be an old copy.
+  private func readmitted(in known: FormerCredentials) -> [TreePath] {
+    guard let warrant = self.cluster.incarnation.warrant,
+      self.cluster.replica.status.membership.members != [self.cluster.replica.member]
+    else { return [] }
+    return known.readmitted(at: warrant.issuedAtMilliseconds) {
+      self.cluster.credentials.entry($0)?.credential.claims.serial
+    }
+  }
+
+  /// Writes new entries, and drops readmitted ones. If that fails, for example on a full disk, the next call retries.
   ///
-  /// - Returns: the revision that was written last.
+  /// - Returns: the revision that was written; nil after a failure.
   private func writeIfChanged(_ known: inout FormerCredentials, after revision: UInt64?) async -> UInt64? {
-    guard self.cluster.credentials.formerCredentialsRevision != revision else { return revision }
+    let readmitted: [TreePath] = self.readmitted(in: known)
+    guard self.cluster.credentials.formerCredentialsRevision != revision || !readmitted.isEmpty else { return revision }
     let (present, new) = self.cluster.credentials.formerCredentials
     var all = known
+    for path in readmitted { all.forget(path) }
     all.merge(present)
     let time = WallClock.nanoseconds() / 1_000_000_000
     _ = all.evictToMakeRoom(for: 1, at: time, limit: FormerCredentials.listCountMax)
@@ -133,6 +148,6 @@ struct FormerCredentialKeeper: ServiceLifecycle.Service {
     } logFailure: {
       self.logger.debug("the list of removed credentials was not written", metadata: ["error": "\($0)"])
     }
-    return isWritten ? new : revision
+    return isWritten ? new : nil
   }
 }

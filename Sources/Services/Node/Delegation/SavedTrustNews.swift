@@ -18,6 +18,13 @@ struct SavedTrustNews: Sendable {
     TrustFile.news(in: (try? OwnerOnlyFiles.read(self.path, limit: TrustFile.byteCountMax)) ?? [])
   }
 
+  /// The saved CA reset, if there is one.
+  func reset() -> AuthorityReset? {
+    var trust: NodeTrust = NodeTrust(root: self.root)
+    trust.learn(self.read())
+    return trust.reset
+  }
+
   /// Adds statements. For each cluster that `news` mentions, its incarnation replaces the saved one. The statements of
   /// other clusters stay, because the node may not have reached these since its start.
   func add(_ news: NodeTrust.News) throws {

@@ -93,17 +93,27 @@ package struct Enrollment: Sendable {
     do { issuer = try source.load(for: root, at: now) } catch { throw NodeError.renewalFailed("\(error)") }
     let renewed: CredentialFile
     let previousEnd: Date
+    let previousIssuer: Digest32?
     do {
       let present = try CredentialFile(bytes: try OwnerOnlyFiles.read(self.directory.credential))
       previousEnd = present.notAfter
+      let previous: VerifiedCredential? = try? ChainVerifier(root: root).verifyAsOfIssue(present.chain)
+      previousIssuer = previous?.authorityKeyIDs.first
       renewed = try issuer.renew(present, at: now, lifetime: lifetime)
     } catch let error as TrustError {
       throw NodeError.renewalFailed("\(self.directory.credential) cannot be renewed: \(error.sentence)")
     }
     let identity = try NodeDirectory.verifyCredential(
       renewed, from: self.directory.credential, root: root, keys: keys, at: now)
+    let signers: [Digest32] = identity.credential.authorityKeyIDs
+    if SavedTrustNews(self.directory, root: root).reset()?.retires(signers, for: identity.credential.path) == true {
+      throw NodeError.renewalFailed(
+        "a recovery of the owner has retired this profile's intermediate CA; use the owner's new profile, or --root-key"
+      )
+    }
     try OwnerOnlyFiles.write(renewed.bytes, to: self.directory.credential)
-    return CredentialRenewal(identity.credential, previousEnd: previousEnd, issuer: issuer)
+    return CredentialRenewal(
+      identity.credential, previousEnd: previousEnd, issuer: issuer, hasNewIssuer: previousIssuer != signers.first)
   }
 
   /// Stores the credential that an authority issued for this node's keys, if everything verifies.

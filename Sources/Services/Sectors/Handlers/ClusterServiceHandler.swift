@@ -141,6 +141,7 @@ package struct ClusterServiceHandler: Blocktree_V1_ClusterService.SimpleServiceP
         $0.path = node.path.description
         $0.keyID = Data(node.credential.claims.keyID.bytes)
         $0.services = node.credential.claims.services.map(\.name)
+        $0.expiresMs = AuthorityReset.Node(node.credential).end
       }
     }
   }

@@ -47,10 +47,7 @@ package enum RestoredStatements {
     let old: AuthorityReset? = (try? TrustStatement(verifying: credentials.statementFacts.reset, root: root))?.reset
     let nodes: [CredentialEntry] = credentials.nodes
     if let old, old.authority == authority, nodes.allSatisfy({ old.admits($0.credential, root: root) }) { return nil }
-    let listed: [AuthorityReset.Node] = nodes.map { (node: CredentialEntry) -> AuthorityReset.Node in
-      let claims: CredentialClaims = node.credential.claims
-      return AuthorityReset.Node(path: node.path, keyID: claims.keyID, services: claims.services)
-    }
+    let listed: [AuthorityReset.Node] = nodes.map { AuthorityReset.Node($0.credential) }
     // A restore cannot ask the sites for the nodes in their subdirectories.
     return AuthorityReset(
       serial: max(milliseconds, min(old?.serial ?? 0, UInt64.max - 1) + 1), authority: authority, nodes: listed,

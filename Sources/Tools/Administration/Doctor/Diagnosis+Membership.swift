@@ -36,14 +36,23 @@ extension Diagnosis {
   static func formerIncarnations(_ facts: DomainFacts, _ clusters: [DomainFacts.Cluster]) -> [Finding] {
     // Warrants tell the sides apart more reliably, but nodes behind NAT cannot be asked for them.
     let explained: [String] = facts.splits.flatMap { $0.former + $0.restored }
-    return clusters.compactMap { cluster -> Finding? in
+    return clusters.flatMap { (cluster: DomainFacts.Cluster) -> [Finding] in
       let names: [String] = facts.processes.filter { process in
         process.directory.utf8.elementsEqual(cluster.directory.utf8)
           && !explained.contains(process.name)
           && process.status.map { self.isOfOtherHistory($0, than: cluster.view) } == true
       }.map(\.name)
-      return names.isEmpty ? nil : self.formerIncarnation(names, restored: [cluster.view.process])
+      let others: [String] = names.filter { !facts.revokedNodes.contains($0) }
+      var findings: [Finding] = names.filter { facts.revokedNodes.contains($0) }.map { self.removedNode($0) }
+      if !others.isEmpty { findings.append(self.formerIncarnation(others, restored: [cluster.view.process])) }
+      return findings
     } + facts.splits.map { $0.finding(profileDirectory: facts.profileDirectory) }
+  }
+
+  private static func removedNode(_ name: String) -> Finding {
+    Finding(
+      .critical, [name], "\(name) was removed, but still runs with its revoked key and old data",
+      "stop it on its machine, and do not start it again")
   }
 
   static func formerIncarnation(_ names: [String], restored: [String]) -> Finding {

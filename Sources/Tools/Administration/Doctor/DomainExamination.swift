@@ -93,6 +93,7 @@ package struct DomainExamination: Sendable {
       facts.processes = await self.examine(targets).sorted { $0.name < $1.name }
     }
     if facts.processes.allSatisfy({ $0.examination == nil }) { facts.dnsProblem = dnsProblem }
+    facts.revokedNodes = await self.revokedNodes(among: facts.processes)
     let reached: DomainFacts = facts
     async let stale: [StaleAddress] = StaleAddress.find(in: reached, self.client, within: self.queryTimeout)
     async let splits: [ClusterSplit] = ClusterSplit.find(in: reached, self.client, within: self.queryTimeout)
@@ -143,6 +144,16 @@ package struct DomainExamination: Sendable {
     } catch {
       return ([], ErrorText.sentence(for: error))
     }
+  }
+
+  private func revokedNodes(among processes: [DomainFacts.Process]) async -> [String] {
+    let members: [DomainFacts.Process] = processes.filter { $0.status != nil }
+    let revoked: Mutex<[String]> = Mutex([])
+    try? await Parallel.forEach(members, limit: Self.concurrentQueriesMax) { member in
+      guard await self.client.isRevoked(member.name, at: member.addresses, within: self.queryTimeout) else { return }
+      revoked.withLock { $0.append(member.name) }
+    }
+    return revoked.withLock { $0.sorted() }
   }
 
   private func keyIsolated(among directories: [String]) async -> [String] {

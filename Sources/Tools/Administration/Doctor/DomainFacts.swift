@@ -114,6 +114,8 @@ package struct DomainFacts: Sendable {
   package var isolatedKeylessSites: [String] = []
   /// The storage-only nodes that have a readcap for their directory.
   package var demotedNodes: [String] = []
+  /// The members that answer with a revoked key.
+  package var revokedNodes: [String] = []
   /// The key-isolated directories whose key only nodes hold.
   package var nodeOnlyKeys: [String] = []
   /// The owner of `/`; nil unless that is the caller.
@@ -140,7 +142,9 @@ package struct DomainFacts: Sendable {
     // Compare bytes: different encodings of an accent are different directories.
     let members = Dictionary(grouping: self.processes.filter { $0.status != nil }) { Array($0.directory.utf8) }
     return members.sorted { $0.key.lexicographicallyPrecedes($1.key) }.compactMap { _, processes in
-      let statuses = processes.compactMap(\.status)
+      // A revoked node may have the highest term, but does not speak for the cluster.
+      let valid: [Process] = processes.filter { !self.revokedNodes.contains($0.name) }
+      let statuses = (valid.isEmpty ? processes : valid).compactMap(\.status)
       guard let directory = processes.first?.directory,
         let view = statuses.max(by: { Self.statusRank($0) < Self.statusRank($1) })
       else { return nil }

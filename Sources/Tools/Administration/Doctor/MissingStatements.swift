@@ -23,7 +23,8 @@ enum MissingStatements {
     clusters.filter(\.view.lacksCaReset).map { (cluster: DomainFacts.Cluster) -> Finding in
       Finding(
         .warning, [cluster.directory], "clients still trust nodes that the owner's previous profile certifies",
-        "recover the owner's profile once more", "btrpc profile recover --root-key - NEW-PROFILE")
+        "recover the owner's profile once more, while all sites are reachable",
+        "btrpc profile recover --root-key - NEW-PROFILE")
     }
   }
 }

@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The rule "Which node gets which call" of Sources/Clients/README.md. It has no I/O and no clock."""
+"""The rule "Which node gets which call" of Sources/Clients/README.md. It has no I/O."""
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable, Sequence
+import time
+from collections.abc import Callable, Iterable, Sequence
 from typing import Literal
 
 from ._certificates import Root
@@ -26,6 +27,8 @@ class NodeTrust:
 
     def __init__(self, root: Root, warrants: Iterable[Warrant] = ()) -> None:
         self.root: Root = root
+        #: Only decides whether a node in the reset has ended.
+        self.clock: Callable[[], float] = time.time
         #: By generation.
         self.warrants: dict[int, Warrant] = {}
         #: The most important first.
@@ -58,7 +61,7 @@ class NodeTrust:
     def voidness(self, node: ProvenNode) -> Verdict | None:
         if node.serial <= self._revoked_serials.get(node.path, -1):
             return "revoked"
-        return "retired" if self._reset and not self._reset.admits(node) else None
+        return "retired" if self._reset and not self._reset.admits(node, self.clock()) else None
 
     def has_ended(self, path: str) -> bool:
         """Whether statements or warrants exclude all that is known of the node at a path."""

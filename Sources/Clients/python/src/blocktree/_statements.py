@@ -107,15 +107,15 @@ class Reset(NamedTuple):
 
     serial: int
     authority: bytes
-    #: Paths, key ids and services.
-    nodes: list[tuple[str, bytes, frozenset[bytes]]]
+    #: Paths, key ids, services, and ends in milliseconds since 1970.
+    nodes: list[tuple[str, bytes, frozenset[bytes], int]]
     unlisted_sites: list[str]
 
     @classmethod
     def read(cls, reader: Reader) -> Reset:
         serial, authority = reader.integer(), reader.take(32)
-        nodes: list[tuple[str, bytes, frozenset[bytes]]] = [
-            (parsed_path(reader.sized()), reader.take(32), frozenset(reader.items(SERVICE_COUNT_MAX)))
+        nodes: list[tuple[str, bytes, frozenset[bytes], int]] = [
+            (parsed_path(reader.sized()), reader.take(32), frozenset(reader.items(SERVICE_COUNT_MAX)), reader.integer())
             for _ in range(reader.count(RESET_COUNT_MAX))
         ]
         return cls(serial, authority, nodes, [parsed_path(site) for site in reader.items(RESET_COUNT_MAX)])
@@ -124,12 +124,17 @@ class Reset(NamedTuple):
         """Whether an authority has lost its say about the node at a path."""
         return len(signers) > 1 and self.authority not in signers and self._applies_to(path)
 
-    def admits(self, node: ProvenNode) -> bool:
+    def admits(self, node: ProvenNode, now: float) -> bool:
+        """`now` is a Unix time."""
         if self.authority in node.signers or not self._applies_to(node.path):
             return True
-        if len(node.signers) == 1 and node.serial > self.serial:
+        is_by_root: bool = len(node.signers) == 1
+        if is_by_root and node.serial > self.serial:
             return True
-        return any(key == node.key_id and path == node.path and node.services <= all for path, key, all in self.nodes)
+        return any(
+            key == node.key_id and path == node.path and node.services <= services and (is_by_root or now * 1000 <= end)
+            for path, key, services, end in self.nodes
+        )
 
     def _applies_to(self, path: str) -> bool:
         return not any(is_above(site, parent(path)) for site in self.unlisted_sites)

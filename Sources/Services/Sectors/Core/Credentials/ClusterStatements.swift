@@ -53,10 +53,11 @@ package final class ClusterStatements: Sendable {
 
   private var reset: AuthorityReset? { self.published.compactMap(\.reset).first }
 
-  /// Whether the owner was recovered, but no reset names the new authority. Only the root cluster stores resets.
+  /// Whether the owner was recovered, but no reset retires the previous authorities in all sites. Only the root
+  /// cluster stores resets.
   package var lacksReset: Bool {
     guard self.log.generation == .root, let sole = self.credentials.soleAuthority else { return false }
-    return self.reset?.authority != sole
+    return self.reset?.leavesOnly(sole) != true
   }
 
   /// The former keys of nodes that clients would still accept, sorted by path.
@@ -120,11 +121,11 @@ package final class ClusterStatements: Sendable {
 }
 
 extension AuthorityReset {
-  /// Whether a node keeps its right. A credential that does not verify has none to lose.
+  /// Whether a node keeps its right, at least until its end. A credential that does not verify has none to lose.
   func admits(_ file: CredentialFile, root: RootCertificate) -> Bool {
     guard let node = try? ProvenNode(credential: file.bytes, generation: 0, warrant: .zero, root: root) else {
       return true
     }
-    return self.admits(node)
+    return self.admits(node, at: 0)
   }
 }

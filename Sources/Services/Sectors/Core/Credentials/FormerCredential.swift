@@ -200,6 +200,20 @@ package struct FormerCredentials: Hashable, Sendable {
     self.revocations[path] = nil
   }
 
+  /// The paths of credentials that were removed before a restore, and that the restored cluster accepts again.
+  ///
+  /// - Parameters:
+  ///   - milliseconds: the time of the restore's warrant.
+  ///   - validSerial: the serial of the cluster's valid credential at a path.
+  package func readmitted(at milliseconds: UInt64, validSerial: (TreePath) -> UInt64?) -> [TreePath] {
+    var paths: [TreePath] = []
+    for former in self.credentials.values where UInt64(clamping: former.removedAtNanoseconds / 1_000_000) < milliseconds
+    {
+      if let serial = validSerial(former.path), serial <= former.serial { paths.append(former.path) }
+    }
+    return paths.sorted()
+  }
+
   /// Whether this credential, or a later one at its path, was removed or replaced.
   package func contains(_ claims: CredentialClaims) -> Bool {
     self.credentials[claims.domainPath.path].map { claims.serial <= $0.serial } ?? false
