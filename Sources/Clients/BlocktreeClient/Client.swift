@@ -32,6 +32,9 @@ public struct ClientConfiguration: Hashable, Sendable {
   package var minimumAgeForTrash: UInt32 = 0
   /// Whether the program has many clients, whose downloads must share one limit on memory.
   package var sharesWindowGrowth: Bool = false
+  /// Whether the client stays with a restore that the user has given up. For programs that cache files by their ids,
+  /// which name other files in the cluster that goes on.
+  package var keepsDeletedWarrants: Bool = false
 
   public init(
     timeout: Duration? = .seconds(30), connectionPatience: Duration = .seconds(10),

@@ -190,6 +190,25 @@ func TestChosenNodesLeaveNoWarrant(t *testing.T) {
 	must(t, statOnce(t, domain.client(profile, other.Process)))
 }
 
+func TestRunningClientGivesUpADeletedWarrant(t *testing.T) {
+	domain := newMockDomain(t)
+	restored, other := domain.node("/restored", withKeys...), domain.node("/other", withKeys...)
+	restored.with(func() { restored.proof.News.Warrants = [][]byte{domain.warrant("/restored")} })
+	restored.tell(domain.revocation("/other"))
+	profile := domain.profile(restored)
+	must(t, statOnce(t, domain.client(profile)))
+	// Each has read the warrant, and has not asked the node yet.
+	first, second := domain.client(profile, other.Process), domain.client(profile, other.Process)
+	file := filepath.Join(profile, livesFileName)
+	must(t, os.WriteFile(file, []byte("{"), 0o600))
+	expectRefusal(t, statOnce(t, first), verdictRevoked)
+	must(t, os.Remove(file))
+	must(t, statOnce(t, second))
+	if _, err := os.Stat(file); err == nil {
+		t.Error("the warrant was written back")
+	}
+}
+
 func TestReadOnlyProfileBesideAStoppedNode(t *testing.T) {
 	domain := newMockDomain(t)
 	running, stopped := domain.node("/running", withKeys...), domain.node("/stopped", withKeys...)

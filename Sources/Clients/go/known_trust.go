@@ -3,6 +3,7 @@
 package blocktree
 
 import (
+	"bytes"
 	"net"
 	"path"
 	"sync"
@@ -25,17 +26,21 @@ type knownTrust struct {
 	links map[net.Conn]nodeKey
 	// The nodes that have got private calls.
 	inUse map[nodeKey]bool
+	// The ids of the warrants that have been in lives.json.
+	savedWarrants map[digest]bool
 
 	saving     sync.Mutex
 	isWritable bool
 }
 
 func newKnownTrust(profile *profile, isFixed bool) *knownTrust {
+	warrants := readLives(profile.folder, profile.root)
 	k := &knownTrust{
 		folder: profile.folder, isFixed: isFixed, isWritable: isOwnWritableFolder(profile.folder),
-		trustFile: readTrustFile(profile.folder, profile.root, readLives(profile.folder, profile.root)),
-		links:     map[net.Conn]nodeKey{}, inUse: map[nodeKey]bool{},
+		trustFile: readTrustFile(profile.folder, profile.root, warrants),
+		links:     map[net.Conn]nodeKey{}, inUse: map[nodeKey]bool{}, savedWarrants: map[digest]bool{},
 	}
+	k.noteSaved(warrants)
 	if isFixed {
 		k.log = newNewsLog()
 	}
@@ -69,10 +74,49 @@ func (k *knownTrust) noteRedirect(directory string) {
 	k.with(func() { k.log.redirects.set(directory, time.Now().UnixMilli()) })
 }
 
+// noteSaved notes the content of lives.json. The caller holds the mutex.
+func (k *knownTrust) noteSaved(warrants lives) {
+	for _, one := range warrants {
+		k.savedWarrants[one.id] = true
+	}
+}
+
+// giveUpDeletedWarrant drops the warrant that a proof lacks, if the user has deleted it from lives.json.
+func (k *knownTrust) giveUpDeletedWarrant(proof *blocktreev1.GetNodeProofResponse) {
+	var held *warrant
+	k.with(func() {
+		if one := k.trust.warrants[proof.Generation]; one != nil && k.savedWarrants[one.id] {
+			held = one
+		}
+	})
+	isHeld := func(data []byte) bool { return bytes.Equal(data, held.bytes) }
+	if held == nil || len(filter(proof.GetNews().GetWarrants(), isHeld)) > 0 {
+		return
+	}
+	warrants, isReadable := readLivesIfReadable(k.folder, k.trust.root)
+	var saved *warrant
+	for _, one := range warrants {
+		if one.generation == held.generation && one.supersedes(saved) {
+			saved = one
+		}
+	}
+	k.with(func() {
+		if !isReadable || k.trust.warrants[held.generation] != held || saved != nil && saved.id == held.id {
+			return
+		}
+		k.noteSaved(warrants)
+		k.trust.giveUpWarrant(held.generation)
+		if saved != nil {
+			k.trust.learnWarrant(saved)
+		}
+	})
+}
+
 // learn takes and saves a proof. It returns verdictUnproven for a bad credential, and otherwise the node's standing.
 func (k *knownTrust) learn(proof *blocktreev1.GetNodeProofResponse, peer nodeKey) verdict {
 	result, directory := verdictUnproven, path.Dir(peer.path)
 	var shown *warrant
+	k.giveUpDeletedWarrant(proof)
 	k.with(func() {
 		told := news{proof.GetNews().GetStatements(), proof.GetNews().GetWarrants()}
 		if node := k.trust.learnProof(proof.Credential, proof.Generation, told, peer); node != nil {
@@ -128,6 +172,7 @@ func (k *knownTrust) save(directory string, shown *warrant) {
 	var told news
 	var nodes []*provenNode
 	k.with(func() {
+		k.noteSaved(warrants)
 		k.trust.learnNews(file.trust.news(), false)
 		k.leaveVoidNodes()
 		if told, nodes = k.trust.news(), k.trust.nodes; !k.isFixed {

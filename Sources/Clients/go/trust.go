@@ -165,6 +165,13 @@ func (t *nodeTrust) learnWarrant(later *warrant) {
 	}
 }
 
+// giveUpWarrant forgets a cluster's warrant, with its statements and the proofs of its nodes.
+func (t *nodeTrust) giveUpWarrant(generation uint64) {
+	delete(t.warrants, generation)
+	t.nodes = filter(t.nodes, func(node *provenNode) bool { return node.generation != generation })
+	t.keep(filter(t.statements, func(one *statement) bool { return one.generation != generation }))
+}
+
 // learnNews takes the statements of those clusters whose latest incarnation the sender knows, and returns the sender's
 // warrants. Saved news must not adopt its warrants, which may have been given up since.
 func (t *nodeTrust) learnNews(told news, adoptsWarrants bool) map[uint64]*warrant {

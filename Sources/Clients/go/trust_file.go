@@ -58,10 +58,18 @@ func readCache(folder, name string, content any) bool {
 }
 
 func readLives(folder string, root *subject) lives {
+	result, _ := readLivesIfReadable(folder, root)
+	return result
+}
+
+// readLivesIfReadable reports false if the content is unknown. A file that is missing from its folder is empty.
+func readLivesIfReadable(folder string, root *subject) (lives, bool) {
 	var texts map[string]string
 	result := lives{}
 	if !readCache(folder, livesFileName, &texts) {
-		return result
+		_, fileError := os.Lstat(filepath.Join(folder, livesFileName))
+		_, folderError := os.Stat(folder)
+		return result, os.IsNotExist(fileError) && folderError == nil
 	}
 	for directory, text := range texts {
 		// Old files name the root cluster by its generation.
@@ -73,7 +81,7 @@ func readLives(folder string, root *subject) lives {
 			result.add(directory, one)
 		}
 	}
-	return result
+	return result, true
 }
 
 // add reports whether the warrant is new. A directory gets a later generation if its site is created again.

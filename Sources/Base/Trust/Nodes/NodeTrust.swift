@@ -136,6 +136,13 @@ package struct NodeTrust: Sendable {
     self.keep(self.statements.filter { $0.incarnation.generation != warrant.generation })
   }
 
+  /// Forgets a cluster's warrant, with its statements and the proofs of its nodes.
+  package mutating func giveUpWarrant(of generation: UInt64) {
+    self.warrants[generation] = nil
+    self.nodes.removeAll { $0.generation == generation }
+    self.keep(self.statements.filter { $0.incarnation.generation != generation })
+  }
+
   /// Takes the statements of those clusters whose latest incarnation the sender knows. Skips whatever does not verify.
   ///
   /// - Parameter adoptsWarrants: false for saved news, whose warrants may have been given up since.

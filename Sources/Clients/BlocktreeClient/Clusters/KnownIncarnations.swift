@@ -16,6 +16,7 @@ private import struct Synchronization.Atomic
 /// A new incarnation is trusted because of a warrant signed by the root principal. Warrants are saved in `lives.json`
 /// in the profile directory, if that is writable. They are kept in memory only if the user has named the processes to
 /// ask: those may belong to a restored copy of the domain, and the profile must still work for the domain itself.
+/// A user gives up a restore by deleting that file; see ``giveUpDeletedWarrants(at:)``.
 package final class KnownIncarnations: Sendable {
   private struct State {
     /// By generation. Generations without an entry are in their first incarnation.
@@ -28,15 +29,39 @@ package final class KnownIncarnations: Sendable {
     var outdated: Set<TreePath> = []
     /// The directories whose recovery this client has learned of since it started.
     var newlyRecovered: Set<TreePath> = []
+    /// The ids of the warrants that have been in the file. They are not written again.
+    var saved: Set<Digest32> = []
+    /// The ids of the warrants that were deleted from the file, and that no answer has reported since.
+    var givenUp: Set<Digest32> = []
+    var nextFileCheck: ContinuousClock.Instant?
+
+    mutating func adoptSaved(_ warrant: RecoveryWarrant, of directory: TreePath) {
+      self.warrants[warrant.generation] = warrant
+      self.generations[directory] = warrant.generation
+      self.saved.insert(warrant.id)
+      self.givenUp.remove(warrant.id)
+    }
+
+    mutating func giveUp(_ warrant: RecoveryWarrant) {
+      self.warrants[warrant.generation] = nil
+      self.givenUp.insert(warrant.id)
+      for (directory, generation) in self.generations where generation == warrant.generation {
+        self.generations[directory] = directory.isRoot ? 1 : nil
+        self.lastValidHeaders[directory] = nil
+        self.outdated.remove(directory)
+      }
+    }
   }
 
   /// The maximum number of directories to remember, which is more than a client ever needs.
   private static let countMax = 1_024
   static let fileName = "lives.json"
+  private static let fileCheckPause: Duration = .seconds(2)
 
   /// Empty for a profile without a directory.
   private let profileDirectory: String
   private let savesReportedRecoveries: Bool
+  private let keepsDeletedWarrants: Bool
   private let root: RootCertificate
   private let state: Mutex<State>
   private let changes: Atomic<Int> = Atomic(0)
@@ -44,22 +69,26 @@ package final class KnownIncarnations: Sendable {
   /// - Parameters:
   ///   - directory: the profile's directory; empty for a profile without a directory.
   ///   - savesReportedRecoveries: whether to save recoveries that answers report.
-  package init(of directory: String, root: RootCertificate, savesReportedRecoveries: Bool = true) {
+  ///   - keepsDeletedWarrants: whether warrants still count after they were deleted from the file.
+  package init(
+    of directory: String, root: RootCertificate, savesReportedRecoveries: Bool = true,
+    keepsDeletedWarrants: Bool = false
+  ) {
+    self.keepsDeletedWarrants = keepsDeletedWarrants
     self.profileDirectory = directory
     self.savesReportedRecoveries = savesReportedRecoveries
     self.root = root
     // Ignore unreadable files: saved warrants are useful, but not required.
     let known = directory.isEmpty ? nil : try? Self.read(directory, root)
     var state = State(warrants: [:], generations: [.root: 1])
-    for (place, warrant) in known ?? [:] {
-      state.warrants[warrant.generation] = warrant
-      state.generations[place] = warrant.generation
-    }
+    for (place, warrant) in known ?? [:] { state.adoptSaved(warrant, of: place) }
     self.state = Mutex(state)
   }
 
   /// The latest warrant of each generation.
   var warrants: [RecoveryWarrant] { self.state.withLock { Array($0.warrants.values) } }
+
+  var givenUpWarrantIDs: Set<Digest32> { self.state.withLock { $0.givenUp } }
 
   /// Grows whenever ``warrants`` changes.
   var changeCount: Int { self.changes.load(ordering: .acquiring) }
@@ -135,6 +164,8 @@ package final class KnownIncarnations: Sendable {
       state.warrants[warrant.generation] = warrant
       state.lastValidHeaders[directory] = text
       if present == warrant { return .current }
+      state.saved.remove(warrant.id)
+      state.givenUp.remove(warrant.id)
       state.newlyRecovered.insert(directory)
       self.changes.add(1, ordering: .releasing)
       return .newer
@@ -146,14 +177,46 @@ package final class KnownIncarnations: Sendable {
   /// Saves recoveries that an answer reported, unless the user has named the processes to ask.
   package func saveReportedRecoveries() async { if self.savesReportedRecoveries { await self.save() } }
 
-  /// Saves all known warrants in the profile directory. Ignores errors.
+  /// Saves the new warrants in the profile directory. Ignores errors.
   package func save() async {
     let (directory, root) = (self.profileDirectory, self.root)
     guard !directory.isEmpty else { return }
-    let known = self.state.withLock { state in
-      state.generations.compactMapValues { state.warrants[$0] }
+    let new: [TreePath: RecoveryWarrant] = self.state.withLock { state in
+      let (warrants, saved): ([UInt64: RecoveryWarrant], Set<Digest32>) = (state.warrants, state.saved)
+      return state.generations.compactMapValues { warrants[$0] }.filter { !saved.contains($0.value.id) }
     }
-    try? await LocalFile.onThread { try Self.saveMerged(known, into: directory, root) }
+    try? await LocalFile.onThread {
+      try Self.saveMerged(new, into: directory, root)
+      self.state.withLock { $0.saved.formUnion(new.values.map(\.id)) }
+    }
+  }
+
+  /// Replaces each warrant that has left the file by the file's warrant for its generation, if there is one. Call this
+  /// before refusing a node as outdated. Does nothing if the file is unreadable, or was checked a moment ago.
+  package func giveUpDeletedWarrants(at now: ContinuousClock.Instant = .now) async {
+    let (directory, root): (String, RootCertificate) = (self.profileDirectory, self.root)
+    guard !directory.isEmpty, !self.keepsDeletedWarrants else { return }
+    let saved: Set<Digest32> = self.state.withLock { (state: inout State) -> Set<Digest32> in
+      if let next = state.nextFileCheck, now < next { return [] }
+      state.nextFileCheck = now + Self.fileCheckPause
+      return state.saved
+    }
+    guard !saved.isEmpty else { return }
+    let file: [TreePath: RecoveryWarrant]? = try? await LocalFile.onThread {
+      () throws -> [TreePath: RecoveryWarrant]? in
+      // In a directory that cannot be searched, the file only seems to be missing.
+      guard PrivateFiles.exists("\(directory)/.") else { return nil }
+      return try Self.read(directory, root)
+    }
+    guard let file else { return }
+    let deleted: Set<Digest32> = saved.subtracting(file.values.map(\.id))
+    self.state.withLock { (state: inout State) -> Void in
+      for warrant in Array(state.warrants.values) where deleted.contains(warrant.id) {
+        state.giveUp(warrant)
+        for (place, other) in file where other.generation == warrant.generation { state.adoptSaved(other, of: place) }
+        self.changes.add(1, ordering: .releasing)
+      }
+    }
   }
 
   package static func saveMerged(
@@ -202,6 +265,12 @@ package struct ResponseIncarnationCheck: ClientInterceptor {
     (self.process, self.directory) = (process, process.parent ?? .root)
   }
 
+  private func check(_ metadata: Metadata) -> KnownIncarnations.IncarnationStatus {
+    self.incarnations.checkAndRecordHeader(
+      IncarnationHeader.text(in: metadata), storedGeneration: IncarnationHeader.generation(in: metadata),
+      from: self.directory)
+  }
+
   package func intercept<Input: Sendable, Output: Sendable>(
     request: StreamingClientRequest<Input>, context: ClientContext,
     next: @concurrent (StreamingClientRequest<Input>, ClientContext) async throws -> StreamingClientResponse<Output>
@@ -217,9 +286,11 @@ package struct ResponseIncarnationCheck: ClientInterceptor {
       guard StatusDetails(error).reason != nil else { return response }
       metadata = error.metadata
     }
-    let status = self.incarnations.checkAndRecordHeader(
-      IncarnationHeader.text(in: metadata), storedGeneration: IncarnationHeader.generation(in: metadata),
-      from: self.directory)
+    var status: KnownIncarnations.IncarnationStatus = self.check(metadata)
+    if case .stale = status {
+      await self.incarnations.giveUpDeletedWarrants()
+      status = self.check(metadata)
+    }
     switch status {
     case .current: return response
     case .newer:

@@ -92,6 +92,14 @@ package final class KnownTrust: Sendable {
     return isValid
   }
 
+  /// Call this before learning a proof. If its node is outdated, the user may have given up the restore.
+  func giveUpDeletedWarrants(before proof: Blocktree_V1_GetNodeProofResponse) async {
+    guard let warrant = self.current.warrants[proof.generation],
+      !NodeTrust.News(proof.news).warrants.contains(warrant.bytes)
+    else { return }
+    await self.incarnations.giveUpDeletedWarrants()
+  }
+
   func noteCheck(of directory: TreePath) {
     self.state.withLock { state in
       state.log.noteCheck(of: directory, at: Self.now)
@@ -116,10 +124,14 @@ package final class KnownTrust: Sendable {
   private func change(_ body: (inout State) -> Void) {
     let changeCount: Int = self.incarnations.changeCount
     let warrants: [RecoveryWarrant] = self.incarnations.warrants
+    let givenUp: Set<Digest32> = self.incarnations.givenUpWarrantIDs
     let (trust, checks): (NodeTrust, [WeakCheck]) = self.state.withLock { state in
       var changed: State = state
       changed.trust.now = Self.now
-      for warrant in warrants { changed.trust.learn(warrant) }
+      for warrant in state.trust.warrants.values where givenUp.contains(warrant.id) {
+        changed.trust.giveUpWarrant(of: warrant.generation)
+      }
+      for warrant in warrants where !givenUp.contains(warrant.id) { changed.trust.learn(warrant) }
       changed.followedChangeCount = changeCount
       body(&changed)
       for node in changed.trust.nodes where changed.trust.voidness(of: node) != nil {

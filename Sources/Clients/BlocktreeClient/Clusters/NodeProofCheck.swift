@@ -166,6 +166,7 @@ package final class NodeProofCheck: ConnectionInterceptor {
       let proof: Blocktree_V1_GetNodeProofResponse = try await connection.withStallTimeout(options) {
         try await connection.discovery.getNodeProof(Blocktree_V1_GetNodeProofRequest(), options: $0)
       }
+      await self.trust.giveUpDeletedWarrants(before: proof)
       return self.trust.learn(proof, from: self.peer) ? nil : self.refusal(.unproven)
     } catch {
       guard let status = error as? RPCError else { return Self.notBegun("The connection has closed.") }

@@ -84,7 +84,8 @@ final class SharedClientState: Sendable {
     limits.maxBackoff = Self.maxBackoff
     limits.sharesWindowGrowth = configuration.sharesWindowGrowth
     let incarnations = KnownIncarnations(
-      of: profile.directory, root: profile.root, savesReportedRecoveries: !profile.hasExplicitAddresses)
+      of: profile.directory, root: profile.root, savesReportedRecoveries: !profile.hasExplicitAddresses,
+      keepsDeletedWarrants: configuration.keepsDeletedWarrants)
     self.incarnations = incarnations
     let trust: KnownTrust = KnownTrust(of: profile.directory, root: profile.root, incarnations: incarnations)
     let news: NewsCheck = NewsCheck(trust, asksOthers: !profile.hasExplicitAddresses)

@@ -90,7 +90,8 @@ extension Node {
       "the cluster was restored without this node, which keeps its store, and does not serve; to accept the restore, "
       + "stop this node, run 'btnode rejoin --dir \(ShellWord.quoted(self.directory.path))', and start it again; to "
       + "give up the restore, stop \(warrant.process) and the nodes that have rejoined it for good, delete the file "
-      + "\(storage.warrantFile.path), and restart this node; then remove the stopped nodes with 'btrpc node "
+      + "\(storage.warrantFile.path), and restart this node; delete lives.json in each profile that has used the "
+      + "restored node, and mount its folders again; then remove the stopped nodes with 'btrpc node "
       + "remove', and add new ones"
     self.reportWaiting("\(advice)", level: .critical, metadata: Self.metadata(warrant))
     try await self.run(services)

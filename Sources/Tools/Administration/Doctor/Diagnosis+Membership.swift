@@ -26,6 +26,7 @@ extension Diagnosis {
       let remedy: String =
         "to give up the restore, stop \(restored) and the nodes that have rejoined it for good, delete the file "
         + "DIR/warrant-\(metadata["generation"] ?? "1") on each node that was left out, and restart it; "
+        + "delete lives.json in each profile that has used the restored node, and mount its folders again; "
         + "then remove the stopped nodes with 'btrpc node remove', and add new ones; to accept the "
         + "restore, stop \(it), run this, and start it again"
       return Finding(.critical, names, problem, remedy, self.rejoinCommand)

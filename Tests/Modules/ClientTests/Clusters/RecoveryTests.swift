@@ -132,6 +132,34 @@ struct KnownIncarnationsTests {
     }
   }
 
+  @Test("A warrant that is deleted from the file is given up, except by mounts, and is never written back")
+  func givenUp() async throws {
+    try await withDirectory { directory in
+      let (root, file, start) = (self.domain.root, directory + "/lives.json", ContinuousClock.now)
+      let known = self.known(of: directory)
+      _ = known.checkAndRecordHeader(try self.text(2))
+      await known.save()
+      let mount = KnownIncarnations(of: directory, root: root, keepsDeletedWarrants: true)
+      let trust = KnownTrust(of: "", root: root, incarnations: known)
+      await known.giveUpDeletedWarrants(at: start)
+      try "{".write(toFile: file, atomically: true, encoding: .utf8)
+      await known.giveUpDeletedWarrants(at: start + .seconds(10))
+      try FileManager.default.removeItem(atPath: file)
+      // Too soon after the last check.
+      await known.giveUpDeletedWarrants(at: start + .seconds(11))
+      #expect(known.checkAndRecordHeader(nil) == .stale(present: 2))
+      #expect(trust.current.warrants.count == 1)
+      for each in [known, mount] {
+        await each.save()
+        await each.giveUpDeletedWarrants(at: start + .seconds(20))
+      }
+      #expect(!FileManager.default.fileExists(atPath: file))
+      #expect(known.checkAndRecordHeader(nil) == .current)
+      #expect(trust.current.warrants.isEmpty)
+      #expect(mount.checkAndRecordHeader(nil) == .stale(present: 2))
+    }
+  }
+
   @Test("Two recovered directories can have names that are equal as text")
   func equalNames() async throws {
     try await withDirectory { directory in

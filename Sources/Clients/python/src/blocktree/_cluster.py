@@ -185,6 +185,8 @@ class Cluster:
         has_searched = False
         # The processes that this client has refused, with the causes.
         refused: dict[Process, str] = {}
+        # The last refusal of a node that a restore has left out. It says more than the silence of the restored node.
+        left_out: Error | None = None
         while True:
             waiting = [process for process in self._processes if process not in asked]
             if not waiting:
@@ -224,7 +226,7 @@ class Cluster:
                         raise error
                     next_check = time.monotonic() + ROUTE_CHECK_INTERVAL
                 if pause > patience.left or (time.monotonic() > first_end and not self._has_served):
-                    raise self._outcome(error, may_be_done)
+                    raise self._outcome(left_out if left_out and is_unanswered else error, may_be_done)
                 time.sleep(pause * random.uniform(0.5, 1))
                 pause = min(pause * 2, ELECTION_PAUSE_MAX if error.reason == "NOT_LEADER" else PAUSE_MAX)
                 asked.clear()
@@ -258,6 +260,7 @@ class Cluster:
                     # The error of a node that may serve the call says more.
                     error = error if error and asked.difference(refused) else latest
                     refused[process] = latest.metadata.get("cause", "")
+                    left_out = latest if refused[process] == "outdated" else left_out
                     asked.add(process)
                     del latest
                     continue
@@ -269,7 +272,8 @@ class Cluster:
             else:
                 if not self._has_served or error or process is not candidates[0]:
                     self._served(process)
-                del error, outage, outdated  # Their tracebacks would keep the variables of all calling functions alive.
+                # Their tracebacks would keep the variables of all calling functions alive.
+                del error, outage, outdated, left_out
                 return answer
             asked.add(process)
             outdated.note(error)

@@ -15,7 +15,7 @@ from ._news_log import NewsLog
 from ._node_trust import NodeTrust
 from ._paths import parent
 from ._profile import Profile
-from ._profile_files import is_writable, locked, read_json, replace
+from ._profile_files import is_deleted, is_writable, locked, read_json, replace
 from ._statements import ProvenNode, Warrant
 from ._trust_file import TrustFile, lives_content, note_life, read_lives
 from .v1.discovery_pb2 import GetNodeProofResponse
@@ -34,9 +34,13 @@ class KnownTrust:
         self._folder: pathlib.Path = profile.directory.absolute()
         self._root: Root = Root(profile.root)
         self._saves_warrants: bool = saves_warrants
-        #: The warrants that nodes have shown to this client, by their directories.
+        #: The warrants that nodes have shown to this client and that are not saved yet, by their directories.
         self._new_lives: dict[str, Warrant] = {}
-        file: TrustFile = TrustFile(self._read("trust.json"), self._root, self._read_lives().values())
+        #: The last known content of lives.json, and the ids of all warrants that have been there.
+        self._lives: dict[str, Warrant] = {}
+        self._saved_warrants: set[bytes] = set()
+        self._note_saved(self._read_lives())
+        file: TrustFile = TrustFile(self._read("trust.json"), self._root, self._lives.values())
         self.rule: NodeTrust = file.trust
         self.log: NewsLog = file.log
         self._saved: object = self._facts
@@ -62,6 +66,7 @@ class KnownTrust:
     def learn(self, proof: GetNodeProofResponse, peer: str, key_id: bytes | None) -> ProvenNode:
         """Raises ValueError for a wrong credential. Only a peer whose key is known counts as having answered."""
         with GUARD.lock:
+            self._give_up_deleted_warrant(proof)
             former: set[tuple[str, bytes]] = self._void_nodes
             try:
                 node: ProvenNode = self.rule.learn_proof(
@@ -73,9 +78,28 @@ class KnownTrust:
             if key_id and not self.rule.voidness(node):
                 self.log.answers.note(peer, now_ms())
                 warrant: Warrant | None = self.rule.warrants.get(node.generation)
-                if self._saves_warrants and warrant and warrant.id == node.warrant:
+                if self._saves_warrants and warrant and warrant.id == node.warrant and not self._is_saved(warrant):
                     note_life(self._new_lives, parent(peer), warrant)
             return node
+
+    def _give_up_deleted_warrant(self, proof: GetNodeProofResponse) -> None:
+        """Drops the warrant that a proof lacks, if the user has deleted it from lives.json."""
+        held: Warrant | None = self.rule.warrants.get(proof.generation)
+        if held is None or held.id not in self._saved_warrants or held.data in proof.news.warrants:
+            return
+        content: Any = self._read("lives.json")
+        if isinstance(content, dict) or is_deleted(self._folder / "lives.json"):
+            self._note_saved(read_lives(content, self._root))
+            if not self._is_saved(held):
+                self.rule.replace_warrant(held.generation, self._lives.values())
+
+    def _is_saved(self, warrant: Warrant) -> bool:
+        return any(each.id == warrant.id for each in self._lives.values())
+
+    def _note_saved(self, lives: dict[str, Warrant]) -> None:
+        self._lives = lives
+        self._saved_warrants.update(each.id for each in lives.values())
+        self._new_lives = {place: each for place, each in self._new_lives.items() if not self._is_saved(each)}
 
     @property
     def _void_nodes(self) -> set[tuple[str, bytes]]:
@@ -100,13 +124,16 @@ class KnownTrust:
             former: dict[str, Warrant] = self._read_lives()
             lives: dict[str, Warrant] = dict(former)
             with GUARD.lock:
-                for directory, warrant in self._new_lives.items():
+                new: dict[str, Warrant] = dict(self._new_lives)
+                for directory, warrant in new.items():
                     note_life(lives, directory, warrant)
             if lives != former:
                 replace(self._folder / "lives.json", json.dumps(lives_content(lives), indent=2, sort_keys=True))
             content: Any = self._read("trust.json")
             file: TrustFile = TrustFile(content, self._root, lives.values())
             with GUARD.lock:
+                self._new_lives = {place: each for place, each in self._new_lives.items() if each is not new.get(place)}
+                self._note_saved(lives)
                 file.merge(self.rule, self.log, now_ms())
                 self._saved = self._facts
             text: str = json.dumps(file.content, sort_keys=True)

@@ -36,7 +36,8 @@ PROBLEMS: dict[Verdict, str] = {
     "unproven": "has not proved its credential",
     "revoked": "was removed, or its key was replaced; use another node",
     "retired": "was certified by a profile that has been replaced; use another node",
-    "outdated": "was left out of its cluster's recovery; use another node",
+    "outdated": "was left out of its cluster's recovery; use the restored node, or if you have given up the restore, "
+    "delete lives.json in your profile",
     "keyless": "is storage-only; use a node with keys, or add a gateway",
 }
 

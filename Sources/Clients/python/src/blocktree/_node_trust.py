@@ -137,6 +137,15 @@ class NodeTrust:
                 highest[key] = statement
         self._keep(list(highest.values()))
 
+    def replace_warrant(self, generation: int, warrants: Iterable[Warrant]) -> None:
+        """Forgets a cluster's warrant, statements and proofs. Then takes its latest one of `warrants`, if any."""
+        self.warrants.pop(generation, None)
+        self.nodes = {key: node for key, node in self.nodes.items() if node.generation != generation}
+        self._keep([each for each in self.statements if each.generation != generation])
+        for warrant in warrants:
+            if warrant.generation == generation:
+                self._learn_warrant(warrant)
+
     def _learn_warrant(self, warrant: Warrant) -> None:
         """A later warrant gives up the statements of its cluster."""
         known: Warrant | None = self.warrants.get(warrant.generation)

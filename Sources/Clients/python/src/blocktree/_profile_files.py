@@ -28,6 +28,15 @@ def is_writable(folder: pathlib.Path) -> bool:
     return False
 
 
+def is_deleted(path: pathlib.Path) -> bool:
+    """Whether a file is certainly missing from a folder that exists."""
+    try:
+        path.lstat()
+    except OSError as error:
+        return isinstance(error, FileNotFoundError) and os.path.isdir(path.parent)
+    return False
+
+
 def read_json(path: pathlib.Path, byte_count_max: int) -> Any:
     """None if the file is missing, damaged or too large."""
     with contextlib.suppress(OSError, ValueError, RecursionError):

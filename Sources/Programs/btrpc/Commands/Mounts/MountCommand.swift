@@ -304,6 +304,7 @@ struct MountCommand: AsyncParsableCommand {
     let root = try path.treePathCheckingDomain(in: profile)
     var configuration = self.options.clientConfiguration
     configuration.minimumAgeForTrash = DomainMount.minimumAgeForTrash
+    configuration.keepsDeletedWarrants = true
     let keptFiles = self.keepsFiles ? try KeptFiles(path, in: profile) : nil
     // Test the connection first, so that the user learns at once if no process can be reached.
     let kept = try await withClient(profile, configuration: configuration) { client in

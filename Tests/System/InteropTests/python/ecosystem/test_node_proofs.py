@@ -225,6 +225,24 @@ def test_a_named_address_asks_no_others_and_leaves_no_warrant(start, connect, tm
     assert other.private == ["Stat"]
 
 
+def test_a_running_client_gives_up_a_deleted_warrant(start, connect, tmp_path, monkeypatch):
+    monkeypatch.setattr(_node_connection, "PROOF_INTERVAL", 0)
+    restored, other = start("/n"), start("/other")
+    restored.proof.news.warrants.append(restored.principal.warrant(2))
+    restored.members = [restored, other]
+    lives = tmp_path / "lives.json"
+    with connect(restored, other, timeout=2) as domain:
+        domain.stat("/file")
+        other.private.clear()
+        restored.server.stop(None).wait()
+        lives.write_text("{")
+        assert refusal(lambda: domain.stat("/file")) == "outdated"
+        lives.unlink()
+        domain.stat("/file")
+    assert other.private == ["Stat"]
+    assert not lives.exists()
+
+
 def test_a_read_only_profile_works(start, connect, tmp_path, monkeypatch):
     monkeypatch.setattr("os.access", lambda *_: False)
     with connect(start("/n")) as domain:
