@@ -199,6 +199,8 @@ func TestRunningClientGivesUpADeletedWarrant(t *testing.T) {
 	must(t, statOnce(t, domain.client(profile)))
 	// Each has read the warrant, and has not asked the node yet.
 	first, second := domain.client(profile, other.Process), domain.client(profile, other.Process)
+	must(t, first.begin())
+	must(t, second.begin())
 	file := filepath.Join(profile, livesFileName)
 	must(t, os.WriteFile(file, []byte("{"), 0o600))
 	expectRefusal(t, statOnce(t, first), verdictRevoked)

@@ -77,10 +77,20 @@ class KnownTrust:
                     self.log.answers.pop(path, None)
             if key_id and not self.rule.voidness(node):
                 self.log.answers.note(peer, now_ms())
-                warrant: Warrant | None = self.rule.warrants.get(node.generation)
-                if self._saves_warrants and warrant and warrant.id == node.warrant and not self._is_saved(warrant):
-                    note_life(self._new_lives, parent(peer), warrant)
+                self._note_shown_warrant(node)
             return node
+
+    def confirm(self, node: ProvenNode) -> None:
+        """Saves the warrant of a proof, once a handshake has shown that its sender has the credential's key."""
+        with GUARD.lock:
+            if not self.rule.voidness(node):
+                self._note_shown_warrant(node)
+        self.save_if_changed()
+
+    def _note_shown_warrant(self, node: ProvenNode) -> None:
+        warrant: Warrant | None = self.rule.warrants.get(node.generation)
+        if self._saves_warrants and warrant and warrant.id == node.warrant and not self._is_saved(warrant):
+            note_life(self._new_lives, parent(node.path), warrant)
 
     def _give_up_deleted_warrant(self, proof: GetNodeProofResponse) -> None:
         """Drops the warrant that a proof lacks, if the user has deleted it from lives.json."""

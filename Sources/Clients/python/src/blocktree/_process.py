@@ -135,6 +135,8 @@ class Process:
         if connection.pin is None:
             return connection.poll_proof() and not (connection.shown and self._repin(connection, connection.shown))
         if connection.is_ready:
+            if self._is_pin_new:
+                self._dialer.checks.trust.confirm(connection.pin)
             self._pin, self._is_pin_new = connection.pin, False
             # A refusal from cached facts is never final, because a node can get a new credential.
             return connection.is_accepted or connection.poll_proof()
