@@ -185,6 +185,9 @@ func TestChosenNodesLeaveNoWarrant(t *testing.T) {
 
 	profile = domain.profile(restored)
 	must(t, statOnce(t, domain.client(profile)))
+	eventually(t, "the revocation is saved", func() bool {
+		return readTrustFile(profile, domain.root, readLives(profile, domain.root)).trust.isGone("/other")
+	})
 	expectRefusal(t, statOnce(t, domain.client(profile, other.Process)), verdictRevoked)
 	must(t, os.Remove(filepath.Join(profile, livesFileName)))
 	must(t, statOnce(t, domain.client(profile, other.Process)))
@@ -197,6 +200,9 @@ func TestRunningClientGivesUpADeletedWarrant(t *testing.T) {
 	restored.tell(domain.revocation("/other"))
 	profile := domain.profile(restored)
 	must(t, statOnce(t, domain.client(profile)))
+	eventually(t, "the revocation is saved", func() bool {
+		return readTrustFile(profile, domain.root, readLives(profile, domain.root)).trust.isGone("/other")
+	})
 	// Each has read the warrant, and has not asked the node yet.
 	first, second := domain.client(profile, other.Process), domain.client(profile, other.Process)
 	must(t, first.begin())
