@@ -174,7 +174,8 @@ struct ClusterScrubTests {
         let known = try await client.cluster.overview().members.first {
           $0.member.process == DaemonCluster.path(member)
         }
-        _ = try await client.cluster.beginScrub(of: try #require(known).member)
+        // The member reads its index every second, so it may have left already.
+        if let known { _ = try await client.cluster.beginScrub(of: known.member) }
       }
       try await eventually("member \(member) has a new store") {
         guard let status = try? await cluster.statusNow(of: member) else { return false }
