@@ -192,7 +192,7 @@ package final class NodeProofCheck: ConnectionInterceptor {
       case .revoked: "was removed or replaced, and its key is revoked"
       case .retired: "was certified only by an owner's profile that has been replaced"
       case .outdated: "has the data from before a recovery or restore"
-      case .keyless: "only stores data, and gets no names, contents or messages"
+      case .keyless: "only stores data, and lacks the service 'filesystem'; use a node with keys, or add a gateway"
       case .foreign: "serves another directory"
       }
     return RPCError(
