@@ -61,7 +61,7 @@ struct RevokedLeaderTests {
     }
   }
 
-  @Test("a removed leader sends its clients to the other members")
+  @Test("the clients of a removed leader go to the other members")
   func sendsToOthers() async throws {
     try await EmbeddedCluster.with(1) { cluster in
       try await cluster.withClient { _ = try await $0.makeDirectory("/site") }
@@ -85,8 +85,11 @@ struct RevokedLeaderTests {
             return StatusDetails(describing: error).reason == "NOT_SERVING"
           }
         }
-        // Even a client that knows only the removed leader finds another process.
-        _ = try await withClient(alone) { try await $0.stat("/site/file") }
+        // A client that was given only the removed leader's address takes no advice from it.
+        let refusal = await #expect(throws: BlocktreeError.self) {
+          _ = try await withClient(alone) { try await $0.stat("/site/file") }
+        }
+        #expect(refusal?.reason == .nodeRefused && refusal?.metadata["cause"] == "revoked")
         #expect(try await client.readAll("/site/file").bytes == [1])
         try await eventually("those above confirm it") { try await !client.listPage("/site").isStale }
         try await client.write([2], to: "/site/other")
