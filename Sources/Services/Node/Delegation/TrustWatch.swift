@@ -167,6 +167,9 @@ struct TrustWatch: Sendable {
       handled = trust.statements
       await self.closeVoidConnections(trust)
     }
+    // The node is stopping. It may start without its uplink, and must know the last second's statements then.
+    let last: NodeTrust.News = self.network.trust.current.news
+    if !self.directories.isEmpty, last != written { try? self.file.add(last) }
   }
 
   /// The interceptor refuses only new calls, but a stream of sector operations lasts as long as its connection.
