@@ -20,7 +20,9 @@ struct CaretakerTests {
     try await DaemonCluster.with(1) { cluster in
       let ann = try await cluster.addUser("/ann")
       _ = try await cluster.withClient { try await $0.makeDirectory("/store") }
-      let members = try await cluster.add(3, to: "/store", services: "sector")
+      // Only the node with keys carries messages.
+      _ = try await cluster.add(1, to: "/store")
+      let members = try await cluster.add(2, to: "/store", services: "sector")
       try await cluster.btrpc("chown", "/ann", "/store")
       func see(_ member: Int) async throws {
         let address = "\(try cluster.networkAddress(of: member))"

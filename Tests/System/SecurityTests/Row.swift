@@ -74,6 +74,8 @@ struct Row: Sendable {
       // handshake.
       case .refused(let details) where party == .removed && self.door != .front && outcome.hasChanged != true:
         return details.code == .permissionDenied ? nil : "should be refused, and gets \(details)"
+      // Such a node gives its proof to anonymous callers, too, so it does not ask.
+      case .given where party == .removed && self.door != .front && call.name == Table.nodeProof: return nil
       default: return "should not get through the handshake: \(outcome)"
       }
     }

@@ -76,8 +76,8 @@ struct TableTests {
     let domain = try Domain.current
     let mode = try await domain.rootOwner.stat("/").mode
     try await domain.rootOwner.setAttributes("/", AttributeChanges(mode: 0o750))
-    // An anonymous caller may join with the code of an invitation.
-    let open = Table.everyServer.map(\.name) + ["blocktree.v1.InvitationService/Join"]
+    // An anonymous caller may join with the code of an invitation, and must be able to check the node.
+    let open = Table.everyServer.map(\.name) + ["blocktree.v1.InvitationService/Join", Table.nodeProof]
     for entry in TableCase.all where !open.contains(entry.call.name) {
       let outcome = try await Self.attempt(entry, as: .anonymous, by: .call, in: domain)
       switch outcome.answer {

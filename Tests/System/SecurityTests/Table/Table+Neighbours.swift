@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 extension Table {
+  static let nodeProof = "blocktree.v1.DiscoveryService/GetNodeProof"
+
   // swift-format-ignore
   static let neighbours: [CallRows] = [
     CallRows("blocktree.v1.DiscoveryService/Find", [
@@ -17,7 +19,7 @@ extension Table {
           try: Neighbours.credential("/safe/zoe"), login: yes,
           why: "Processes have to know who calls them; others learn no more than by Stat."),
     ]),
-    CallRows("blocktree.v1.DiscoveryService/GetNodeProof", [
+    CallRows(Table.nodeProof, [
       Row("of a node of the root directory",             yes, yes, yes, yes,  yes, yes, yes, yes,  yes, yes,
           try: Neighbours.proof, why: "Every client checks it before its first private call."),
       Row("of a storage-only node",                      yes, yes, yes, yes,  yes, yes, yes, yes,  yes, yes,
