@@ -499,7 +499,7 @@ public nonisolated struct Blocktree_V1_ClusterServiceGetStatusResponse: @uncheck
     set {_uniqueStorage()._unrevokedKeys = newValue}
   }
 
-  /// Whether the domain's owner was recovered, but no CA reset tells clients so. Only for owners.
+  /// Whether the domain's owner was recovered, but no CA reset tells clients so, or it omits a site. Only for owners.
   public var lacksCaReset: Bool {
     get {_storage._lacksCaReset}
     set {_uniqueStorage()._lacksCaReset = newValue}
@@ -1122,6 +1122,9 @@ public nonisolated struct Blocktree_V1_ClusterNodeKey: Sendable {
 
   /// The services that the credential names.
   public var services: [String] = []
+
+  /// When the first of the stored certificates ends, in milliseconds since 1970.
+  public var expiresMs: UInt64 = 0
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -2581,7 +2584,7 @@ nonisolated extension Blocktree_V1_ClusterDamage: SwiftProtobuf.Message, SwiftPr
 
 nonisolated extension Blocktree_V1_ClusterNodeKey: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".ClusterNodeKey"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{3}key_id\0\u{1}services\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{3}key_id\0\u{1}services\0\u{3}expires_ms\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2592,6 +2595,7 @@ nonisolated extension Blocktree_V1_ClusterNodeKey: SwiftProtobuf.Message, SwiftP
       case 1: try { try decoder.decodeSingularStringField(value: &self.path) }()
       case 2: try { try decoder.decodeSingularBytesField(value: &self.keyID) }()
       case 3: try { try decoder.decodeRepeatedStringField(value: &self.services) }()
+      case 4: try { try decoder.decodeSingularUInt64Field(value: &self.expiresMs) }()
       default: break
       }
     }
@@ -2607,6 +2611,9 @@ nonisolated extension Blocktree_V1_ClusterNodeKey: SwiftProtobuf.Message, SwiftP
     if !self.services.isEmpty {
       try visitor.visitRepeatedStringField(value: self.services, fieldNumber: 3)
     }
+    if self.expiresMs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.expiresMs, fieldNumber: 4)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -2614,6 +2621,7 @@ nonisolated extension Blocktree_V1_ClusterNodeKey: SwiftProtobuf.Message, SwiftP
     if lhs.path != rhs.path {return false}
     if lhs.keyID != rhs.keyID {return false}
     if lhs.services != rhs.services {return false}
+    if lhs.expiresMs != rhs.expiresMs {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
