@@ -144,7 +144,7 @@ useradd --create-home ann
 cp /root/root-key.pem /home/ann
 chown ann /home/ann/root-key.pem
 rm -r $data/node1 $data/nas1
-SUDO_USER=ann btnode restore --dir $data/again --backup /root/saved/*.backup --root-key /home/ann/root-key.pem
+SUDO_USER=ann btnode restore --dir $data/again --from /root/saved --root-key /home/ann/root-key.pem
 systemctl enable --now btnode@again
 runuser -u ann -- env HOME=/home/ann btrpc ls / | grep kept
 
