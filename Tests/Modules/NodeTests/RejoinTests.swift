@@ -126,7 +126,11 @@ struct RejoinTests {
       for number in 1...8 { try await write("/new\(number)", at: 2) }
 
       try await cluster.start(0)
-      try await eventually("the store is set aside") { try await !cluster.status(of: 0).storesSetAside.isEmpty }
+      try await eventually("the store is set aside") {
+        // If the member has compacted its log, it can compare terms only once the leader's log is as long as its own.
+        try await write("/later", at: 2)
+        return try await !cluster.status(of: 0).storesSetAside.isEmpty
+      }
       try await cluster.settle()
       let stores = try await cluster.status(of: 0).storesSetAside
       #expect(stores.count == 1 && stores[0].hasPrefix("generation-1.diverged-"), "\(stores)")
