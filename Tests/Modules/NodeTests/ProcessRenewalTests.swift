@@ -46,12 +46,13 @@ struct ProcessRenewalTests {
     let statement = try TrustStatement(
       .reset(reset), in: .init(generation: 1, warrant: nil), signedBy: rootKey.load(for: root, at: Date()))
     try SavedTrustNews(directory, root: root).add(NodeTrust.News(statements: [statement.bytes]))
-    let enrollment = Enrollment(directory)
+    let (enrollment, before) = (Enrollment(directory), try directory.identity(at: Date()).credential.chain)
     #expect(throws: NodeError.self) {
       try enrollment.issueRenewedCredential(with: .profile("\(node.directory)/profile"))
     }
-    let renewal = try enrollment.issueRenewedCredential(with: rootKey)
-    #expect(renewal.summary.hasPrefix("renewed "))
+    #expect(try directory.identity(at: Date()).credential.chain == before)
+    _ = try enrollment.issueRenewedCredential(with: rootKey)
+    #expect(try directory.identity(at: Date()).credential.chain != before)
   }
 
   @Test("A running process uses a renewed certificate without a restart")
