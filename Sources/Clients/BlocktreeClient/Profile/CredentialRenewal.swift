@@ -28,7 +28,9 @@ package struct CredentialRenewal: Sendable {
   /// One line for the user, without a full stop.
   package var summary: String {
     if self.hasNewDate { return "renewed \(self.credential.path) until \(self.end.day)" }
-    if self.hasNewIssuer { return "renewed \(self.credential.path) with another CA, until \(self.end.day)" }
+    if self.hasNewIssuer, !self.endsWithAuthority {
+      return "renewed \(self.credential.path) with another CA, until \(self.end.day)"
+    }
     let fact: String = "\(self.credential.path) still ends on \(self.end.day)"
     guard self.endsWithAuthority else { return fact }
     return "\(fact), with its intermediate CA; first run 'btrpc profile renew --root-key FILE' with the CA's profile"
