@@ -89,7 +89,7 @@ final class NewsCheck: Sendable {
     guard let router else { return false }
     let log: NewsLog = self.trust.log
     if log.isCheckDue(for: directory, at: KnownTrust.now) { return true }
-    // If the call will have to wait for answers, dial the other nodes beside its own.
+    // A call that must wait for answers needs the other nodes dialled beside its own.
     let known: Set<TreePath> = self.knownNodes(of: directory, router)
     guard let node = known.first else { return false }
     return log.wait(beforeCalling: node, known: known, failed: [], waited: 0, at: KnownTrust.now) > 0
