@@ -83,7 +83,7 @@ extension FilesystemParts {
   ) async throws(FilesystemError) {
     self.state = FeatureState()
     self.core = try await Filesystem(
-      sectors, member: sectors, signatures: sectors.signatures, identity, keys, pool, home, volumes, neighbours,
+      sectors, role: .member(sectors), signatures: sectors.signatures, identity, keys, pool, home, volumes, neighbours,
       knownByteCountMax, wear, format1NameCountMax, self.state, now)
   }
 
@@ -102,7 +102,8 @@ extension FilesystemParts {
   ) async throws(FilesystemError) {
     self.state = FeatureState()
     self.core = try await Filesystem(
-      sectors, member: nil, signatures: signatures, identity, keys, pool, home, volumes, neighbours, knownByteCountMax,
+      sectors, role: .gateway, signatures: signatures, identity, keys, pool, home, volumes, neighbours,
+      knownByteCountMax,
       KeyUsageLimit(), Filesystem.defaultFormat1NameCountMax, self.state, now)
   }
 }

@@ -55,7 +55,7 @@ struct MeetingTests {
         let filesystem = try await domain.filesystem(group)
         let (directory, request) = (path("/d"), filesystem.asOwner)
         var count = 0
-        _ = try await filesystem.confirmingReads { () async throws(FilesystemError) in
+        _ = try await filesystem.role.confirmingReads { () async throws(FilesystemError) in
           count += 1
           if count == 1 {
             _ = ReadConfirmation.isConfirmedOrDeferrable(group.log, leadingIn: 1 << 40)
@@ -117,7 +117,7 @@ struct MeetingTests {
         try await process.filesystem.put("/f", [1])
         let file = path("/f")
         var count = 0
-        _ = try await process.filesystem.confirmingReads { () async throws(FilesystemError) in
+        _ = try await process.filesystem.role.confirmingReads { () async throws(FilesystemError) in
           count += 1
           if count == 1 { _ = ReadConfirmation.isConfirmedOrDeferrable(group.log, leadingIn: 1 << 40) }
           return try await process.files.open(file, writes: true, for: InProcessDomain.owner)

@@ -30,7 +30,7 @@ extension Filesystem {
     let record: InodeRecord?
     do {
       record = try await self.sectors.possiblyStaleRecord(.rootDirectory)
-      if let record, self.member == nil { try await self.sectors.verify(record) }
+      if let record, !self.role.stores(.root) { try await self.sectors.verify(record) }
     } catch {
       throw FilesystemError(error, sectorSize: self.sectors.sectorSize)
     }

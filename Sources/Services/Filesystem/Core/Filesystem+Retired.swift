@@ -10,7 +10,7 @@ internal import Trust
 extension Filesystem {
   /// Throws `frozen` if this process's own cluster is retired, because its stored data is no longer valid.
   func requireNotRetired() throws(FilesystemError) {
-    if self.member?.isRetired ?? false { throw .sector(.frozen(self.sectors.generation)) }
+    if self.role.isRetired { throw .sector(.frozen(self.sectors.generation)) }
   }
 
   /// Requires that the cluster of a marked inode still accepts commits.
@@ -19,7 +19,7 @@ extension Filesystem {
   /// - Throws: `frozen`; `contended` when the inode was changed meanwhile.
   func renewedIfNotFrozen(_ record: InodeRecord) async throws(FilesystemError) -> InodeRecord {
     let volume = try await self.volumes.volume(of: record.fileID)
-    if let member, record.fileID.generation == member.generation {
+    if let member = self.role.replica(of: record.fileID.generation) {
       do throws(SectorError) {
         guard try await member.freezeState() == .open else { throw .frozen(self.sectors.generation) }
       } catch {
@@ -44,7 +44,7 @@ extension Filesystem {
   ///
   /// - Throws: `frozen`; `redirected` to the parent cluster when that no longer lets this process read the directory.
   func requireNoPendingSwitchOver() async throws(FilesystemError) {
-    guard self.member?.isRetired ?? false else { return }
+    guard self.role.isRetired else { return }
     do throws(FilesystemError) {
       guard let home = try await self.newestRecord(self.home.fileID) else { throw .permissionDenied }
       guard home.attributes.part.servedByGeneration != self.sectors.generation else {

@@ -4,7 +4,7 @@ internal import Crypto
 internal import Inodes
 internal import NIOPosix
 internal import SectorStore
-package import Sectors
+internal import Sectors
 internal import Transport
 internal import Trust
 
@@ -18,9 +18,7 @@ package final class Filesystem: Sendable {
   let identity: VerifiedCredential
   /// The storage of the cluster that this process belongs to.
   package let sectors: any Volume
-  /// This process as a member of its cluster; nil in a gateway, which stores nothing. Gateways forward to a member the
-  /// operations that only members can do: see ``requireMember()``.
-  package let member: SectorCluster?
+  let role: Role
   /// The directory at which path resolution begins.
   package let home: FilesystemHome
   let volumes: VolumeTable
@@ -60,18 +58,18 @@ package final class Filesystem: Sendable {
   package static let defaultFormat1NameCountMax = InjectedLimit.smallDirectoryNames.value ?? 10_000
 
   init(
-    _ sectors: any Volume, member: SectorCluster?, signatures: SignatureCache, _ identity: VerifiedCredential,
+    _ sectors: any Volume, role: Role, signatures: SignatureCache, _ identity: VerifiedCredential,
     _ keys: PrincipalKeys, _ pool: NIOThreadPool, _ home: FilesystemHome?, _ volumes: (any RemoteVolumeSource)?,
     _ neighbours: RemoteLookups, _ knownByteCountMax: Int, _ wear: KeyUsageLimit,
     _ format1NameCountMax: Int, _ hooks: any FilesystemHooks, _ now: @escaping @Sendable () -> Int64
   ) async throws(FilesystemError) {
     self.identity = identity
     self.sectors = sectors
-    self.member = member
-    self.pacing = CommitPacing(member?.smallWrites ?? SmallWrites())
+    self.role = role
+    self.pacing = CommitPacing(role.smallWrites)
     self.volumes = VolumeTable(own: sectors, others: volumes, home: home?.fileID ?? .rootDirectory)
     self.remoteLookups = neighbours
-    self.removedUsers = RemovedUsers(member: member, lookups: neighbours)
+    self.removedUsers = RemovedUsers(role: role, lookups: neighbours)
     self.gatewayFallback = GatewayFallback(isServing: neighbours.isServing)
     self.ancestors = AncestorCache(home: home?.fileID ?? .rootDirectory, volumes: self.volumes)
     self.content = FileContentIO(volumes: self.volumes, workers: CryptoThreadPool(pool: pool))
@@ -85,7 +83,7 @@ package final class Filesystem: Sendable {
     self.format1NameCountMax = format1NameCountMax
     if let home {
       self.home = home
-      if member != nil { self.volumes.enableLeaderForwarding((home.path, home.fileID)) }
+      if role.stores(sectors.generation) { self.volumes.enableLeaderForwarding((home.path, home.fileID)) }
       self.keysFromReadcaps = KeysFromReadcaps(home: home.fileID, key: home.key)
       for cluster in home.ancestors { self.volumes.note(cluster.generation, serving: cluster.path, cluster.fileID) }
       return
@@ -104,7 +102,7 @@ package final class Filesystem: Sendable {
       throw .noKey(.rootDirectory)
     }
     self.home = .root(key: key)
-    if member != nil { self.volumes.enableLeaderForwarding((.root, .rootDirectory)) }
+    if role.stores(sectors.generation) { self.volumes.enableLeaderForwarding((.root, .rootDirectory)) }
     self.keysFromReadcaps = KeysFromReadcaps(home: .rootDirectory, key: key)
   }
 
@@ -173,7 +171,7 @@ package final class Filesystem: Sendable {
     -> InodeState.VerifiedVersion
   {
     let cached: InodeRecord? =
-      state.fileID.generation == self.sectors.generation && self.member != nil ? nil : state.lastCachedVersion?.record
+      self.role.stores(state.fileID.generation) ? nil : state.lastCachedVersion?.record
     // Another cluster may have been restored, and then uses its versions again.
     if let cached, cached.version >= record.version, cached.acceptanceDigest != record.acceptanceDigest {
       state.clearCachedVersion()
@@ -339,7 +337,7 @@ package final class Filesystem: Sendable {
       }
       // A request that exceeds the limit is performed alone.
       let taken = group.isEmpty ? requests[responses.count...responses.count] : group
-      responses += await CallContext.run(for: taken.map(\.call), at: self.member) {
+      responses += await CallContext.run(for: taken.map(\.call), as: self.role) {
         await self.performFirstRequests(taken, on: directory)
       }
     }
@@ -574,29 +572,9 @@ package final class Filesystem: Sendable {
 
   // MARK: Operations
 
-  /// Runs one operation whose answer must reflect the newest state: see `SectorCluster.confirmingReads(_:)`.
-  func confirmingReads<Value>(
-    _ body: () async throws(FilesystemError) -> Value
-  ) async throws(FilesystemError) -> Value {
-    guard let member = self.member else { return try await body() }
-    return try await member.confirmingReads(body)
-  }
-
   /// Runs one step of a stream like an operation, unless it is part of one. The step may run twice.
   func confirmingStep<Value>(_ body: () async throws(FilesystemError) -> Value) async throws(FilesystemError) -> Value {
-    ReadConfirmation.currentDeferred == nil ? try await self.confirmingReads(body) : try await body()
-  }
-
-  /// Returns when this member has applied all changes acknowledged before the call. Does nothing in a gateway.
-  func waitUntilCurrent() async throws(FilesystemError) {
-    guard let member else { return }
-    do {
-      try await Retry.duringElection { () async throws(SectorError) in
-        try await member.waitUntilCurrent()
-      }
-    } catch {
-      throw FilesystemError(error, sectorSize: member.sectorSize)
-    }
+    ReadConfirmation.currentDeferred == nil ? try await self.role.confirmingReads(body) : try await body()
   }
 
   /// Opens a session for a principal, so that it can repeat operations safely. Every member accepts the session.

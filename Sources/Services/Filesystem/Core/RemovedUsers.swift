@@ -16,24 +16,22 @@ final class RemovedUsers: Sendable {
   private static let answerLifetime: Duration = .seconds(5)
   private static let failureLifetime: Duration = .seconds(30)
 
-  private let member: SectorCluster?
+  private let role: Role
   private let lookups: RemoteLookups
   /// The answers of other clusters by user. A failure is stored for the user's directory, so that a cluster that is
   /// down costs one timeout for all its users.
   private let answers: Mutex<ApproximateLRUCache<TreePath, Answer>> = Mutex(ApproximateLRUCache(bytesMax: 1 << 20))
 
-  init(member: SectorCluster?, lookups: RemoteLookups) { (self.member, self.lookups) = (member, lookups) }
+  init(role: Role, lookups: RemoteLookups) { (self.role, self.lookups) = (role, lookups) }
 
   /// False if ``contains(_:)`` is known to be false without a call.
   func mayContain(_ user: TreePath) -> Bool {
-    self.member?.credentials.entry(user) == nil && self.cachedAnswer(for: user) != false
+    self.role.storedCredential(at: user) == nil && self.cachedAnswer(for: user) != false
   }
 
   func contains(_ user: TreePath) async -> Bool {
     guard let directory = user.parent else { return false }
-    if let roles = self.member?.roles, roles.isAuthoritativeForCredential(user) {
-      return roles.confirmsAbsence(of: user)
-    }
+    if self.role.isAuthoritativeForCredential(user) { return self.role.confirmsAbsence(of: user) }
     if let known = self.cachedAnswer(for: user) { return known }
     if self.cachedAnswer(for: directory) != nil { return false }
     let isRemoved: Bool? = try? await withTimeout(Self.timeout) { try await self.lookups.confirmsAbsence(user) }

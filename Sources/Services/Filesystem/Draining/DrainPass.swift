@@ -208,7 +208,7 @@ struct DrainPass: Sendable {
           throw .drainRefused(.containsProcesses([marks.domainPath.path]))
         }
         // Do not restore principals that this cluster has removed.
-        if let marks, let former = filesystem.member?.credentials.former(marks.domainPath.path),
+        if let marks, let former = filesystem.role.formerCredential(at: marks.domainPath.path),
           marks.serial <= former.serial
         {
           if let placeholder = try await filesystem.newestEntry(entry.name, in: target)?.entry,

@@ -427,7 +427,7 @@ package struct Drains: Sendable {
 
   /// Begins a task that takes a directory back from its cluster.
   package func beginDrain(_ path: TreePath, for caller: CallerIdentity) async throws(FilesystemError) -> TaskProgress {
-    try await self.core.requireLeadingMember()
+    try await self.core.requireLeader()
     let (place, file, generation) = try await self.checkDrain(path, for: caller)
     self.tasks.loadTasks()
     if let present = self.drainTask(file), present.record.drainedGeneration ?? generation == generation {
@@ -442,7 +442,7 @@ package struct Drains: Sendable {
 
   /// Cancels a drain that `beginDrain` has begun.
   package func cancelDrain(_ path: TreePath, for caller: CallerIdentity) async throws(FilesystemError) -> TaskProgress {
-    try await self.core.requireLeadingMember()
+    try await self.core.requireLeader()
     let (place, state, known, _) = try await self.core.resolveExistingFile(
       path, for: caller, follow: false, needsMember: true)
     try await self.core.requireFileOrRootOwner(of: known.record, place.access, caller)

@@ -100,6 +100,6 @@ enum KeyReaders {
 
   /// Whether a process has this path, as far as this cluster knows.
   private static func isProcess(_ path: TreePath, _ edit: Edit) -> Bool {
-    edit.filesystem.member?.credentials.entry(path)?.credential.claims.services.isEmpty == false
+    edit.filesystem.role.storedCredential(at: path)?.claims.services.isEmpty == false
   }
 }

@@ -160,7 +160,7 @@ struct AccessDescriptions: Sendable {
     known += await self.core.processes(in: self.core.home.path, self.core.home.fileID)
     return holders.sorted().filter { holder in
       known.contains { $0.path == holder }
-        || self.core.member?.credentials.entry(holder)?.credential.claims.services.isEmpty == false
+        || self.core.role.storedCredential(at: holder)?.claims.services.isEmpty == false
     }
   }
 }

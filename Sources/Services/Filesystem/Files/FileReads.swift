@@ -48,7 +48,7 @@ package struct FileReads: Sendable {
     of file: OpenFile, since version: Version
   ) async throws(FilesystemError) -> FileReader? {
     let state = self.core.inodes.cachedState(file.inode)
-    guard let member = self.core.member, member.generation == file.fileID.generation else { return nil }
+    guard let member = self.core.role.replica(of: file.fileID.generation) else { return nil }
     try self.core.requireNotRetired()
     guard let record = try? await member.possiblyStaleRecord(file.fileID), record.version >= version,
       let known = state.cachedVersion(at: record.version), known.record.content.part.keyEpoch == state.key?.epoch

@@ -49,12 +49,13 @@ struct OwnerRecovery: Sendable {
     -> SectorCluster
   {
     // Check first, because a redirect would name processes to any anonymous caller.
-    guard let member = self.core.member, let signature = try? BatchSignature(bytes: signature),
+    guard let member = self.core.role.replica(of: self.core.sectors.generation),
+      let signature = try? BatchSignature(bytes: signature),
       signature.isValid(
         digest: Digest32(sha256: bytes), purpose: .ownerRecovery, key: member.verifier.root.verifyingKey, cache: nil)
     else { throw .permissionDenied }
     guard self.core.home.path.isRoot else { throw self.core.parentRedirection(upTo: nil) }
-    try await self.core.waitUntilCurrent()
+    try await self.core.role.waitUntilCurrent()
     return member
   }
 }

@@ -13,7 +13,7 @@ enum RemainingFullNode {
   static func require(losing file: FileID, for successor: CredentialFile? = nil, _ edit: inout Edit)
     async throws(FilesystemError)
   {
-    guard edit.filesystem.home.path.isRoot, let cluster = edit.filesystem.member,
+    guard edit.filesystem.home.path.isRoot, let cluster = edit.filesystem.role.replica(of: .root),
       successor.map(Self.isFull) != true
     else { return }
     let members: [CredentialEntry] = cluster.credentials.processes(in: .root).filter {

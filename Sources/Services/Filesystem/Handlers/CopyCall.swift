@@ -71,7 +71,7 @@ struct CopyCall: Sendable {
   private func openSource() async throws(FilesystemError) -> FileReader {
     let reader: FileReader
     do throws(FilesystemError) {
-      reader = try await self.core.confirmingReads { () async throws(FilesystemError) in
+      reader = try await self.core.role.confirmingReads { () async throws(FilesystemError) in
         try await self.handler.reader(self.source, self.operation.caller)
       }
     } catch {

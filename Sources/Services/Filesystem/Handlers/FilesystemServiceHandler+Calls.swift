@@ -14,7 +14,7 @@ extension FilesystemServiceHandler {
   /// Whether the caller must go to the leader for a change. Read this once for each call, because an election can
   /// change it.
   func sendsToLeader(_ context: ServerContext) -> Bool {
-    context.requiresLeader && !self.filesystem.followsKeylessLeader
+    context.requiresLeader && !self.filesystem.role.followsKeylessLeader
   }
 
   /// In a streamed write: whether the caller is sent to the leader if it can resend the stream.
@@ -27,7 +27,9 @@ extension FilesystemServiceHandler {
   ) async throws(FilesystemError) -> Answer {
     let caller = try self.caller(context)
     return try await self.forwardingCommitsToLeader(context) { () async throws(FilesystemError) in
-      try await self.filesystem.confirmingReads { () async throws(FilesystemError) in try await body(request, caller) }
+      try await self.filesystem.role.confirmingReads { () async throws(FilesystemError) in
+        try await body(request, caller)
+      }
     }
   }
 
@@ -40,7 +42,7 @@ extension FilesystemServiceHandler {
     let droppable: DroppableChange? = self.droppableChange(context)
     return try await self.forwardingCommitsToLeader(context) { () async throws(FilesystemError) in
       try await CommitPacing.working(for: context.remotePeer) { () async throws(FilesystemError) in
-        try await self.filesystem.confirmingReads { () async throws(FilesystemError) in
+        try await self.filesystem.role.confirmingReads { () async throws(FilesystemError) in
           try await body(request, self.recheckedCaller(context.caller), droppable)
         }
       }
@@ -91,8 +93,7 @@ extension FilesystemServiceHandler {
   func performAccessChange<Answer>(
     _ context: ServerContext, _ body: (CallerIdentity) async throws(FilesystemError) -> Answer
   ) async throws(FilesystemError) -> Answer {
-    guard let member = self.filesystem.member else { return try await self.performMultiCommitCall(context, body) }
-    return try await member.confirmingLeadershipOnce { () async throws(FilesystemError) in
+    try await self.filesystem.role.confirmingLeadershipOnce { () async throws(FilesystemError) in
       try await self.performMultiCommitCall(context, body)
     }
   }
@@ -114,8 +115,7 @@ extension FilesystemServiceHandler {
 
   /// The caller of a change whose commit confirms a leader, which has already applied all removals of credentials.
   func callerRecheckedByFollower(_ context: ServerContext) async throws(FilesystemError) -> CallerIdentity {
-    self.filesystem.member?.isLeading ?? true
-      ? try self.caller(context) : try await self.recheckedCaller(context.caller)
+    self.filesystem.role.isFollowing ? try await self.recheckedCaller(context.caller) : try self.caller(context)
   }
 
   /// Opens a session for the caller. A session changes no file, so a follower checks the caller meanwhile.
@@ -127,7 +127,7 @@ extension FilesystemServiceHandler {
       }
     }
     // The check waits for the end of an election.
-    if self.filesystem.member?.knowsLeader == false { try await checkCaller() }
+    if self.filesystem.role.isInElection { try await checkCaller() }
     async let opening: [UInt8] = self.forwardingCommitsToLeader(context) { () async throws(FilesystemError) in
       try await self.filesystem.openSession(owner: owner)
     }
@@ -155,7 +155,9 @@ extension FilesystemServiceHandler {
   /// The caller of a change. A member that may forward the change first applies all acknowledged commits, because the
   /// caller's credential may have been removed. The leader checks only this member's credential.
   func recheckedCaller(_ caller: Caller) async throws(FilesystemError) -> CallerIdentity {
-    if WriteForwardingVolume.forwardsToLeader, caller.credential != nil { try await self.filesystem.waitUntilCurrent() }
+    if WriteForwardingVolume.forwardsToLeader, caller.credential != nil {
+      try await self.filesystem.role.waitUntilCurrent()
+    }
     return try self.confirm(caller)
   }
 }

@@ -61,16 +61,17 @@ extension FilesystemServiceHandler {
     var requests = request.makeAsyncIterator()
     guard let first = try await requests.next() else { return }
     let holder = try LeaseHolderID(request: first.holder, caller)
+    let replica: SectorCluster? = self.filesystem.role.replica(of: self.filesystem.sectors.generation)
     try await Retry.untilLeaderHasKeys { () async throws(FilesystemError) in
       do throws(SectorError) {
-        try await self.filesystem.member?.leaseStreams.admitLeaseHolder(holder, of: principal)
+        try await replica?.leaseStreams.admitLeaseHolder(holder, of: principal)
       } catch {
         throw .sector(error)
       }
     }
     try await self.redirectUnlessServing(first.path, context)
     // A gateway does not name the leader, because its callers may be unable to reach it.
-    guard let member = self.filesystem.member else {
+    guard let member = replica else {
       return try await response.write(.with { $0.renewal = first.renewal })
     }
     let rules = try await self.parts.leases.rulesAboveLeases(for: caller)

@@ -164,7 +164,7 @@ struct FilesystemSession: SessionService {
     var method: MethodDescriptor?
     do throws(FilesystemError) {
       result.result = try await RetryBudget.begin { () async throws(FilesystemError) in
-        guard operation.isChangeByPath, self.handler.filesystem.followsKeylessLeader else {
+        guard operation.isChangeByPath, self.handler.filesystem.role.followsKeylessLeader else {
           return try await self.perform(operation, rechecksCaller: false, &method)
         }
         return try await CallCommits.tracking { () async throws(FilesystemError) in
@@ -197,7 +197,7 @@ struct FilesystemSession: SessionService {
   {
     let droppable: DroppableChange? =
       operation.isChangeByPath ? DroppableChange(self.abandonment, in: self.handler.filesystem) : nil
-    return try await self.handler.filesystem.confirmingReads { () async throws(FilesystemError) in
+    return try await self.handler.filesystem.role.confirmingReads { () async throws(FilesystemError) in
       try await self.handler.performOperation(
         operation.operation, rechecksCaller ? self.handler.recheckedCaller(self.authenticatedCaller) : self.caller,
         with: self.authenticatedCaller.credential, droppable: droppable, abandonment: self.abandonment, method: &method)

@@ -19,7 +19,7 @@ extension FilesystemServiceHandler {
     let wait = Duration.milliseconds(Int64(request.waitMs))
     guard wait <= WatchLimits.waitMax else { throw FilesystemError.invalid(field: "wait_ms") }
     // Our client library watches at the leader, which learns of changes first. Plain gRPC clients may call any member.
-    if self.sendsToLeader(context), !request.anyMember { try await self.filesystem.requireLeading() }
+    if self.sendsToLeader(context), !request.anyMember { try await self.filesystem.role.refuseIfFollowing() }
     let options = WatchRequest(
       path, isRecursive: request.recursive, after: Array(request.position), wait: request.waitMs == 0 ? nil : wait)
     try await race {

@@ -380,7 +380,7 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
       guard messages.hasEndMessage else { throw FilesystemError.invalidWrite(.operationOfSeveralSteps) }
       _ = try await messages.next()
       info = try await RetryBudget.begin { () async throws(FilesystemError) -> FileInfo in
-        try await self.filesystem.confirmingReads { () async throws(FilesystemError) -> FileInfo in
+        try await self.filesystem.role.confirmingReads { () async throws(FilesystemError) -> FileInfo in
           try await self.writeInOneMessage(first, caller, droppable)
         }
       }
@@ -438,7 +438,7 @@ package struct FilesystemServiceHandler: Blocktree_V1_FilesystemService.SimpleSe
         request.droppable = droppable
         let (setting, file) = (isLast ? attributes : nil, offset == nil ? nil : info?.fileID)
         info = try await RetryBudget.begin { () async throws(FilesystemError) -> FileInfo in
-          try await self.filesystem.confirmingReads { () async throws(FilesystemError) -> FileInfo in
+          try await self.filesystem.role.confirmingReads { () async throws(FilesystemError) -> FileInfo in
             if offset == nil, info == nil, case .path(let path) = path {
               return try await self.append(step, to: path, mode: mode, unix: header.requestedUnix, request)
             }

@@ -23,7 +23,7 @@ struct LongReadPermission: Sendable {
   mutating func checkIfDue(_ reader: FileReader) async throws(FilesystemError) {
     let core: Filesystem = self.handler.filesystem
     guard core.now() - self.lastCheck >= Self.interval else { return }
-    try await core.confirmingReads { () async throws(FilesystemError) in
+    try await core.role.confirmingReads { () async throws(FilesystemError) in
       try await self.requireReadable(reader.info.fileID)
       try await reader.requireSharePermission(in: core)
     }

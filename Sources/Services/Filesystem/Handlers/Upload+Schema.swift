@@ -13,13 +13,13 @@ extension Uploads {
     _ messages: inout WriteMessages, _ request: OperationContext, isForLeader: Bool,
     checkCaller: () async throws -> Void
   ) async throws -> FileInfo {
-    guard messages.hasEndMessage, let member = self.core.member else {
+    guard messages.hasEndMessage, self.core.role.stores(self.core.sectors.generation) else {
       try await checkCaller()
       return try await self.receive(&messages, request, isForLeader: isForLeader)
     }
     _ = try await messages.next()
     // A single message can be handled again. So its commit can confirm its reads, which saves a round trip for each.
-    return try await member.confirmingReads {
+    return try await self.core.role.confirmingReads {
       try await checkCaller()
       return try await self.receive(&messages, request, isForLeader: isForLeader)
     }
@@ -75,7 +75,7 @@ extension Uploads {
       try await self.beginUpload(header: header, request)
     }
     // A client that sent an operation id can resend the stream, so redirect it to the leader to save a hop.
-    if isForLeader, header.hasOperation { try await self.core.requireLeading() }
+    if isForLeader, header.hasOperation { try await self.core.role.refuseIfFollowing() }
     return upload
   }
 

@@ -57,7 +57,7 @@ struct FileHandles: Sendable {
 
   /// Whether the caller of an open file has lost all permissions for it. Always false for files of other clusters.
   func callerLostAllAccess(_ file: OpenFile) async throws(FilesystemError) -> Bool {
-    guard let member = self.core.member, member.generation == file.fileID.generation else { return false }
+    guard let member = self.core.role.replica(of: file.fileID.generation) else { return false }
     do throws(SectorError) {
       guard let record = try await member.possiblyStaleRecord(file.fileID) else { return false }
       return file.callerLostAllAccess(by: record.attributes.part.rules)
@@ -111,10 +111,11 @@ struct FileHandles: Sendable {
   /// the same access itself.
   private func mayIssueProofs(_ process: TreePath, _ key: VerifyingKey) -> Bool {
     if key == self.core.signer.key.verifyingKey { return true }
-    guard process.parent == self.core.home.path, let entry = self.core.member?.credentials.entry(process) else {
+    guard process.parent == self.core.home.path, let claims = self.core.role.storedCredential(at: process)?.claims
+    else {
       return false
     }
-    return entry.credential.claims.keyID == key.keyID && entry.credential.claims.services.contains(.filesystem)
+    return claims.keyID == key.keyID && claims.services.contains(.filesystem)
   }
 
   // MARK: Keeping

@@ -147,7 +147,7 @@ struct ShareReview: Sendable {
 
   /// A member's own copy is new enough, because the member was up to date when it permitted the use.
   private func record(_ id: FileID) async throws(FilesystemError) -> InodeRecord? {
-    if let member = self.core.member, member.generation == id.generation {
+    if let member = self.core.role.replica(of: id.generation) {
       do { return try await member.possiblyStaleRecord(id) } catch {
         throw FilesystemError(error, sectorSize: member.sectorSize)
       }

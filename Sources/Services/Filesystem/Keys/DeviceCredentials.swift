@@ -147,7 +147,7 @@ struct DeviceCredentials: Sendable {
 
   private func isValid(_ device: DeviceClaim, for person: CredentialFile?) -> Bool {
     guard let person else { return false }
-    return device.belongs(to: person.claims, formerSerial: self.core.member?.credentials.former(device.person)?.serial)
+    return device.belongs(to: person.claims, formerSerial: self.core.role.formerCredential(at: device.person)?.serial)
   }
 
   private static func credential(in record: InodeRecord?) -> CredentialFile? {

@@ -70,18 +70,17 @@ package struct KeyHolderReview: Sendable {
   /// Checks the reported holders again: their readcaps, their credentials and this node's own keys can change.
   ///
   /// - Parameter attempted: the holders for which this has begun a task. Another walk would get no further.
-  func recheck(_ attempted: inout Set<KeyHolder>) async throws {
-    guard let member = self.core.member else { return }
+  func recheck(_ attempted: inout Set<KeyHolder>, as leader: SectorCluster) async throws {
     var present: [KeyHolder: FileID]?
-    for (holder, known) in try KeyHolder.strays(in: member) where !self.isWithdrawing(holder) {
+    for (holder, known) in try KeyHolder.strays(in: leader) where !self.isWithdrawing(holder) {
       var file: FileID? = known
       if !holder.holdsKey(of: try await self.core.newestRecord(known)) {
-        if present == nil { present = try await KeyHolder.all(in: member) }
+        if present == nil { present = try await KeyHolder.all(in: leader) }
         file = present?[holder]
-        if file == nil { try await KeyHolderIndex(member).forget(holder) }
+        if file == nil { try await KeyHolderIndex(leader).forget(holder) }
       }
       let standing: Standing? = file == nil ? nil : try? await self.standing(of: holder)
-      try await holder.noteStray(at: standing == .valid ? nil : file, in: member)
+      try await holder.noteStray(at: standing == .valid ? nil : file, in: leader)
       if file == nil { attempted.remove(holder) }
       guard case .removed(let heir)? = standing, !attempted.contains(holder), let file,
         (try? await self.core.locateInode(file))?.state.key != nil
@@ -93,7 +92,7 @@ package struct KeyHolderReview: Sendable {
 
   /// The holders that keep readcaps without a valid credential, and that no task is working on.
   package func report() async -> [Blocktree_V1_ClusterStrayKey] {
-    guard let member = self.core.member, member.isLeading, let strays = try? KeyHolder.strays(in: member) else {
+    guard let leader = self.core.role.leader, let strays = try? KeyHolder.strays(in: leader) else {
       return []
     }
     let listed: [(key: KeyHolder, value: FileID)] = Array(

@@ -50,7 +50,8 @@ struct KeyInheritance: Sendable {
   }
 
   func heir(of holder: KeyHolder, in history: CredentialHistory) -> AgreementPublicKey? {
-    guard history.formerKeyIDs.contains(holder.keyID), let verifier = self.core.member?.verifier,
+    guard history.formerKeyIDs.contains(holder.keyID),
+      let verifier = self.core.role.replica(of: self.core.sectors.generation)?.verifier,
       let file = try? history.present?.verifyAsOfIssue(with: verifier), file.credential.isPerson,
       file.credential.path == holder.principal
     else { return nil }

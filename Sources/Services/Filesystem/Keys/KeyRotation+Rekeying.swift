@@ -77,9 +77,9 @@ extension KeyRotation {
         try run.throwIfUnreachable()
         let oldKeysProblem: String = run.problem
         progress.updateRekeyMemory { $0.oldKeysProblem = oldKeysProblem }
-        if task.file == self.core.home.fileID, !run.keysOnly, run.problem.isEmpty, let member = self.core.member {
+        if task.file == self.core.home.fileID, !run.keysOnly, run.problem.isEmpty, let leader = self.core.role.leader {
           // If this fails, the next removal walks again.
-          try? await KeyUse.noteCompleteRekey(in: member)
+          try? await KeyUse.noteCompleteRekey(in: leader)
         }
         return ([withdrawn, run.problem] + run.keysNotPassedOn).filter { !$0.isEmpty }.joined(separator: "; ")
       }

@@ -35,7 +35,7 @@ extension KeyRotation {
     // credential for this path. Only the leader can.
     var former: FormerCredential?
     if directory.fileID.generation != member.generation {
-      try await self.core.requireLeading()
+      try await self.core.role.refuseIfFollowing()
       former = file.map {
         FormerCredential($0, removed: self.core.now(), isReplaced: isReplaced, verifier: member.verifier)
       }
@@ -100,7 +100,7 @@ extension KeyRotation {
   /// The credential file at a path at or below the home, in any cluster; nil when it does not exist or only other
   /// processes can read it.
   func credentialFile(at path: TreePath) async throws(FilesystemError) -> CredentialFile? {
-    if let entry = self.core.member?.credentials.entry(path) { return entry.credential }
+    if let stored = self.core.role.storedCredential(at: path) { return stored }
     guard let place = try await self.resolvedCredentialPath(path) else { return nil }
     return try await self.credentialFile(at: place)
   }
@@ -108,7 +108,7 @@ extension KeyRotation {
   /// The credential file at a path, unless it is locked out. The keys of such a credential must be replaced even if its
   /// file stays.
   func validCredentialFile(at path: TreePath) async throws(FilesystemError) -> CredentialFile? {
-    if self.core.member?.credentials.isLockedOut(path) ?? false { return nil }
+    if self.core.role.isLockedOut(path) { return nil }
     return try await self.credentialFile(at: path)
   }
 

@@ -14,7 +14,7 @@ struct KeyRotation: Sendable {
     guard let located = try await self.core.locateInode(file) else { return }
     // Begin a task that seals the old sectors with the new key, so that the old key can be dropped. Keys replaced by
     // members that do not lead wait for the next task.
-    if self.core.member?.isLeading ?? false, let path = try await self.absolutePath(of: file) {
+    if self.core.role.isLeading, let path = try await self.absolutePath(of: file) {
       _ = try await self.tasks.beginTask(.rekey, path, file)
     }
     try await self.beginKeyEpoch(of: located.state, in: located.directory, located.entry?.name) { _ in true }
@@ -229,7 +229,7 @@ struct KeyRotation: Sendable {
   private func runAgainOrReplace(
     _ task: TaskProgress, for reason: TaskReason
   ) async throws(FilesystemError) -> TaskProgress {
-    if self.core.member?.isLeading ?? false, task.requestAnotherRun() { return task }
+    if self.core.role.isLeading, task.requestAnotherRun() { return task }
     // A hold works only on the leader, so the task may have passed the file already.
     let next = reason.requester.map { TaskReason.revocationBy($0) } ?? reason
     return try await self.tasks.beginTask(.rekey, task.record.path, task.record.file, for: next)

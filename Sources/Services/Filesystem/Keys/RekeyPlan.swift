@@ -20,7 +20,8 @@ struct RekeyPlan: Sendable {
 
   init(_ progress: TaskProgress, _ core: Filesystem) async throws(FilesystemError) {
     let memory: RekeyMemory = progress.rekeyMemory
-    let maySkipWalk: Bool = memory.maySkipWalk && core.member.map(KeyUse.isComplete) == true
+    let maySkipWalk: Bool =
+      memory.maySkipWalk && core.role.replica(of: core.sectors.generation).map(KeyUse.isComplete) == true
     let key: Digest32? = maySkipWalk ? progress.record.revokedPrincipal?.keyID : nil
     guard key != nil || !memory.missed.isEmpty else {
       progress.updateRekeyMemory { $0.silentSite = nil }

@@ -34,17 +34,16 @@ struct RemovalReports: Sendable {
     if let failure { throw failure }
   }
 
-  /// Begins a task for each report from below, while there is room. The leader calls this.
-  func beginTasks(in tasks: TaskQueue) async throws(FilesystemError) {
-    guard let member = self.core.member else { return }
-    for removal in (try? ReportedRemoval.all(in: member)) ?? []
+  /// Begins a task for each report from below, while there is room.
+  func beginTasks(in tasks: TaskQueue, as leader: SectorCluster) async throws(FilesystemError) {
+    for removal in (try? ReportedRemoval.all(in: leader)) ?? []
     where tasks.table.unfinishedTasks.count < TaskTable.countMax {
       let holder: TaskRecord.RevokedPrincipal = TaskRecord.RevokedPrincipal(
         principal: removal.principal, keyID: removal.keyID, keysOnly: removal.keysOnly)
       let task: TaskProgress = try await tasks.beginTask(
         .rekey, self.core.home.path, self.core.home.fileID, withdrawing: holder)
       task.updateRekeyMemory { $0.wasReportedFromBelow = true }
-      do { try await removal.remove(from: member) } catch { throw .sector(error) }
+      do { try await removal.remove(from: leader) } catch { throw .sector(error) }
     }
   }
 }

@@ -20,17 +20,16 @@ struct SiteKeyWatch {
 
   init(keys: KeyRotation) { self.review = KeyHolderReview(keys: keys) }
 
-  /// This member must lead.
-  mutating func checkIfDue() async throws {
+  mutating func checkIfDue(as leader: SectorCluster) async throws {
     let core: Filesystem = self.review.keys.core
-    guard let member = core.member, !core.home.path.isRoot else { return }
+    guard !core.home.path.isRoot else { return }
     let above: ArraySlice<InodeRecord> = core.ancestors.ancestorRecords ?? []
     let owner: TreePath? = above.last?.attributes.part.rules.owner
     let readcaps: [Readcap] = above.last?.attributes.part.readcaps ?? []
     let ownerKeys: Set<KeyHolder> = Set(readcaps.filter { $0.principal == owner }.map { KeyHolder($0) })
     guard ContinuousClock.now >= self.nextCheck || ownerKeys != self.ownerKeys else { return }
 
-    let index: (holders: [KeyHolder: FileID], hasIsolation: Bool) = try await KeyHolderIndex(member).read()
+    let index: (holders: [KeyHolder: FileID], hasIsolation: Bool) = try await KeyHolderIndex(leader).read()
     self.nextCheck = ContinuousClock.now + Self.interval
     self.ownerKeys = ownerKeys
     var holders: [KeyHolder: FileID] = index.holders
@@ -41,6 +40,6 @@ struct SiteKeyWatch {
       for readcap in home.attributes.part.readcaps { holders[KeyHolder(readcap)] = home.fileID }
     }
     if !hasIsolation { holders = holders.filter { $0.key.principal == owner } }
-    try await self.review.noteRemoved(among: holders, in: member)
+    try await self.review.noteRemoved(among: holders, in: leader)
   }
 }

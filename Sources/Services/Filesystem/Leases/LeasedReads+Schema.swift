@@ -21,7 +21,7 @@ extension LeasedReads {
     _ message: Blocktree_V1_LeaseRequest, _ caller: CallerIdentity
   ) throws(FilesystemError) -> LeaseRequest? {
     let holder = try LeaseHolderID(request: message.holder, caller)
-    return self.core.member?.leases.makeTicket().map { LeaseRequest(holder: holder, ticket: $0, waits: message.waits) }
+    return self.core.role.leases?.makeTicket().map { LeaseRequest(holder: holder, ticket: $0, waits: message.waits) }
   }
 }
 

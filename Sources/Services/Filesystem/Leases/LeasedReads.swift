@@ -58,7 +58,7 @@ struct LeasedReads: Sendable {
   }
 
   func grant(_ lease: LeaseRequest, for read: LeasedRead) async -> LeaseGrant? {
-    await self.core.member?.leases.grant([read], waits: lease.waits).first ?? nil
+    await self.core.role.leases?.grant([read], waits: lease.waits).first ?? nil
   }
 
   /// Runs a read of content that the caller knows from a lease. It may see a state up to two seconds old.
@@ -67,8 +67,10 @@ struct LeasedReads: Sendable {
   func readingLeasedContent<Value>(
     after logIndex: UInt64, _ read: () async throws(FilesystemError) -> Value
   ) async throws(FilesystemError) -> Value {
-    guard logIndex > 0, let member = self.core.member else { return try await read() }
-    return try await self.core.confirmingReads { () async throws(FilesystemError) -> Value in
+    guard logIndex > 0, let member = self.core.role.replica(of: self.core.sectors.generation) else {
+      return try await read()
+    }
+    return try await self.core.role.confirmingReads { () async throws(FilesystemError) -> Value in
       await member.leaseStreams.relyOnLeases(upTo: logIndex)
       return try await read()
     }
@@ -88,12 +90,13 @@ struct LeasedReads: Sendable {
     let isFiltered: Bool =
       mayBeFiltered && place.access.permitsFilteredListing(of: directory.attributes.part, for: caller)
     // Recalls reveal when files in the directory change, as a watch does.
-    guard let member = self.core.member, let principal = caller.path, directory.attributes.part.type == .directory,
+    guard let member = self.core.role.replica(of: directory.fileID.generation), let principal = caller.path,
+      directory.attributes.part.type == .directory,
       isFiltered || place.access.permitsEntering(directory.attributes.part, with: .read, for: caller)
     else { return nil }
     // No recall would report the change of a symbolic link on the way, or of a directory in another cluster. For the
     // home and the directories above it, see `rulesAboveLeases(for:)`.
-    guard reference.fileByID != nil || place.path == reference.path, directory.fileID.generation == member.generation,
+    guard reference.fileByID != nil || place.path == reference.path,
       place.way.dropFirst().allSatisfy({ $0.fileID.generation == member.generation })
     else { return nil }
     let credential = Set([principal, caller.credentialPath ?? principal]).sorted().compactMap {

@@ -54,7 +54,7 @@ struct LeadingDirectories: Sendable {
     for entry in passed {
       if self.towardShares.contains(entry.fileID) || self.towardCredentials?.contains(entry.name) == true {
         selection.shown.insert(entry.name)
-      } else if entry.fileID.generation != self.core.member?.generation {
+      } else if !self.core.role.stores(entry.fileID.generation) {
         remote.append(entry)
       }
     }
@@ -76,8 +76,8 @@ struct LeadingDirectories: Sendable {
 
   /// Empty in a gateway, which has no index.
   private func namesTowardIndexedCredentials() async throws(FilesystemError) -> Set<PathComponent> {
-    guard let member = self.core.member else { return [] }
-    try await self.core.waitUntilCurrent()
+    guard let member = self.core.role.replica(of: self.core.sectors.generation) else { return [] }
+    try await self.core.role.waitUntilCurrent()
     let paths: [TreePath] = (member.credentials.all + member.credentials.lockedOut).map(\.path)
     return Set(
       paths.filter { self.path.isAncestor(of: $0) }.compactMap { $0.components.dropFirst(self.path.depth).first })

@@ -28,7 +28,7 @@ struct NodeOnlyKey: Sendable {
       let isNode: Bool = claims.services.contains(.filesystem) || claims.services.contains(.sector)
       return !isNode && claims.agreementKeyID == readcap.recipientKeyID
     }
-    if self.core.member?.roles.confirmsAbsence(of: readcap.principal) == true { return false }
+    if self.core.role.confirmsAbsence(of: readcap.principal) { return false }
     return try await !self.core.remoteLookups.confirmsAbsence(readcap.principal)
   }
 }

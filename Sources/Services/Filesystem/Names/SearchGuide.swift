@@ -21,7 +21,7 @@ struct SearchGuide: Sendable {
   ///
   /// - Parameter checksKeys: whether to lead to the directories whose keys a restore can lose, too.
   init(forCredentialsIn core: Filesystem, checksKeys: Bool) async throws(FilesystemError) {
-    guard let member = core.member else { return }
+    guard let member = core.role.replica(of: core.sectors.generation) else { return }
     do throws(SectorError) {
       try await member.waitUntilCurrent()
       if checksKeys { self.inodes = try await CutOffDirectories.withAncestors(in: member) }
@@ -40,7 +40,9 @@ struct SearchGuide: Sendable {
   /// Leads to all directories that may have a trash.
   init(forTrashIn core: Filesystem, _ caller: CallerIdentity) async throws(FilesystemError) {
     // Other callers get a list of closed directories. It must not reveal which of these have a trash.
-    guard let member = core.member, try await core.ownsRootDirectory(caller) else { return }
+    guard let member = core.role.replica(of: core.sectors.generation), try await core.ownsRootDirectory(caller) else {
+      return
+    }
     do { try await member.waitUntilCurrent() } catch { throw FilesystemError(error, sectorSize: member.sectorSize) }
     self.marked = try? await MarkedDirectories(member.store, within: MarkedDirectories.timeInCallMax)
     if self.marked?.isComplete == true { self.generation = member.generation }

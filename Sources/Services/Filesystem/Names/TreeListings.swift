@@ -26,7 +26,7 @@ struct TreeListings: Sendable {
     let first: Listings.Page = try await self.listings.page(
       of: directory, count: count, lease: lease, turns: self.turns, filling: filling, for: caller)
     var found: [Listing] = [Listing(names: [], page: first)]
-    guard first.leasedRead != nil, let keeper = self.listings.core.member?.leases else { return (found[0], []) }
+    guard first.leasedRead != nil, let keeper = self.listings.core.role.leases else { return (found[0], []) }
     var guesses: ListingGuesses = guesses
     guesses.begin(with: first.entries)
     while keeper.hasTimeForGuess(lease.ticket), !Task.isCancelled, let guess = guesses.next() {

@@ -88,7 +88,7 @@ struct OpenFileActor: ActorBehaviour {
     self.headroom = headroom
     defer { withExtendedLifetime(memory) {} }
     do throws(FilesystemError) {
-      let info: FileInfo? = try await self.parts.core.confirmingReads { () async throws(FilesystemError) in
+      let info: FileInfo? = try await self.parts.core.role.confirmingReads { () async throws(FilesystemError) in
         try await joined.commit(to: self.file, under: lock, self.parts)
       }
       guard let info else { return nil }
@@ -124,7 +124,7 @@ struct OpenFileActor: ActorBehaviour {
     if let info = try await self.writeJoined(write, under: lock) { return info }
     do throws(FilesystemError) {
       let info = try await Retry.whileBusy { () async throws(FilesystemError) in
-        try await self.parts.core.confirmingReads { () async throws(FilesystemError) in
+        try await self.parts.core.role.confirmingReads { () async throws(FilesystemError) in
           try await self.parts.writes.changeContent(self.file, write.change, under: lock, write.request)
         }
       }

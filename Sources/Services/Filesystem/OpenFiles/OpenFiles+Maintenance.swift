@@ -164,7 +164,7 @@ extension OpenFiles {
       let opened = files[start..<min(start + LockLimits.renewedHoldersMax, files.count)].map(\.opening)
       await Self.withRenewalTimeout { try? await volume.keepOpen(opened, closed: []) }
     }
-    guard let member = self.filesystem.member, member.generation == generation else { return }
+    guard let member = self.filesystem.role.replica(of: generation) else { return }
     for file in files {
       guard let record = try? await member.possiblyStaleRecord(file.fileID) else { continue }
       // A caller that has lost all permissions must not block others with its locks.

@@ -84,7 +84,7 @@ package struct PendingCollector: Sendable {
   package func cleanUpMarkedInodes(
     _ round: inout MarkedInodeScan, stepsOlderThan steps: Int64?, uploadsOlderThan uploads: Int64?
   ) async throws(FilesystemError) -> (settled: Int, removed: Int) {
-    guard let member = self.core.member else { return (0, 0) }
+    guard let member = self.core.role.replica(of: self.core.sectors.generation) else { return (0, 0) }
     let inodes: [UInt64]
     do { inodes = try member.store.inodes(flag: .pendingMark) } catch {
       throw .sector(SectorError(error, generation: self.core.sectors.generation))
@@ -145,7 +145,7 @@ package struct PendingCollector: Sendable {
   /// Deletes the pieces that earlier attempts of an operation have left in this node's cluster. An attempt that is
   /// still running fails then. Cleanup deletes the pieces that this misses.
   func removeEarlierAttempts(of request: OperationContext) async {
-    guard let member = self.core.member, let operation = request.operation,
+    guard let member = self.core.role.replica(of: self.core.sectors.generation), let operation = request.operation,
       let inodes = try? member.store.inodes(flag: .pendingMark)
     else { return }
     func isAttempt(_ record: InodeRecord) -> Bool {
@@ -178,7 +178,7 @@ package struct PendingCollector: Sendable {
   /// Deletes a file that was just closed, if it has no name and no process has it open.
   func removeUnlinked(_ file: FileID) async throws(FilesystemError) {
     let record: InodeRecord?
-    if let member = self.core.member, member.generation == file.generation {
+    if let member = self.core.role.replica(of: file.generation) {
       // A slightly stale copy is enough: cleanup later deletes the files that this misses.
       do { record = try await member.possiblyStaleRecord(file) } catch {
         throw FilesystemError(error, sectorSize: member.sectorSize)

@@ -131,7 +131,7 @@ final class ConsentScan: Sendable {
     var linkedFrom: [FileID: String?] = [:]
     // A shared folder that the caller may take out, but not bring back.
     var oneWayFolder: Visit?
-    var room: Int = core.member == nil ? Self.entriesAtGatewayMax : Self.entriesMax
+    var room: Int = core.role.stores(core.sectors.generation) ? Self.entriesMax : Self.entriesAtGatewayMax
     if !isRestricted, start.crossing.to != nil { room = Self.entriesInSearchMax }
     while var visit = waiting.popLast() {
       try await WalkStep.begin()

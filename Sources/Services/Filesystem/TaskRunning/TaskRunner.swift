@@ -20,13 +20,13 @@ package struct TaskRunner: Sendable {
       group.addTask { await self.findSiteHandovers(jobs) }
       group.addTask { await self.recheckKeyHolders(jobs) }
       while !Task.isCancelled {
-        let moment = self.core.member?.stateRevision
+        let moment = self.core.role.stateRevision
         let soonest = ContinuousClock.now + .milliseconds(400)
-        if self.core.member?.isLeading ?? false {
+        if let leader = self.core.role.leader {
           self.tasks.loadTasks()
-          await self.tasks.loadHandovers()
+          await self.tasks.loadHandovers(as: leader)
           await jobs.attempt("beginning tasks for removals at sites") {
-            try await RemovalReports(core: self.core).beginTasks(in: self.tasks)
+            try await RemovalReports(core: self.core).beginTasks(in: self.tasks, as: leader)
           }
           self.tasks.table.setPreferredOwners(
             Set(await self.core.ownersWithReservedCapacity().map { TaskQuotaOwner($0) }))
@@ -37,7 +37,7 @@ package struct TaskRunner: Sendable {
         // Check regularly even without a change, because the owners may be changed in another cluster.
         try? await ProcessWideTimer.next(every: .seconds(4)) {
           ContinuousClock.now >= soonest
-            && (self.tasks.table.hasUnfinishedTasks || self.core.member?.stateRevision != moment)
+            && (self.tasks.table.hasUnfinishedTasks || self.core.role.stateRevision != moment)
         }
       }
       self.tasks.table.dropUnfinishedTasks()
@@ -47,9 +47,11 @@ package struct TaskRunner: Sendable {
   private func findSiteHandovers(_ jobs: JobMonitor) async {
     var nextSurvey: ContinuousClock.Instant = .now
     while !Task.isCancelled {
-      if self.core.member?.isLeading ?? false {
+      if let leader = self.core.role.leader {
         if .now >= nextSurvey {
-          await jobs.attempt("finding handovers at sites") { try await self.tasks.handovers.sites.survey(self.core) }
+          await jobs.attempt("finding handovers at sites") {
+            try await self.tasks.handovers.sites.survey(self.core, as: leader)
+          }
           nextSurvey = .now + SiteHandovers.surveyInterval
         }
         await self.tasks.handovers.addDueSiteTasks(to: self.tasks.table, in: self.core)
@@ -64,10 +66,11 @@ package struct TaskRunner: Sendable {
     while !Task.isCancelled {
       try? await ProcessWideTimer.next(every: .seconds(4)) { false }
       await jobs.attempt("finding removed key holders") {
-        if self.core.member?.isLeading == true { try await siteKeys.checkIfDue() }
+        if let leader = self.core.role.leader { try await siteKeys.checkIfDue(as: leader) }
       }
       await jobs.attempt("withdrawing the keys of removed holders") {
-        if self.core.member?.isLeading == true { try await KeyHolderReview(keys: self.keys).recheck(&attempted) }
+        guard let leader = self.core.role.leader else { return }
+        try await KeyHolderReview(keys: self.keys).recheck(&attempted, as: leader)
       }
     }
   }

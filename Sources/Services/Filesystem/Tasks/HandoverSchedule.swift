@@ -28,8 +28,9 @@ final class HandoverSchedule: Sendable {
   ///
   /// - Parameter followsMoves: whether to begin again if a folder has moved, so that its task has the present path.
   ///   Finding a path reads directories, so only listings ask for it.
-  func addDueTasks(to table: TaskTable, in core: Filesystem, followsMoves: Bool = false) async {
-    guard let member = core.member, let folders = try? Set(ShareIndex(member).handovers()) else { return }
+  func addDueTasks(to table: TaskTable, in core: Filesystem, as leader: SectorCluster, followsMoves: Bool = false) async
+  {
+    guard let folders = try? Set(ShareIndex(leader).handovers()) else { return }
     let marked: Set<FileID> = folders.union(self.sites.folders)
     self.attempts.withLock { attempts in
       for (folder, attempt) in attempts where !marked.contains(folder) {

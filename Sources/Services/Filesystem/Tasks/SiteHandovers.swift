@@ -24,11 +24,10 @@ final class SiteHandovers: Sendable {
   }
 
   /// A site that does not answer waits for the next call.
-  func survey(_ core: Filesystem) async throws {
-    guard let member = core.member else { return }
-    let children: [ChildCluster] = try await ChildCluster.all(below: member)
+  func survey(_ core: Filesystem, as leader: SectorCluster) async throws {
+    let children: [ChildCluster] = try await ChildCluster.all(below: leader)
     let able: [ChildCluster] = children.filter { child in
-      member.credentials.processes(in: child.path).contains {
+      leader.credentials.processes(in: child.path).contains {
         $0.process.hosts(.sector) && $0.process.hosts(.filesystem)
       }
     }
@@ -43,7 +42,7 @@ final class SiteHandovers: Sendable {
   }
 
   private func add(_ folder: FileID, in core: Filesystem) {
-    guard core.member?.isLeading == true, folder.generation != core.sectors.generation,
+    guard core.role.isLeading, folder.generation != core.sectors.generation,
       !core.home.ancestors.contains(where: { $0.generation == folder.generation })
     else { return }
     self.marked.withLock { if $0.count < ShareIndex.countMax { $0.insert(folder) } }

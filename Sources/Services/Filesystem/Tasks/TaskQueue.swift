@@ -54,7 +54,7 @@ package struct TaskQueue: Sendable {
       // If there is no room, use one task for the whole home. It includes this work, and exists at most once.
       if kind == .rekey, room != .share {
         // Members that do not lead would store another such task each time.
-        try await self.core.requireLeading()
+        try await self.core.role.refuseIfFollowing()
         return try await self.beginTask(.rekey, self.core.home.path, self.core.home.fileID)
       }
       throw FilesystemError(
@@ -94,41 +94,38 @@ package struct TaskQueue: Sendable {
   /// The cluster's unfinished tasks. The latest changes may be missing, because this member reads its own copy.
   func unfinishedTasks() -> [TaskProgress] {
     // Members that do not lead are not told when a task ends, so read the list again.
-    if !(self.core.member?.isLeading ?? false) { self.table.dropUnfinishedTasks() }
+    if !self.core.role.isLeading { self.table.dropUnfinishedTasks() }
     self.loadTasks()
     return self.table.unfinishedTasks
   }
 
   /// Reads all stored tasks. Skips those that cannot be read now.
   func loadTasks() {
-    for (id, bytes) in (try? self.core.member?.tasks.all()) ?? [:] {
+    for (id, bytes) in (try? self.core.role.storedTasks()) ?? [:] {
       if let record = try? TaskRecord(id: id, bytes: bytes) { self.table.noteLoaded(record) }
     }
   }
 
   /// Adds the handovers that are due.
-  func loadHandovers() async { await self.handovers.addDueTasks(to: self.table, in: self.core) }
+  func loadHandovers(as leader: SectorCluster) async {
+    await self.handovers.addDueTasks(to: self.table, in: self.core, as: leader)
+  }
 
   // MARK: Calls
 
   /// The tasks for files at or below a path: first unfinished ones, oldest first, then recently finished ones. Only the
   /// owner of the path and the owner of the root directory may list them.
   package func tasks(at path: TreePath, for caller: CallerIdentity) async throws(FilesystemError) -> [TaskProgress] {
-    try await self.core.requireLeadingMember()
+    let leader: SectorCluster = try await self.core.requireLeader()
     try await self.core.requireFileOrRootOwner(of: path, caller)
     self.loadTasks()
-    await self.handovers.addDueTasks(to: self.table, in: self.core, followsMoves: true)
+    await self.handovers.addDueTasks(to: self.table, in: self.core, as: leader, followsMoves: true)
     return Array(self.table.all.filter { path.isSameOrAncestor(of: $0.record.path) }.prefix(1_000))
   }
 
   /// Whether a directory at or below a path is being taken back.
   func isDrainingAtOr(below path: TreePath) throws(FilesystemError) -> Bool {
-    guard let member = self.core.member else { return false }
-    let tasks: [String: [UInt8]]
-    do { tasks = try member.tasks.all() } catch {
-      throw FilesystemError(error, sectorSize: self.core.sectors.sectorSize)
-    }
-    return tasks.contains { id, bytes in
+    try self.core.role.storedTasks().contains { id, bytes in
       guard let task = try? TaskRecord(id: id, bytes: bytes) else { return false }
       return task.kind == .drain && path.isSameOrAncestor(of: task.path)
     }

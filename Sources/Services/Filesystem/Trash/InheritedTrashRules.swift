@@ -20,16 +20,16 @@ struct InheritedTrashRules: Sendable {
   func run(_ jobs: JobMonitor) async {
     await PeriodicJob.run(every: Self.updateInterval) { _ in
       await jobs.attempt("copying trash rules to delegated directories") {
-        if self.filesystem.member?.isLeading ?? false { try await self.update(atOrBelow: self.filesystem.home.path) }
+        if self.filesystem.role.isLeading { try await self.update(atOrBelow: self.filesystem.home.path) }
       }
     }
   }
 
   /// Updates the copies in the directories that this cluster stores. Tries all of them before it throws.
   func update(atOrBelow path: TreePath) async throws {
-    let directories: Set<TreePath> = self.filesystem.member?.credentials.sectorHostDirectories ?? []
+    let directories: Set<TreePath> = self.filesystem.role.sectorHostDirectories
     var failure: (any Error)?
-    for directory in directories.union(self.filesystem.gatewayDirectories).sorted()
+    for directory in directories.union(self.filesystem.role.gatewayDirectories).sorted()
     where path.isSameOrAncestor(of: directory) {
       do {
         try await self.update(directory)

@@ -22,7 +22,7 @@ struct KeptWalk: Sendable {
       return
     }
     var marked: MarkedDirectories?
-    if let member = self.core.member {
+    if let member = self.core.role.replica(of: self.core.sectors.generation) {
       marked = try? await MarkedDirectories(member.store, within: MarkedDirectories.timeInCallMax)
     }
     var waiting: [(InodeState, [InodeRecord])] = [(top, place.wayRecords.filter { $0.fileID != top.fileID })]
@@ -50,7 +50,7 @@ struct KeptWalk: Sendable {
 
   private func mayFindItems(below top: FileID) -> Bool {
     // The ledger knows nothing of items that the parent cluster has kept in a folder from before the delegation.
-    self.core.member?.generation != top.generation || self.ledger.record != nil || self.ledger.hasChangeReport
+    !self.core.role.stores(top.generation) || self.ledger.record != nil || self.ledger.hasChangeReport
   }
 
   private func versions(at place: ResolvedPath) async throws(FilesystemError) -> KeptBatch? {

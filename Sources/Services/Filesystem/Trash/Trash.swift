@@ -56,7 +56,9 @@ struct Trash: Sendable {
         let seconds = try await self.retentionSeconds(at: place) ?? request.defaultSecondsInTrash
         keptSeconds = .success(seconds > 0 ? min(seconds, TrashName.keptSecondsMax) : restored?.keptSeconds)
         // This may fail on a follower. Then the trash was registered when the directory got its rule.
-        if seconds > 0, self.filesystem.member != nil { try? await self.ledger.register() }
+        if seconds > 0, self.filesystem.role.stores(self.filesystem.sectors.generation) {
+          try? await self.ledger.register()
+        }
       } catch {
         keptSeconds = .failure(error)
       }
@@ -86,7 +88,7 @@ struct Trash: Sendable {
 
   /// Whether a client may have a file open. Only the leader of the file's cluster knows for certain.
   func isOpenOrUnknown(_ file: FileID) async -> Bool {
-    if let member = self.filesystem.member, member.generation == file.generation {
+    if let member = self.filesystem.role.replica(of: file.generation) {
       let mayBeOpen: Bool = member.openFiles.mayBeOpen(file)
       if member.isLeading || !mayBeOpen { return mayBeOpen }
     }

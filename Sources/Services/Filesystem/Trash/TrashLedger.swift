@@ -20,7 +20,6 @@ struct TrashLedger: Sendable {
   let filesystem: Filesystem
   let observer: any TrashObserver
 
-  private var member: SectorCluster? { self.filesystem.member }
   var nowSeconds: Int64 { self.filesystem.now() / 1_000_000_000 }
 
   /// Tells the leader that there is a trash to look after.
@@ -35,7 +34,7 @@ struct TrashLedger: Sendable {
   /// Registers the trash before it gets an item. A gateway redirects to a member instead, if its cluster has one that
   /// can read directories. Otherwise the gateway adds the item, and the next regular check finds it.
   func prepareForItem(mayRedirect: Bool) async throws(FilesystemError) {
-    if self.member != nil { return try await self.register() }
+    if self.filesystem.role.stores(self.filesystem.sectors.generation) { return try await self.register() }
     guard mayRedirect else { return }
     do throws(FilesystemError) { _ = try await self.filesystem.requireMember() } catch {
       if case .sector(.notLeader) = error { throw error }
@@ -45,17 +44,17 @@ struct TrashLedger: Sendable {
   /// Tells the leader that items were added, restored or deleted, so that it counts them again soon.
   func requestScan() async {
     self.observer.didChangeItems()
-    guard let member, !member.isLeading, self.record != nil, !self.hasChangeReport else { return }
+    guard self.filesystem.role.isFollowing, self.record != nil, !self.hasChangeReport else { return }
     // If this fails, the leader still checks a registered trash once an hour.
     try? await self.filesystem.setTask(ClusterTrashRecord.changeID, [1])
   }
 
   /// Whether another member has changed the trash since the leader last checked it.
-  var hasChangeReport: Bool { (try? self.member?.tasks.all())?[ClusterTrashRecord.changeID] != nil }
+  var hasChangeReport: Bool { (try? self.filesystem.role.storedTasks())?[ClusterTrashRecord.changeID] != nil }
 
   /// The cluster's trash record; nil if there was never any trash.
   var record: ClusterTrashRecord? {
-    guard let bytes = try? self.member?.tasks.all()[ClusterTrashRecord.id] else { return nil }
+    guard let bytes = try? self.filesystem.role.storedTasks()[ClusterTrashRecord.id] else { return nil }
     // The record of a newer release cannot be read. Count again.
     return ClusterTrashRecord(bytes: bytes) ?? ClusterTrashRecord(clock: TrashClock(now: self.nowSeconds))
   }

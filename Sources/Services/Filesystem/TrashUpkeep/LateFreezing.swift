@@ -11,7 +11,7 @@ enum LateFreezing {
   static func freeze(
     among entries: [DirectoryEntry], in directory: InodeState, below way: [InodeRecord], _ core: Filesystem
   ) async throws(FilesystemError) {
-    guard core.member != nil else { return }
+    guard core.role.stores(core.sectors.generation) else { return }
     let groups: [Generation: [DirectoryEntry]] = Dictionary(
       grouping: entries.filter(\.name.isInTrash), by: \.fileID.generation)
     for (_, entries) in groups.sorted(by: { $0.key > $1.key }) {

@@ -17,7 +17,7 @@ struct TrashDeleter: Sendable {
 
   /// Throws `taskStopped` if the work must end.
   func requireRunning() throws(FilesystemError) {
-    guard !Task.isCancelled, !self.needsLeadership || self.filesystem.member?.isLeading ?? false else {
+    guard !Task.isCancelled, !self.needsLeadership || self.filesystem.role.isLeading else {
       throw .taskStopped
     }
   }

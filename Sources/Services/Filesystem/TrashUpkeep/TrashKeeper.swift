@@ -40,7 +40,7 @@ package struct TrashKeeper: Sendable {
   var ledger: TrashLedger { TrashLedger(filesystem: self.filesystem, observer: self.state) }
   /// How often this node has searched the trash for items that can make room.
   package var searchCount: UInt64 { self.state.roomSearches.count }
-  private var member: SectorCluster? { self.filesystem.member }
+  private var role: Role { self.filesystem.role }
 
   /// Counts the items in the trash, and deletes expired ones.
   ///
@@ -50,12 +50,12 @@ package struct TrashKeeper: Sendable {
   /// - Returns: the findings; nil if nothing was checked, because there is no trash, this process does not lead, or the
   ///   cluster accepts no changes.
   func scan(elapsed elapsedSeconds: Int64?, entersSites: Bool = true) async throws(FilesystemError) -> TrashScan? {
-    guard let member, member.isLeading, member.freeze == .open, var record = self.ledger.record else { return nil }
+    guard let leader = self.role.leader, leader.freeze == .open, var record = self.ledger.record else { return nil }
     record.clock.recordCheck(at: self.ledger.nowSeconds, elapsed: elapsedSeconds)
     if self.ledger.hasChangeReport { try await self.filesystem.setTask(ClusterTrashRecord.changeID, []) }
     self.state.changeFlag.forgetChanges()
     var scan = TrashScan(
-      self.filesystem, record.clock, visiting: try? await MarkedDirectories(member.store), entersSites: entersSites)
+      self.filesystem, record.clock, visiting: try? await MarkedDirectories(leader.store), entersSites: entersSites)
     try await scan.countAndPurge()
     (record.itemCount, record.byteCount) = (scan.itemCount, scan.byteCount)
     try await self.filesystem.setTask(ClusterTrashRecord.id, record.bytes)
@@ -68,9 +68,9 @@ package struct TrashKeeper: Sendable {
   }
 
   /// Gateways add items without registering the trash.
-  private var hasGateways: Bool { !self.filesystem.gatewayDirectories.isEmpty }
+  private var hasGateways: Bool { !self.filesystem.role.gatewayDirectories.isEmpty }
 
-  private var isPostponable: Bool { (try? self.member?.tasks.all())?[ClusterTrashRecord.postponableID] != nil }
+  private var isPostponable: Bool { (try? self.role.storedTasks())?[ClusterTrashRecord.postponableID] != nil }
 
   /// Manages the trash until the task is cancelled.
   ///
@@ -90,30 +90,32 @@ package struct TrashKeeper: Sendable {
     while !Task.isCancelled {
       let (former, seen, siteCheck) = (last, moment, nextSiteCheck)
       try? await ProcessWideTimer.next(every: .seconds(8)) {
-        guard let former else { return self.member?.stateRevision != seen }
-        guard let member = self.member, member.isLeading else { return true }
+        guard let former else { return self.role.stateRevision != seen }
+        guard let leader = self.role.leader else { return true }
         return siteCheck <= .now || self.isScanDue(after: former)
-          || self.state.fullDisk.hasUnhandledRefusals(of: member)
+          || self.state.fullDisk.hasUnhandledRefusals(of: leader)
       }
-      moment = self.member?.stateRevision
+      moment = self.role.stateRevision
       await jobs.attempt("registering the trash") {
-        if self.member?.isLeading == true, self.ledger.hasChangeReport || self.hasGateways {
+        if self.role.isLeading, self.ledger.hasChangeReport || self.hasGateways {
           try await self.ledger.register()
         }
       }
-      guard let member, member.isLeading, self.ledger.record != nil else {
-        if let member { self.state.fullDisk.noteRefusalsHandled(of: member) }
+      guard let leader = self.role.leader, self.ledger.record != nil else {
+        if let member = self.role.replica(of: self.filesystem.sectors.generation) {
+          self.state.fullDisk.noteRefusalsHandled(of: member)
+        }
         jobs.clear(job)
         last = nil
         continue
       }
-      await RoomMaker(keeper: self, generation: member.generation).makeRoomForUnknownWriters()
+      await RoomMaker(keeper: self, generation: leader.generation).makeRoomForUnknownWriters()
       if self.ledger.hasChangeReport { self.state.changeFlag.noteChange() }
       let entersSites: Bool = siteCheck <= .now
       if let last, !entersSites, !self.isScanDue(after: last) { continue }
       let begin = ContinuousClock.now
       if last == nil, begin < endOfStart, !self.state.changeFlag.isChanged, self.isPostponable,
-        member.store.scrubPassByteCount >= TrashSchedule.largeStoreByteCountMin
+        leader.store.scrubPassByteCount >= TrashSchedule.largeStoreByteCountMin
       {
         continue
       }
@@ -124,7 +126,7 @@ package struct TrashKeeper: Sendable {
       }
       if !hasSucceeded {
         // The check's own changes must not displace any items.
-        self.state.fullDisk.noteRefusalsHandled(of: member)
+        self.state.fullDisk.noteRefusalsHandled(of: leader)
         self.state.changeFlag.noteChange()
       }
       last = PreviousTrashScan(

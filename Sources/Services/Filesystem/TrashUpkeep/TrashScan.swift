@@ -161,7 +161,7 @@ struct TrashScan: Sendable {
   /// Prepares the visit of a delegated directory. Returns false to skip it, as when its own cluster checks its trash.
   private func enterSite(_ record: InodeRecord) -> Bool {
     guard self.entersSites, let generation = record.attributes.part.servedByGeneration,
-      let credentials = self.filesystem.member?.credentials
+      let credentials = self.filesystem.role.replica(of: self.filesystem.sectors.generation)?.credentials
     else { return false }
     for path in credentials.sectorHostDirectories {
       let members = credentials.processes(in: path).filter {
@@ -175,7 +175,7 @@ struct TrashScan: Sendable {
   }
 
   /// Whether this cluster stores an inode. Only such directories have marks.
-  private func isStoredHere(_ file: FileID) -> Bool { file.generation == self.filesystem.member?.generation }
+  private func isStoredHere(_ file: FileID) -> Bool { self.filesystem.role.stores(file.generation) }
 
   /// Whether a directory contains items in the trash, at any depth, that have not expired.
   private func containsUnexpired(

@@ -238,7 +238,7 @@ private struct Watch {
     let path = self.request.path
     return try await self.withConfirmedReads { () async throws(FilesystemError) -> [WatchEvent] in
       // Wait until this member has applied all changes that were acknowledged before this call.
-      try await self.filesystem.waitUntilCurrent()
+      try await self.filesystem.role.waitUntilCurrent()
       self.logIndex = self.member.changeFeed.lastIndex
       let directory: InodeState.VerifiedVersion
       do throws(FilesystemError) {
@@ -373,7 +373,7 @@ private struct Watch {
     _ body: () async throws(FilesystemError) -> Value
   ) async throws(FilesystemError) -> Value {
     try await WriteForwardingVolume.withLeaderForwarding(waitsForLeader: true) { () async throws(FilesystemError) in
-      try await self.filesystem.confirmingReads(body)
+      try await self.filesystem.role.confirmingReads(body)
     }
   }
 

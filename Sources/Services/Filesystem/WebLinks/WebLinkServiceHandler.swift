@@ -32,7 +32,7 @@ package struct WebLinkServiceHandler: Blocktree_V1_WebLinkService.SimpleServiceP
     request: Blocktree_V1_ListWebLinksRequest, context: ServerContext
   ) async throws -> Blocktree_V1_ListWebLinksResponse {
     let links = try await self.perform(context) { caller async throws(FilesystemError) in
-      try await self.files.filesystem.confirmingReads { () async throws(FilesystemError) in
+      try await self.files.filesystem.role.confirmingReads { () async throws(FilesystemError) in
         try await self.links.list(around: TreePath(request: request.path), for: caller)
       }
     }
@@ -52,7 +52,7 @@ package struct WebLinkServiceHandler: Blocktree_V1_WebLinkService.SimpleServiceP
     request: Blocktree_V1_OpenWebLinkRequest, context: ServerContext
   ) async throws -> Blocktree_V1_OpenWebLinkResponse {
     try await self.perform(context) { caller async throws(FilesystemError) in
-      try await self.files.filesystem.confirmingReads { () async throws(FilesystemError) in
+      try await self.files.filesystem.role.confirmingReads { () async throws(FilesystemError) in
         try await self.links.open(request, for: caller)
       }
     }

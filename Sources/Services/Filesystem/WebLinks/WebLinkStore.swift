@@ -19,7 +19,7 @@ struct WebLinkStore: Sendable {
     guard core.home.path.isRoot else { throw core.parentRedirection(upTo: nil) }
     self.core = core
     self.member = try await core.requireMember()
-    try await core.waitUntilCurrent()
+    try await core.role.waitUntilCurrent()
   }
 
   /// The links whose ids begin with a prefix, oldest first. Includes those that have ended.

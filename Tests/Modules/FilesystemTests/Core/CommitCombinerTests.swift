@@ -31,7 +31,7 @@ struct CommitCombinerTests {
     let combiner = CommitCombiner(delayMax: delayMax)
     let counts = Mutex<(sent: Int, failed: Int)>((0, 0))
     let perform: @Sendable (UInt64) async -> Void = { number in
-      let outcome = try? await combiner.perform(Self.commit(number), for: .anonymous, at: nil) {
+      let outcome = try? await combiner.perform(Self.commit(number), for: .anonymous, as: .gateway) {
         commit async throws(SectorError) in
         counts.withLock { $0.sent += 1 }
         await #expect(throws: Never.self) { try await eventually { counts.withLock { $0.sent > 2 } } }
@@ -59,7 +59,7 @@ struct CommitCombinerTests {
     let combiner = CommitCombiner(delayMax: .seconds(600))
     let sizes = Mutex<[Int]>([])
     let perform: @Sendable (UInt64) async -> Void = { number in
-      _ = try? await combiner.perform(Self.commit(number), for: .anonymous, at: nil, waitsForOne: true) {
+      _ = try? await combiner.perform(Self.commit(number), for: .anonymous, as: .gateway, waitsForOne: true) {
         commit async throws(SectorError) in
         sizes.withLock { $0.append(commit.removals.count) }
         await #expect(throws: Never.self) { try await eventually { sizes.withLock { $0.count > 1 } } }

@@ -115,7 +115,7 @@ struct WalkStepTests {
       let peer = try await accepted.futureResult.get()
       let walk = Task(executorPreference: EventLoopExecutor(loop)) {
         // The leader then reads without waiting for Raft.
-        try await filesystem.confirmingReads { () async throws(FilesystemError) -> Bool in
+        try await filesystem.role.confirmingReads { () async throws(FilesystemError) -> Bool in
           var warming = DirectoryScan(filesystem.homeDirectory)
           _ = try await filesystem.nextPage(of: &warming)
           // The client notices this only when the event loop reads its socket.

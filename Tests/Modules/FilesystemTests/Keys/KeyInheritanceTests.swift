@@ -41,9 +41,9 @@ struct KeyInheritanceTests {
   /// Does what a site's leader does regularly.
   private func checkHolders(at filesystem: Filesystem) async throws {
     var watch = SiteKeyWatch(keys: filesystem.parts.keys)
-    try await watch.checkIfDue()
+    try await watch.checkIfDue(as: #require(filesystem.member))
     var attempted: Set<Sectors.KeyHolder> = []
-    try await filesystem.parts.keyHolders.recheck(&attempted)
+    try await filesystem.parts.keyHolders.recheck(&attempted, as: #require(filesystem.member))
   }
 
   @Test("A review passes a readcap on only through recorded replacements", arguments: [true, false])

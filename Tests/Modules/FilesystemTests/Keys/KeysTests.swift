@@ -555,7 +555,7 @@ struct FileKeyTests {
       await #expect(throws: FilesystemError.self) { try await below.run(task) }
       site.rootGate.open()
       #expect(try await below.run(task) == "")
-      try await RemovalReports(core: root).beginTasks(in: root.parts.tasks)
+      try await RemovalReports(core: root).beginTasks(in: root.parts.tasks, as: #require(root.member))
       #expect(try ReportedRemoval.all(in: site.root).isEmpty)
       #expect(try await root.run(root.unfinishedTasks().first) == "")
       let record = try await root.record("/plans")

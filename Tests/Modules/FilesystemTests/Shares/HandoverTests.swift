@@ -18,14 +18,14 @@ extension Person {
   /// Runs the pending handovers, and returns the problems of all so far.
   @discardableResult
   fileprivate func handOver() async -> [String] {
-    await self.filesystem.parts.tasks.loadHandovers()
+    if let leader = self.filesystem.member { await self.filesystem.parts.tasks.loadHandovers(as: leader) }
     if let task = self.filesystem.tasks.startNext() { await self.filesystem.runDueTasks(from: task) }
     return self.filesystem.tasks.all.filter { $0.record.kind == .handover }.map(\.figures.problem)
   }
 
   /// Whether the schedule begins another task, which would walk a folder.
   fileprivate func beginsHandover() async -> Bool {
-    await self.filesystem.parts.tasks.loadHandovers()
+    if let leader = self.filesystem.member { await self.filesystem.parts.tasks.loadHandovers(as: leader) }
     await self.filesystem.parts.tasks.handovers.addDueSiteTasks(to: self.filesystem.tasks, in: self.filesystem)
     return self.filesystem.tasks.hasUnfinishedTasks
   }
@@ -83,7 +83,7 @@ struct HandoverTests: TeamSuite {
       try await ann.change("/site/p/team", .end)
       let leader = restarts ? try await site.anotherRootFilesystem() : site.rootFilesystem
       let schedule = leader.parts.tasks.handovers
-      if restarts { try await schedule.sites.survey(leader) }
+      if restarts { try await schedule.sites.survey(leader, as: #require(leader.member)) }
       for _ in 0..<2 {
         await schedule.addDueSiteTasks(to: leader.tasks, in: leader)
         #expect(await Person("/ann", leader).handOver() == [""])

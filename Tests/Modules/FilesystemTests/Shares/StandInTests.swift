@@ -60,7 +60,7 @@ struct StandInTests: TeamSuite {
   @Test("A user of another cluster counts as removed only if that cluster confirms it")
   func otherCluster() async {
     let users = RemovedUsers(
-      member: nil,
+      role: .gateway,
       lookups: RemoteLookups(confirmsAbsence: { user in
         if user.parent == path("/off") { throw TestError("unreachable") }
         return user == path("/gone")

@@ -14,6 +14,8 @@ extension Filesystem {
     guard let state = self.hooks as? FeatureState else { preconditionFailure("not made by FilesystemParts") }
     return FilesystemParts(core: self, state: state)
   }
+  /// Nil in a gateway.
+  var member: SectorCluster? { self.role.replica(of: self.sectors.generation) }
   var tasks: TaskTable { self.parts.tasks.table }
   var watches: WatchTable { self.parts.watches.table }
   var drains: SequentialDrains { self.parts.drains.queue }

@@ -17,11 +17,9 @@ struct CallContext: Sendable {
   var mayBeStale: Bool { self.confirmation?.hasPossiblyStaleReads ?? false }
 
   /// Runs work that several requests share.
-  static func run<Value>(for calls: [CallContext], at member: SectorCluster?, _ work: () async -> Value) async -> Value
-  {
+  static func run<Value>(for calls: [CallContext], as role: Role, _ work: () async -> Value) async -> Value {
     func runConfirmed() async -> Value {
-      guard let member else { return await work() }
-      return await member.confirmingReads(for: calls.map(\.confirmation)) { await work() }
+      await role.confirmingReads(for: calls.map(\.confirmation)) { await work() }
     }
     // One batch can mix requests that must finish here with requests that could be redirected.
     return await WriteForwardingVolume.$forwardsToLeader.withValue(calls.contains { $0.forwardsCommitToLeader }) {

@@ -34,7 +34,7 @@ package final class ReadTurns: Sendable {
     -> ReadStep.Turn
   {
     try self.requireWanted()
-    let isLocal: Bool = files.allSatisfy { $0.generation == self.core.member?.generation }
+    let isLocal: Bool = files.allSatisfy { self.core.role.stores($0.generation) }
     let step: ReadStep = ReadStep(
       of: self.principal, hasBegun: self.hasBegun.exchange(true, ordering: .relaxed), abandonment: self.abandonment,
       computesOnEventLoop: computesOnEventLoop, poolThreadCount: isLocal ? self.core.content.workers.threadCount : nil)

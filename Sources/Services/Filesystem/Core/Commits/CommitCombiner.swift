@@ -25,7 +25,7 @@ final class CommitCombiner: Sendable {
     var calls: [CallContext]
     /// The task that began the batch sends it when this timer ends or is cancelled.
     let timer: Task<Void, Never>
-    var waiters: [CheckedContinuation<Role, Never>] = []
+    var waiters: [CheckedContinuation<Duty, Never>] = []
   }
 
   private struct Queue: Sendable {
@@ -33,7 +33,7 @@ final class CommitCombiner: Sendable {
     var batches: [Batch] = []
   }
 
-  private enum Role: Sendable {
+  private enum Duty: Sendable {
     case sendsAlone
     case sendsBatch(after: Task<Void, Never>)
     case answered(Outcome)
@@ -53,7 +53,7 @@ final class CommitCombiner: Sendable {
       return try await volume.perform(commit, by: core.identity)
     }
     // Changes of attributes do not queue at a directory, so many of them arrive here at once.
-    return try await self.perform(commit, for: edit.caller, at: core.member, waitsForOne: edit.directories.isEmpty) {
+    return try await self.perform(commit, for: edit.caller, as: core.role, waitsForOne: edit.directories.isEmpty) {
       commit async throws(SectorError) in
       try await volume.perform(commit, by: core.identity)
     }
@@ -63,7 +63,7 @@ final class CommitCombiner: Sendable {
   ///
   /// - Parameter waitsForOne: whether to wait for further parts even if only one commit is in flight.
   func perform(
-    _ commit: Commit, for caller: CallerIdentity, at member: SectorCluster?, waitsForOne: Bool = false,
+    _ commit: Commit, for caller: CallerIdentity, as role: Role, waitsForOne: Bool = false,
     send: (Commit) async throws(SectorError) -> CommitSuccess
   ) async throws(SectorError) -> CommitSuccess {
     let call = CallContext()
@@ -81,7 +81,7 @@ final class CommitCombiner: Sendable {
       await timer.value
       defer { self.finish(key) }
       guard let batch = self.takeBatch(with: timer, key), !batch.waiters.isEmpty else { return try await send(commit) }
-      outcome = await CallContext.run(for: batch.calls, at: member) { () async -> Outcome in
+      outcome = await CallContext.run(for: batch.calls, as: role) { () async -> Outcome in
         // The cancellation of this task must not fail the other parts. After `busy`, each is sent alone.
         if Task.isCancelled { return .failure(.busy) }
         do throws(SectorError) { return .success(try await send(batch.combined.commit)) } catch {
@@ -96,9 +96,9 @@ final class CommitCombiner: Sendable {
     return part.isAnswered(by: outcome) ? try outcome.get() : try await send(commit)
   }
 
-  private func enqueue(_ part: CombinedCommit, _ call: CallContext, _ key: Key, inFlightCountMax: Int) async -> Role {
-    await withCheckedContinuation { (waiter: CheckedContinuation<Role, Never>) in
-      let role: Role? = self.queues.withLock {
+  private func enqueue(_ part: CombinedCommit, _ call: CallContext, _ key: Key, inFlightCountMax: Int) async -> Duty {
+    await withCheckedContinuation { (waiter: CheckedContinuation<Duty, Never>) in
+      let role: Duty? = self.queues.withLock {
         self.add(part, call, waiter, inFlightCountMax, to: &$0[key, default: Queue()])
       }
       if let role { waiter.resume(returning: role) }
@@ -107,9 +107,9 @@ final class CommitCombiner: Sendable {
 
   /// Returns nil if another task will send the commit.
   private func add(
-    _ part: CombinedCommit, _ call: CallContext, _ waiter: CheckedContinuation<Role, Never>, _ inFlightCountMax: Int,
+    _ part: CombinedCommit, _ call: CallContext, _ waiter: CheckedContinuation<Duty, Never>, _ inFlightCountMax: Int,
     to queue: inout Queue
-  ) -> Role? {
+  ) -> Duty? {
     if let last = queue.batches.indices.last, queue.batches[last].combined.add(part) {
       queue.batches[last].calls.append(call)
       queue.batches[last].waiters.append(waiter)

@@ -85,7 +85,7 @@ package struct SiteEntryScan: Sendable {
     if core.isHomeStoredElsewhere(home.fileID) {
       sites.append(FilesystemHome.Cluster(generation: core.sectors.generation, path: home.path, fileID: home.fileID))
     }
-    guard let member = core.member else {
+    guard let member = core.role.replica(of: core.sectors.generation) else {
       if sites.isEmpty { return [] }
       return await onlyStores(home.path, home.fileID) ? sites : []
     }

@@ -90,7 +90,7 @@ extension Filesystem {
     guard let caller = identity.path, !identity.isLogin else { return false }
     if self.home.path.isRoot {
       // A gateway must verify records that it gets from other processes.
-      if self.member == nil { return try await self.knownOwners().rootOwner == caller }
+      if !self.role.stores(.root) { return try await self.knownOwners().rootOwner == caller }
       return try await self.newestRecord(.rootDirectory)?.attributes.part.rules.owner == caller
     }
     // Use the cached records that also decide whether the caller may pass the directories above the home.
@@ -117,6 +117,6 @@ extension Filesystem {
   /// Whether a credential is in the tree with the same key.
   func isConfirmed(_ credential: VerifiedCredential) -> Bool {
     credential.keyID == self.identity.keyID
-      || (self.member?.roles.confirms(credential) ?? self.remoteLookups.confirms(credential))
+      || self.role.confirms(credential, self.remoteLookups)
   }
 }

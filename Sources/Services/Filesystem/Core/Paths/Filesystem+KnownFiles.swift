@@ -113,7 +113,7 @@ extension Filesystem {
     _ file: FileID, _ refusal: FilesystemError, _ servingGenerations: Set<Generation>
   ) throws(FilesystemError) -> Bool {
     if file == self.home.fileID { return true }
-    if file.generation == self.sectors.generation { return !(self.member?.isRetired ?? false) }
+    if file.generation == self.sectors.generation { return !self.role.isRetired }
     if case .redirected = refusal { throw refusal }
     if servingGenerations.contains(file.generation) || file.generation == self.home.fileID.generation { return true }
     guard self.home.path.isRoot else { throw self.parentRedirection(upTo: nil) }

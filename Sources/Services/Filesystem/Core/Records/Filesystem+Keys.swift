@@ -120,9 +120,7 @@ extension Filesystem {
     for readcap in readcaps {
       var recipient: AgreementPublicKey?
       if readcap.recipientPublicKey.isEmpty {
-        recipient = self.member?.credentials.entry(readcap.principal)?.credential.claims.agreementKey
-        // A gateway has no credential table, and must ask another process.
-        if self.member == nil { recipient = await self.credential(of: readcap.principal)?.claims.agreementKey }
+        recipient = await self.credentialInCluster(of: readcap.principal)?.claims.agreementKey
       } else {
         recipient = try? AgreementPublicKey(x963Representation: readcap.recipientPublicKey)
       }
@@ -137,7 +135,7 @@ extension Filesystem {
 
   /// The credential file of a principal; nil when it does not exist, or no process that stores it can be reached.
   func credential(of principal: TreePath) async -> CredentialFile? {
-    if let entry = self.member?.credentials.entry(principal) { return entry.credential }
+    if let stored = self.role.storedCredential(at: principal) { return stored }
     return await self.remoteLookups.credential(principal)
   }
 

@@ -91,7 +91,7 @@ extension Filesystem {
     for name: PathComponent
   ) async throws(FilesystemError) -> (record: InodeRecord, entry: DirectoryEntry?)? {
     // After a drain, the names lead to other inodes. A gateway cannot tell whether its cluster was drained.
-    guard let member, !member.isRetired else { return nil }
+    guard self.role.replica(of: self.sectors.generation)?.isRetired == false else { return nil }
     guard let home = self.ancestors.home, let seen = self.names.seen(name) else { return nil }
     guard let links = try await self.newestRecord(seen.entry.fileID)?.links.part, links.version == seen.links,
       links.pending == nil

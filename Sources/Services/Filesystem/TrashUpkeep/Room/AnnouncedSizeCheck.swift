@@ -34,7 +34,7 @@ struct AnnouncedSizeCheck: Sendable {
   /// The space that is missing unless the trash is displaced, and the error for that; nil if none is.
   private func shortage() async throws -> (Shortage, FilesystemError)? {
     let (free, size): (UInt64, UInt64) = (try await self.freeDiskByteCount(), self.upload.remainingByteCount)
-    guard self.maker.member?.store.hasQuotas ?? true || free < size else { return nil }
+    guard self.maker.replica?.store.hasQuotas ?? true || free < size else { return nil }
     let replaced: InodeRecord? = try await self.upload.replacedFile(in: self.core)
     let former: TreePath? = replaced?.attributes.part.rules.owner
     let heir: TreePath? = self.upload.inheritsOwner && former != self.owner ? former : nil
@@ -44,7 +44,7 @@ struct AnnouncedSizeCheck: Sendable {
     if let quota = space.limits.map(\.quota).first(where: { shortage.missing[.quota($0.scope)] != nil }) {
       return (shortage, .sector(.quotaExceeded(ExceededQuota(quota, growth: size, generation: self.volume.generation))))
     }
-    let trash: UInt64 = self.maker.member == nil ? 0 : self.maker.keeper.ledger.usage.byteCount
+    let trash: UInt64 = self.maker.replica == nil ? 0 : self.maker.keeper.ledger.usage.byteCount
     return (shortage, trash > 0 ? .diskFull(freeBytes: free, trashBytes: trash) : .sector(.diskFull(freeBytes: free)))
   }
 
@@ -67,10 +67,10 @@ struct AnnouncedSizeCheck: Sendable {
 
   private func space(owners: [TreePath]) async throws -> UsableSpace {
     let directory: FileID = self.upload.directory.fileID
-    guard let member = self.maker.member else {
+    guard let replica = self.maker.replica else {
       return try await self.volume.space(below: directory, owners: owners, for: self.core.identity)
     }
-    return try await UsableSpace(below: directory, owners: owners, except: self.upload.file, in: member)
+    return try await UsableSpace(below: directory, owners: owners, except: self.upload.file, in: replica)
   }
 
   /// The free space that a majority of the members may have. All are asked only if the first has too little.
@@ -79,17 +79,17 @@ struct AnnouncedSizeCheck: Sendable {
     if first >= self.upload.remainingByteCount { return first }
     let members: [KnownProcess] = await core.members(of: self.volume.generation)
     let others: [KnownProcess] = members.filter { $0.path != core.identity.path }
-    if self.maker.member == nil, members.count <= 1 { return members.isEmpty ? .max : first }
+    if self.maker.replica == nil, members.count <= 1 { return members.isEmpty ? .max : first }
     let all: [UInt64] = await withTaskGroup(of: UInt64.self) { group in
       for other in others { group.addTask { await core.remoteLookups.freeByteCount(other) ?? .max } }
       return await group.reduce(into: [first]) { $0.append($1) }
     }
     // Some members may be learners, whose disks do not count.
-    return all.sorted(by: >).dropFirst((self.maker.member?.members.voterCount ?? 1) / 2).first ?? .max
+    return all.sorted(by: >).dropFirst((self.maker.replica?.members.voterCount ?? 1) / 2).first ?? .max
   }
 
   private func trashCovers(_ shortage: Shortage) async throws(FilesystemError) -> Bool {
-    if shortage.missing[.disk] != nil, self.maker.member == nil { return false }
+    if shortage.missing[.disk] != nil, self.maker.replica == nil { return false }
     let searches: RoomSearches = self.maker.keeper.state.roomSearches
     guard self.maker.mayFindItems, let space = shortage.missing.keys.first else { return false }
     // Parallel uploads take turns, so that they share the result of one search.

@@ -17,7 +17,7 @@ final class EarlyDeletionLog: Sendable {
     let new: EarlyDeletionRecord = EarlyDeletionRecord(
       itemCount: UInt64(deletion.itemCount), lastTime: filesystem.now())
     // The write that needs the room must not fail because of this record.
-    if let member = filesystem.member {
+    if let member = filesystem.role.replica(of: filesystem.sectors.generation) {
       let stored: EarlyDeletionRecord? = (try? member.tasks.all()[EarlyDeletionRecord.id]).flatMap { .init(bytes: $0) }
       try? await filesystem.setTask(EarlyDeletionRecord.id, new.adding(stored, at: new.lastTime).bytes)
     } else {
@@ -73,7 +73,7 @@ extension EarlyDeletionRecord {
   /// The sum of the stored records; nil if nothing was deleted early in the last seven days.
   init?(recentIn filesystem: Filesystem) {
     self.init(itemCount: 0, lastTime: 0)
-    for (id, bytes) in (try? filesystem.member?.tasks.all()) ?? [:] where id.hasPrefix(Self.id) {
+    for (id, bytes) in (try? filesystem.role.storedTasks()) ?? [:] where id.hasPrefix(Self.id) {
       self = self.adding(EarlyDeletionRecord(bytes: bytes), at: filesystem.now())
     }
     if self.itemCount == 0 { return nil }

@@ -54,7 +54,7 @@ struct QuotaLookup: Sendable {
 
   /// The present use of all quotas that were looked up.
   func present() async throws(FilesystemError) -> [Quota] {
-    try await self.maker.filesystem.waitUntilCurrent()
+    try await self.maker.filesystem.role.waitUntilCurrent()
     var quotas: [Quota] = []
     for (place, scopes) in self.known where !scopes.allSatisfy(quotas.map(\.scope).contains) {
       quotas += try await self.read(place)

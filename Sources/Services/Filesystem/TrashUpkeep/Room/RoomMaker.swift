@@ -27,11 +27,11 @@ struct RoomMaker: Sendable {
   private static let unconfirmedByteCountMax: UInt64 = 4 << 20
   private static let newLeaderPause: Duration = .milliseconds(250)
 
-  /// Nil unless this node is a member of that cluster.
-  var member: SectorCluster? { self.filesystem.member.flatMap { $0.generation == self.generation ? $0 : nil } }
+  /// Nil unless this node stores that generation.
+  var replica: SectorCluster? { self.filesystem.role.replica(of: self.generation) }
   /// Only a member knows whether its cluster has never had a trash.
-  var mayFindItems: Bool { self.member == nil || self.keeper.ledger.record != nil }
-  private var leader: SectorCluster? { self.member.flatMap { $0.isLeading ? $0 : nil } }
+  var mayFindItems: Bool { self.replica == nil || self.keeper.ledger.record != nil }
+  private var leader: SectorCluster? { self.replica.flatMap { $0.isLeading ? $0 : nil } }
   private var freeDiskByteCount: UInt64? { self.leader.map { VolumeUsage($0.status()).freeBytes } }
 
   /// Makes room for a commit that was refused. Returns whether to retry it.
@@ -42,7 +42,7 @@ struct RoomMaker: Sendable {
     switch error {
     case .sector(.quotaExceeded(let exceeded)): quota = exceeded
     case .diskFull, .sector(.diskFull):
-      if let member { self.keeper.state.fullDisk.noteRefusalsHandled(of: member) }
+      if let replica { self.keeper.state.fullDisk.noteRefusalsHandled(of: replica) }
       guard self.leader != nil else { return false }
       quota = nil
     default: return false
@@ -63,11 +63,11 @@ struct RoomMaker: Sendable {
   /// Makes room for one commit if the disk has refused changes of other processes, whose writers are unknown here.
   func makeRoomForUnknownWriters() async {
     let monitor = self.keeper.state.fullDisk
-    guard let member, monitor.hasUnhandledRefusals(of: member) else { return }
+    guard let replica, monitor.hasUnhandledRefusals(of: replica) else { return }
     // A refusal may still be on its way to a writer in this process.
     try? await Task.sleep(for: .seconds(1))
-    guard monitor.hasUnhandledRefusals(of: member) else { return }
-    defer { monitor.noteRefusalsHandled(of: member) }
+    guard monitor.hasUnhandledRefusals(of: replica) else { return }
+    defer { monitor.noteRefusalsHandled(of: replica) }
     let demand = SpaceDemand(diskByteCount: self.diskByteCount(for: Upload.bufferByteCount))
     let request: RoomRequest = RoomRequest(writer: nil, reach: .allItems)
     _ = try? await self.evict(for: demand, of: demand, QuotaLookup(self), request, exceeding: nil)
@@ -107,7 +107,7 @@ struct RoomMaker: Sendable {
 
   /// The free disk space at which the store accepts a commit of this size.
   private func diskByteCount(for byteCount: Int) -> UInt64 {
-    guard let status = self.member?.store.diskSpaceStatus else { return 0 }
+    guard let status = self.replica?.store.diskSpaceStatus else { return 0 }
     let reserve: Int = status.reserveBytes < status.reserveBytesMax / 4 * 3 ? status.reserveBytesMax : 0
     // The store gives at most half of its free slots to a commit.
     return UInt64(2 * byteCount + reserve) + Self.diskMarginByteCount
@@ -120,7 +120,7 @@ struct RoomMaker: Sendable {
   ) async throws(FilesystemError) -> Bool {
     let searches = self.keeper.state.roomSearches
     let space: Shortage.Space = quota.map { .quota($0.scope) } ?? .disk
-    if let member, member.freeze != .open { return false }
+    if let replica, replica.freeze != .open { return false }
     guard !Task.isCancelled, await searches.lock(space, in: self.generation) else { return false }
     defer { searches.unlock(space, in: self.generation) }
     // Another change may have made room meanwhile.
@@ -152,10 +152,10 @@ struct RoomMaker: Sendable {
       batch += step.items
       if shortage.missing[.disk] != nil { unconfirmed += min(step.freed[.disk] ?? 0, Self.unconfirmedByteCountMax) }
       shortage.subtract(step.freed)
-      if let member, unconfirmed >= (shortage.isEmpty ? 1 : Self.unconfirmedByteCountMax) {
-        let usedBefore: UInt64 = member.status().usedBytes
+      if let replica, unconfirmed >= (shortage.isEmpty ? 1 : Self.unconfirmedByteCountMax) {
+        let usedBefore: UInt64 = replica.status().usedBytes
         try await self.delete(exchange(&batch, with: []), deletedCount: &deletedCount)
-        await self.keeper.state.fullDisk.confirmFreedSpace(of: member, usedBefore: usedBefore)
+        await self.keeper.state.fullDisk.confirmFreedSpace(of: replica, usedBefore: usedBefore)
         unconfirmed = 0
       }
     }
@@ -188,7 +188,7 @@ struct RoomMaker: Sendable {
   ///
   /// - Throws: `contended` while a new leader does not know.
   func filesNotOpen(among files: [FileID]) async throws(FilesystemError) -> Set<FileID> {
-    var closed: Set<FileID> = Set(files.filter { self.member?.openFiles.mayBeOpen($0) == false })
+    var closed: Set<FileID> = Set(files.filter { self.replica?.openFiles.mayBeOpen($0) == false })
     defer { self.filesystem.refusedOpenFileRemovals.forget(closed) }
     let unknown: [FileID] = files.filter { $0.generation == self.generation && !closed.contains($0) }
     for start in stride(from: 0, to: unknown.count, by: LockLimits.renewedHoldersMax) {
