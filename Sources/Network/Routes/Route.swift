@@ -13,7 +13,7 @@ package struct Route: Hashable, Sendable {
   package let expiry: RouteTime
 
   package init(processes: [KnownProcess], expiry: RouteTime) {
-    // Sort, so that the trie recognizes the same processes in a different order, and stores them only once.
+    // Sort, so that duplicates are adjacent, and routes with the same processes are equal.
     var distinct: [KnownProcess] = []
     distinct.reserveCapacity(min(processes.count, Self.processCountMax))
     for process in processes.sorted(by: { $0.path < $1.path }) where distinct.last?.path != process.path {
@@ -36,15 +36,9 @@ package struct Route: Hashable, Sendable {
 
 /// The result of a lookup in a trie: a route, and the scope where it was found.
 package struct RouteMatch: Sendable {
+  /// The requested path, or a directory above it.
+  package let scope: TreePath
   package let route: Route
-  /// The requested path.
-  let requestedPath: TreePath
-  /// The number of components of the matching scope. Only the number is stored, since most callers do not need the
-  /// path.
-  package let depth: Int
-
-  /// The matching scope: the requested path, or a directory above it.
-  package var scope: TreePath { self.requestedPath.prefix(depth: self.depth) ?? self.requestedPath }
 }
 
 /// The route for one scope and service.

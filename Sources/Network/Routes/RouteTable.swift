@@ -60,10 +60,9 @@ package struct RouteTable: Sendable {
     let isExact: Bool
   }
 
-  /// - Parameter seed: the seed of the trie's hash function. No other machine may know it.
-  package init(home: TreePath? = nil, limits: RouteLimits = RouteLimits(), seed: UInt64 = 0) {
+  package init(home: TreePath? = nil, limits: RouteLimits = RouteLimits()) {
     self.home = home
-    self.trie = RouteTrie(limits: limits, seed: seed)
+    self.trie = RouteTrie(limits: limits)
   }
 
   // MARK: Given routes
@@ -201,7 +200,8 @@ package struct RouteTable: Sendable {
     }
     // Learn for any service, because the same processes answer queries for all.
     let backgroundQuery = FindQuery(kind: .contained, service: nil, scope: query.scope)
-    guard let match = self.trie.longestPrefixMatch(.queryRouteKey, at: query.scope, now: now), match.depth > 0 else {
+    guard let match = self.trie.longestPrefixMatch(.queryRouteKey, at: query.scope, now: now), !match.scope.isRoot
+    else {
       return AnswerAboutOtherCluster(
         answer: parent, backgroundQuery: self.beginBackgroundLookup(backgroundQuery, now: now))
     }

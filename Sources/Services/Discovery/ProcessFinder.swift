@@ -63,7 +63,7 @@ package final class ProcessFinder: RouteListProvider, CredentialSource {
     self.now = now
     self.state = Mutex(
       State(
-        routeTable: RouteTable(home: cluster.home, limits: limits, seed: .random(in: .min ... .max)),
+        routeTable: RouteTable(home: cluster.home, limits: limits),
         table: QueryTable()))
     (self.jobs, self.jobsContinuation) = AsyncStream.makeStream(of: Job.self)
   }

@@ -74,8 +74,7 @@ struct RouteModelTests {
   @Test("The trie answers like a dictionary of paths", arguments: Seeds.first(9))
   func sameAnswers(seed: UInt64) {
     var random = SeededRandom(seed: seed)
-    // A seed of zero bits only makes the hash worse. A table with many collisions must work as well.
-    let trie = TestTrie(limits: RouteLimits(byteCountMax: 1 << 24, lifetimeMax: .seconds(1_000)), seed: seed % 3)
+    let trie = TestTrie(limits: RouteLimits(byteCountMax: 1 << 24, lifetimeMax: .seconds(1_000)))
     var model = ModelTrie()
     var now = RouteTime.seconds(1)
     let services: [Service?] = [.sector, .filesystem, nil] + (0..<12).map { service("s\($0)") }
@@ -104,7 +103,7 @@ struct RouteModelTests {
       case 44..<48:
         now = now + .seconds(Double.random(in: 0...10, using: &random))
       case 48:
-        trie.expire(countMax: Int.random(in: 0...20, using: &random), now: now)
+        trie.removeExpired(now: now)
       case 49:
         #expect(trie.list(count: .max, now: now).count == model.count(now: now), Seeds.again(seed))
       default:
@@ -117,7 +116,7 @@ struct RouteModelTests {
         #expect(match?.route == longest?.value, Seeds.again(seed))
         #expect(match?.scope == longest?.key, Seeds.again(seed))
         let matches = trie.all(service, towards: scope, now: now)
-        #expect(matches.map(\.depth) == all.keys.map(\.depth).sorted(by: >), Seeds.again(seed))
+        #expect(matches.map(\.scope.depth) == all.keys.map(\.depth).sorted(by: >), Seeds.again(seed))
         #expect(matches.allSatisfy { all[$0.scope] == $0.route }, Seeds.again(seed))
         #expect(trie.scopes(service, towards: scope, now: now) == matches.map(\.scope), Seeds.again(seed))
         let nearest = model.nearest(service, at: scope, now: now)
@@ -125,12 +124,14 @@ struct RouteModelTests {
         #expect(found?.route == nearest?.route && found?.scope == nearest?.scope, Seeds.again(seed))
       }
     }
+    trie.removeExpired(now: now + .seconds(40))
+    #expect(trie.count == 0 && trie.byteCount == 0, Seeds.again(seed))
   }
 
   @Test("With little memory, the trie gives the same answers or none", arguments: Seeds.first(3))
   func shortOfMemory(seed: UInt64) {
     var random = SeededRandom(seed: seed)
-    let trie = TestTrie(limits: RouteLimits(byteCountMax: 24_000, lifetimeMax: .seconds(1_000)), seed: seed)
+    let trie = TestTrie(limits: RouteLimits(byteCountMax: 24_000, lifetimeMax: .seconds(1_000)))
     var model = ModelTrie()
     var now = RouteTime.seconds(1)
     let processes = (0..<8).map { process("/p\($0)", port: UInt16(7_000 + $0)) }
@@ -149,6 +150,6 @@ struct RouteModelTests {
         #expect(match.route == model.exact(.sector, at: scope, now: now), Seeds.again(seed))
       }
     }
-    #expect(trie.counters.evictions > 100 && answers > 20, Seeds.again(seed))
+    #expect(trie.count + 100 < model.count(now: now) && answers > 20, Seeds.again(seed))
   }
 }

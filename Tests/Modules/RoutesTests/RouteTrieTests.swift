@@ -31,8 +31,6 @@ struct RouteTrieTests {
       #expect(match?.route.processes.first?.path.parent == path(expected))
     }
     #expect(trie.lookup(.sector, at: path("/a"), now: now) == nil)
-    #expect(trie.counters.hits == 9)
-    #expect(trie.counters.misses == 1)
   }
 
   @Test("All prefixes are returned, the longest first")
@@ -48,12 +46,12 @@ struct RouteTrieTests {
     let trie = self.trie(["/a/b"], until: 130)
     trie.insert(route(["/a/p"], until: 125), for: .filesystem, at: path("/a"), now: now)
     let scope = path("/a/b/c")
-    #expect(trie.lookup(.filesystem, at: scope, now: RouteTime(nanoseconds: 129_999_999_999))?.depth == 2)
+    #expect(trie.lookup(.filesystem, at: scope, now: RouteTime(nanoseconds: 129_999_999_999))?.scope.depth == 2)
     #expect(trie.lookup(.filesystem, at: scope, now: .seconds(130)) == nil)
     #expect(trie.exact(.filesystem, at: path("/a/b"), now: .seconds(130)) == nil)
     #expect(trie.nearest(.filesystem, at: path("/a/b"), now: .seconds(130)) == nil)
     #expect(trie.list(count: 10, now: .seconds(130)).isEmpty)
-    #expect(trie.all(.filesystem, towards: scope, now: .seconds(126)).map(\.depth) == [2])
+    #expect(trie.all(.filesystem, towards: scope, now: .seconds(126)).map(\.scope.depth) == [2])
   }
 
   @Test("Lifetimes are limited, except those of permanent routes")
@@ -131,12 +129,11 @@ struct RouteTrieTests {
     #expect(trie.count == 0)
   }
 
-  @Test("Listing prefixes does not count as a use")
+  @Test("The scopes of all prefixes are listed, unless they have expired")
   func scopes() {
     let trie = self.trie(["/", "/a", "/a/b"])
     #expect(trie.scopes(.filesystem, towards: path("/a/b/c"), now: now).map(\.description) == ["/a/b", "/a", "/"])
     #expect(trie.scopes(.filesystem, towards: path("/x"), now: .seconds(130)).isEmpty)
-    #expect(trie.counters.hits == 0 && trie.counters.misses == 0)
   }
 
   @Test("A single scope and service can be removed")
@@ -158,19 +155,12 @@ struct RouteTrieTests {
     let list = trie.list(count: 10, now: now)
     #expect(list.map(\.scope.description) == ["/a", "/a", "/a/c", "/b"])
     #expect(list.first?.service == nil)
-    #expect(trie.list(count: 2, now: now).count == 2)
+    #expect(trie.list(count: 2, now: now) == Array(list.prefix(2)))
   }
 
-  @Test("Equal sets of processes are stored once, in any order, and names are compared by bytes")
-  func interning() {
+  @Test("Names are compared by bytes")
+  func names() {
     let trie = TestTrie()
-    for number in 0..<1_000 {
-      let names = number.isMultiple(of: 2) ? ["/p", "/q", "/r"] : ["/r", "/p", "/q", "/q"]
-      trie.insert(route(names, until: 130), for: .filesystem, at: path("/a/\(number)"), now: now)
-    }
-    let small = trie.byteCount
-    // Each set takes about 600 bytes.
-    #expect(small < 1_000 * 300)
     // These names are one text to Swift, but two different names here.
     let (composed, decomposed) = (path("/caf\u{e9}"), path("/cafe\u{301}"))
     trie.insert(route(["/x"], until: 130), for: .sector, at: composed, now: now)
@@ -208,28 +198,50 @@ struct RouteMemoryTests {
       #expect(trie.exact(.sector, at: path(scope), now: now) != nil, "what was just put in is there")
     }
     // The earlier contents leave no permanent loss of space.
-    #expect(trie.count > 500, Seeds.again(seed))
-    #expect(trie.counters.evictions > 0)
+    #expect(trie.count > 150 && trie.count < 1_000, Seeds.again(seed))
   }
 
   @Test("Expired routes are dropped first")
   func expiredFirst() {
     let trie = TestTrie(limits: RouteLimits(byteCountMax: 100_000))
-    var number = 0
-    // Fill the trie until the first eviction.
-    while trie.counters.evictions == 0 && number < 10_000 {
-      trie.insert(
-        route(["/p"], until: number.isMultiple(of: 2) ? 110 : 1e4), for: .sector, at: path("/\(number)"), now: now)
-      number += 1
+    var count = 0
+    while trie.byteCount < 95_000 {
+      // The routes that expire are the most recently used ones.
+      trie.insert(route(["/p"], until: count < 40 ? 1e4 : 100.2), for: .sector, at: path("/\(count)"), now: now)
+      count += 1
     }
-    let (evictions, count) = (trie.counters.evictions, number)
-    #expect(count > 200 && evictions > 0)
-    for more in 0..<(count / 2 - 50) {
-      trie.insert(route(["/p"], until: 1e4), for: .sector, at: path("/new-\(more)"), now: .seconds(120))
+    #expect(count > 100 && trie.count == count)
+    // This is too early for the periodic removal of expired routes.
+    let later = RouteTime.seconds(100.5)
+    for more in 0..<40 { trie.insert(route(["/p"], until: 1e4), for: .sector, at: path("/new-\(more)"), now: later) }
+    #expect(trie.count == 80 && trie.list(count: .max, now: later).count == 80)
+  }
+
+  @Test("Routes are dropped in the order of their last use, and listing their scopes is not a use")
+  func evictionOrder() {
+    let trie = TestTrie(limits: RouteLimits(byteCountMax: 100_000))
+    let scopes = (1_000..<2_000).map { path("/\($0)") }
+    for scope in scopes {
+      trie.insert(route(["/p"], until: 500), for: .sector, at: scope, now: now)
+      _ = trie.scopes(.sector, towards: scopes[0], now: now)
     }
-    #expect(trie.counters.evictions == evictions)
-    let kept = (0..<count).count { trie.exact(.sector, at: path("/\($0)"), now: .seconds(120)) != nil }
-    #expect(kept >= count / 2 - Int(evictions))
+    #expect(trie.count > 100 && trie.count < 200)
+    #expect(trie.list(count: .max, now: now).map(\.scope) == Array(scopes.suffix(trie.count)))
+  }
+
+  @Test("The deepest path is stored, found and removed, or refused if its directories exceed the limit")
+  func deepPath() {
+    let deep = path(String(repeating: "/a", count: TreePath.byteCountMax / 2))
+    let trie = TestTrie()
+    #expect(trie.insert(route(["/p"], until: 130), for: .sector, at: deep, now: now))
+    #expect(trie.lookup(.sector, at: deep, now: now)?.scope == deep)
+    trie.dropAll(at: deep)
+    #expect(trie.count == 0 && trie.byteCount == 0)
+
+    let small = TestTrie(limits: RouteLimits(byteCountMax: 100_000))
+    small.insert(route(["/p"], until: 130), for: .sector, at: path("/a"), now: now)
+    #expect(!small.insert(route(["/p"], until: 130), for: .sector, at: deep, now: now))
+    #expect(small.lookup(.sector, at: deep, now: now)?.scope == path("/a"))
   }
 
   @Test("Used routes are kept, and unused ones are dropped")
@@ -243,7 +255,7 @@ struct RouteMemoryTests {
         for scope in hot { _ = trie.lookup(.sector, at: scope, now: now) }
       }
     }
-    #expect(trie.counters.evictions > 1_000)
+    #expect(trie.count < 1_000)
     for scope in hot { #expect(trie.exact(.sector, at: scope, now: now) != nil, "\(scope)") }
   }
 
@@ -256,11 +268,11 @@ struct RouteMemoryTests {
       let now = RouteTime.seconds(100 + Double(number) / 1_000)
       trie.insert(
         Route(processes: [process("/p")], expiry: now + .seconds(2)), for: .sector, at: path("/d/\(number)"), now: now)
-      if number == 5_000 { byteCount = trie.byteCount }
+      if number < 5_000 { byteCount = max(byteCount, trie.byteCount) }
     }
     #expect(trie.count < 4_500)
     #expect(trie.byteCount <= byteCount * 3 / 2)
-    #expect(trie.counters.evictions == 0)
+    #expect(trie.list(count: .max, now: .seconds(119.9995)).count == 2_000)
   }
 
   @Test("A route that is too large is refused, and the others stay")
@@ -269,7 +281,6 @@ struct RouteMemoryTests {
     trie.insert(route(["/p"], until: 130), for: .sector, at: path("/a"), now: now)
     let many = (0..<256).map { "/a/process-with-a-name-\($0)" }
     #expect(!trie.insert(route(many, until: 130), for: .sector, at: path("/b"), now: now))
-    #expect(trie.counters.refusedInsertions == 1)
     #expect(trie.exact(.sector, at: path("/a"), now: now) != nil)
   }
 
@@ -289,8 +300,7 @@ struct RouteMemoryTests {
         #expect(trie.exact(.sector, at: path("/\(round)/\(number)"), now: now) != nil)
       }
     }
-    trie.expire(countMax: .max, now: .seconds(seconds + 100))
-    #expect(trie.count == 0)
-    #expect(trie.counters.expirations == 200 * 20)
+    trie.removeExpired(now: .seconds(seconds + 100))
+    #expect(trie.count == 0 && trie.byteCount == 0)
   }
 }

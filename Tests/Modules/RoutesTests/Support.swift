@@ -34,13 +34,12 @@ func route(_ processes: [String], until seconds: Double = 30) -> Route {
 final class TestTrie {
   private var trie: RouteTrie
 
-  init(limits: RouteLimits = RouteLimits(), seed: UInt64 = 0) {
-    self.trie = RouteTrie(limits: limits, seed: seed)
+  init(limits: RouteLimits = RouteLimits()) {
+    self.trie = RouteTrie(limits: limits)
   }
 
   var count: Int { self.trie.count }
   var byteCount: Int { self.trie.byteCount }
-  var counters: RouteCounters { self.trie.counters }
 
   @discardableResult
   func insert(_ route: Route, for service: Service?, at scope: TreePath, now: RouteTime) -> Bool {
@@ -71,5 +70,5 @@ final class TestTrie {
   func drop(_ service: Service?, at scope: TreePath) { self.trie.dropSingleRoute(service, at: scope) }
   func dropAll(at scope: TreePath) { self.trie.dropAll(at: scope) }
   func drop(process: TreePath) { self.trie.removeFromRoutes(process: process) }
-  func expire(countMax: Int, now: RouteTime) { self.trie.expire(countMax: countMax, now: now) }
+  func removeExpired(now: RouteTime) { self.trie.removeExpired(now: now) }
 }

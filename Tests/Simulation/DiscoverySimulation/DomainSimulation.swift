@@ -120,7 +120,7 @@ package struct DomainSimulation: Sendable {
       self.domain.clusters[cluster].members.map { self.domain.members[$0].process }
     }
     let limits = RouteLimits(byteCountMax: 256 << 10, lifetimeMax: .seconds(30))
-    var routeTable = RouteTable(home: member.isServing ? cluster.home : nil, limits: limits, seed: UInt64(number))
+    var routeTable = RouteTable(home: member.isServing ? cluster.home : nil, limits: limits)
     if !self.behaviour.climbs {
       routeTable.setStaticRoute(processes(0), of: .root)
     } else if !member.isServing {

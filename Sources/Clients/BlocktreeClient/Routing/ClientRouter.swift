@@ -75,8 +75,7 @@ final class ClientRouter: Sendable {
     self.shared = shared
     let isSupposed = !profile.startingPoints.isEmpty && profile.startingPoints.allSatisfy { $0.path == nil }
     let home = directories.first.flatMap { clusters[$0] } ?? ClusterCaller(nil, profile.startingPoints, shared)
-    let table = ClusterTable(
-      routes: ClientRoutes(directories, seed: .random(in: .min ... .max)), clusters: clusters)
+    let table = ClusterTable(routes: ClientRoutes(directories), clusters: clusters)
     self.state = Mutex(State(files: table, queries: table, defaultCluster: home, isDefaultDirectoryAssumed: isSupposed))
     shared.helperFinder.setRouter(self)
     shared.news.setRouter(self)

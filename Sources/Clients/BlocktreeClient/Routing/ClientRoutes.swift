@@ -12,7 +12,7 @@ package import Trust
 package struct ClientRoutes: Sendable {
   package typealias Instant = RouteTime
 
-  /// Memory for entries from redirects, enough for about 400 directories. The least recently used ones go first.
+  /// Memory for entries from redirects, enough for about 250 directories. The least recently used ones go first.
   package static let byteCountMax = 256 << 10
   /// How long an expired route stays in use if no cluster above can be asked about it.
   package static let expiredRouteLifetime: Duration = .seconds(5)
@@ -30,10 +30,9 @@ package struct ClientRoutes: Sendable {
   /// Whether the trie may contain entries. Clients of a single cluster save the search.
   private var hasLearned = false
 
-  /// - Parameter seed: for the hashes in the trie.
-  package init(_ directories: [TreePath], seed: UInt64 = 0) {
+  package init(_ directories: [TreePath]) {
     let limits = RouteLimits(byteCountMax: Self.byteCountMax, lifetimeMax: Redirection.lifetimeMax)
-    self.trie = RouteTrie(limits: limits, seed: seed)
+    self.trie = RouteTrie(limits: limits)
     for directory in directories where !self.profileDirectories.contains(directory) {
       self.profileDirectories.append(directory)
     }

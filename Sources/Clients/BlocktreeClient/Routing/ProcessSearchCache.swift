@@ -58,7 +58,7 @@ final class ProcessSearchCache: Sendable {
   init(now: @escaping @Sendable () -> RouteTime) {
     self.now = now
     let limits = RouteLimits(byteCountMax: Self.byteCountMax, lifetimeMax: AnswerLifetime.positive)
-    self.state = Mutex(State(routeTable: RouteTable(limits: limits, seed: .random(in: .min ... .max))))
+    self.state = Mutex(State(routeTable: RouteTable(limits: limits)))
   }
 
   /// Returns a cached result, waits for an equal search, or starts a new one.
