@@ -62,7 +62,7 @@ extension ServerContext {
   package var callerCheck: CallerCheck? { self.origin?.callerCheck }
 
   /// Pauses the call's stream of requests; nil when another transport serves the call.
-  package var requestFlow: RequestFlow? { self.origin?.flow }
+  var requestFlow: RequestFlow? { self.origin?.flow }
 
   /// The messages of a call to one of the transport's direct methods.
   ///

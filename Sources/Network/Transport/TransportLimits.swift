@@ -133,19 +133,27 @@ package struct TransportLimits: Hashable, Sendable {
   /// callers with a credential.
   package var totalAnonymousUnreadByteLimit = 64 << 20
 
-  /// The initial HTTP/2 flow control window of a stream. It holds 1 MiB of a file, including the messages around it.
+  /// The full HTTP/2 flow control window of a stream. It holds 1 MiB of a file, including the messages around it.
   package var streamWindowByteCount: Int = (1 << 20) + (64 << 10)
 
   /// The size up to which a ``ReceiveWindow`` grows; 0 for no growth.
   var streamWindowByteCountMax: Int = 16 << 20
 
-  /// With more paused requests, a connection lowers its initial window to ``smallWindowByteCount``.
-  static let fullWindowPausedStreamsMax: Int = 8
+  /// The window with which a request starts, until its call is admitted; nil to start with the full window.
+  var startWindowByteCount: Int?
 
-  static let smallWindowByteCount: Int = 64 << 10
+  /// ``startWindowByteCount`` for a client. A request of up to this size never waits for credit.
+  static let clientStartWindowByteCount: Int = 256 << 10
 
-  /// The received bytes of all paused requests of a program. They do not count against the limits for unread bytes.
+  /// The window that the SETTINGS frame announces. It never changes: some clients reserve credit before they write, and
+  /// would overrun a lowered window.
+  var initialWindowByteCount: Int { self.startWindowByteCount ?? self.streamWindowByteCount }
+
+  /// The received bytes of all paused requests of a program that do not count against the limits for unread bytes.
   static let pausedByteLimit: Int = 256 << 20
+
+  /// Data is bulk data if this many bytes of a stream arrive at once, or belong to one message.
+  static let bulkByteCountMin: Int = 32 << 10
 
   /// Whether the windows of a dialled connection grow within one budget for the whole program.
   package var sharesWindowGrowth: Bool = false
@@ -185,6 +193,13 @@ package struct TransportLimits: Hashable, Sendable {
 }
 
 extension TransportLimits {
+  /// The limits for serving a client, which may begin more uploads than the server can take at once.
+  var forClient: TransportLimits {
+    var limits: TransportLimits = self
+    limits.startWindowByteCount = min(self.streamWindowByteCount, Self.clientStartWindowByteCount)
+    return limits
+  }
+
   /// The limits for a connection of an anonymous caller, never higher than for other callers.
   var forAnonymous: TransportLimits {
     var limits = self

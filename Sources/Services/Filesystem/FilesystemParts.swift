@@ -3,6 +3,7 @@
 internal import Inodes
 package import NIOPosix
 package import Sectors
+internal import Transport
 package import Trust
 
 internal import struct Synchronization.Atomic
@@ -43,7 +44,7 @@ package struct FilesystemParts: Sendable {
     FileHandles(core: self.core, keys: self.keys, hardLinks: self.hardLinks, collector: self.collector)
   }
   package var uploads: Uploads { Uploads(core: self.core, trash: self.trash) }
-  var uploadStarts: UploadStarts { UploadStarts(counts: self.core.overload, state: self.state.uploadStarts) }
+  var uploadStarts: UploadStarts { self.core.overload.uploads }
   package var reads: FileReads { FileReads(core: self.core, handles: self.handles) }
   package var writes: FileWrites {
     FileWrites(core: self.core, handles: self.handles, trash: self.trash) {
@@ -116,7 +117,6 @@ final class FeatureState: FilesystemHooks {
   fileprivate let drains: SequentialDrains = SequentialDrains()
   fileprivate let trash: TrashKeeper.State = TrashKeeper.State()
   fileprivate let nameHints: HardLinkKeys.NameHints = HardLinkKeys.NameHints()
-  fileprivate let uploadStarts: UploadStarts.State = UploadStarts.State()
   fileprivate let contentBytesSent: Atomic<UInt64> = Atomic(0)
 
   func requireAccess(at place: ResolvedPath, for caller: CallerIdentity, in core: Filesystem)

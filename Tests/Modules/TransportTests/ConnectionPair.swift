@@ -47,16 +47,16 @@ final class ConnectionPair {
   private(set) var served: [Served] = []
   /// Whether the server's streams accept messages as they arrive.
   var takesMessages = true
-  /// Whether the server's new streams can be paused, as those of streamed requests.
-  var allowsPauses = false
   /// Number of non-empty writes by each end.
   private(set) var writeCounts = (client: 0, server: 0)
   let caller: HTTP2Connection
 
-  /// - Parameter hasClient: Whether a correct client exists; otherwise the test writes the bytes.
+  /// - Parameters:
+  ///   - hasClient: Whether a correct client exists; otherwise the test writes the bytes.
+  ///   - hasStartWindows: Whether the server treats its peer as a client instead of a node.
   init(
     _ limits: TransportLimits = TransportLimits(), budget: Int = 64 << 20, hasClient: Bool = true,
-    roundTrip: TimeAmount = .zero,
+    roundTrip: TimeAmount = .zero, hasStartWindows: Bool = false,
     inflateInBackground: HTTP2Connection.BackgroundInflater? = nil
   ) throws {
     self.budget = ReceiveBudget(limit: budget)
@@ -65,12 +65,12 @@ final class ConnectionPair {
     try self.client.connect(to: address).wait()
     try self.server.connect(to: address).wait()
     let handler = try HTTP2Connection(
-      isServer: true, limits: limits, budget: self.budget, inflateInBackground: inflateInBackground,
+      isServer: true, limits: hasStartWindows ? limits.forClient : limits, budget: self.budget,
+      inflateInBackground: inflateInBackground,
       at: .uptimeNanoseconds(0),
       serve: { [weak self] stream in
         guard let self else { return }
         let served = Served(stream, takesMessages: self.takesMessages)
-        if self.allowsPauses { stream.allowPause() }
         stream.owningCall = served
         self.served.append(served)
       })

@@ -7,10 +7,10 @@ import Testing
 
 @testable import Transport
 
-@Suite("Paused requests")
+@Suite("Start windows and paused requests")
 struct PausedRequestTests {
   private static let window = TransportLimits().streamWindowByteCount
-  private static let small = TransportLimits.smallWindowByteCount
+  private static let start = 256 << 10
   /// 32 KiB with its prefix.
   private static let piece = [UInt8](repeating: 1, count: (32 << 10) - 5)
 
@@ -24,19 +24,18 @@ struct PausedRequestTests {
     var credit: Int { self.served.stream.connection.session.credit(of: self.served.stream) }
 
     func read() {
-      self.served.stream.resumeReceiving()
+      self.served.stream.openFullWindow()
       self.served.takesMessages = true
       self.served.streamChanged()
     }
   }
 
   private let pair: ConnectionPair
-  private let pauseBudget = ReceiveBudget(limit: 32 << 20)
+  private let pauseBudget = ReceiveBudget(limit: 64 << 20)
 
   init() throws {
-    self.pair = try ConnectionPair(budget: 4 << 20)
+    self.pair = try ConnectionPair(budget: 4 << 20, hasStartWindows: true)
     self.pair.takesMessages = false
-    self.pair.allowsPauses = true
   }
 
   /// Begins a call whose handler has taken the first message, which has 5 bytes.
@@ -48,7 +47,6 @@ struct PausedRequestTests {
     return Upload(call: call, served: served)
   }
 
-  /// The client does not learn of the last pause before the next move.
   private func pause(_ count: Int) -> [Upload] {
     (0..<count).map { _ in
       let upload = self.begin()
@@ -57,98 +55,100 @@ struct PausedRequestTests {
     }
   }
 
-  private func wait(seconds: Int64) {
-    self.pair.server.embeddedEventLoop.advanceTime(by: .seconds(seconds))
-    self.pair.move()
-  }
-
-  @Test("Eight paused requests send no frame, and the ninth lowers their windows")
-  func threshold() {
+  @Test("Paused requests keep their start window, and the server sends no frame for them")
+  func noCreditIsTakenBack() {
     let writeCount = self.pair.writeCounts.server
-    var uploads = self.pause(8)
+    let uploads = self.pause(60)
     self.pair.move()
-    #expect(self.pair.writeCounts.server == writeCount)
-    uploads += self.pause(1)
-    self.pair.move()
+    #expect(uploads.allSatisfy { $0.credit == Self.start - 5 })
     for upload in uploads { upload.send(1 << 20) }
     self.pair.move()
-    #expect(uploads.allSatisfy { $0.call.unsentByteCount == (1 << 20) - (Self.small - 5) })
-  }
-
-  @Test("Old and new requests that are not paused keep their whole window")
-  func others() {
-    let old = self.begin()
-    #expect(old.served.stream.popMessage() == nil)
-    _ = self.pause(9)
-    let new = self.begin()
-    #expect(new.credit == Self.small - 5)
-    #expect(new.served.stream.popMessage() == nil)
-    self.pair.allowsPauses = false
-    let direct = self.begin()
-    for upload in [old, new, direct] { upload.send(1 << 20) }
+    #expect(uploads.allSatisfy { $0.call.unsentByteCount == (1 << 20) - (Self.start - 5) && $0.credit == 0 })
+    #expect(uploads.allSatisfy { $0.served.stream.refusal == nil })
+    // The only frames concern the connection: its window, and its round trip.
+    #expect(self.pair.writeCounts.server <= writeCount + 2)
+    for upload in uploads { upload.read() }
     self.pair.move()
-    #expect([old, new, direct].allSatisfy { $0.call.unsentByteCount == 0 && $0.served.stream.refusal == nil })
+    #expect(uploads.allSatisfy { $0.served.messages.count == 32 && $0.call.isOpen })
+    #expect(self.pair.budget.charge(self.pair.budget.limit) && self.pauseBudget.charge(self.pauseBudget.limit))
   }
 
-  @Test("A large first message arrives, and nothing after it")
+  @Test("A request gets the full window when it is admitted, or when its handler asks for the second message")
+  func fullWindow() {
+    _ = self.pause(20)
+    let (admitted, read) = (self.begin(), self.begin())
+    #expect(admitted.credit == Self.start - 5 && read.credit == Self.start - 5)
+    admitted.served.stream.openFullWindow()
+    #expect(read.served.stream.popMessage() == nil)
+    self.pair.move()
+    #expect(admitted.credit == Self.window && read.credit == Self.window)
+  }
+
+  @Test("A request that fits into the start window arrives without a frame from the server")
+  func smallRequest() {
+    let writeCount = self.pair.writeCounts.server
+    let call = self.pair.call([], isEnding: false)
+    self.pair.move()
+    call.send([UInt8](repeating: 1, count: 250 << 10))
+    self.pair.move()
+    call.sendEnd()
+    self.pair.move()
+    #expect(self.pair.served[0].stream.hasReceivedAll && self.pair.writeCounts.server == writeCount)
+  }
+
+  @Test(
+    "A first message of any size arrives after one update of the window, and so does a late end",
+    arguments: [(256 << 10) - 5, (256 << 10) - 4, 3 << 20])
+  func largeRequest(byteCount: Int) {
+    let writeCount = self.pair.writeCounts.server
+    let call = self.pair.call([[UInt8](repeating: 1, count: byteCount)], isEnding: false)
+    self.pair.move()
+    #expect(self.pair.writeCounts.server == writeCount + 1)
+    call.sendEnd()
+    self.pair.move()
+    #expect(self.pair.served[0].stream.hasReceivedAll)
+    #expect(self.pair.served[0].stream.popMessage()?.count == byteCount)
+  }
+
+  @Test("After a large first message, the rest of the request waits")
   func firstMessage() {
-    _ = self.pause(9)
-    self.pair.move()
     let call = self.pair.call([[UInt8](repeating: 1, count: 2 << 20), Self.piece])
     self.pair.move()
     #expect(self.pair.served.last?.stream.popMessage()?.count == 2 << 20)
     self.pair.move()
-    #expect(call.unsentByteCount == 32 << 10)
+    #expect(call.unsentByteCount == 16 << 10)
   }
 
-  @Test("A burst that crosses the new setting is not refused, and continues from negative windows")
-  func burst() {
-    let uploads = self.pause(9)
-    for upload in uploads { upload.send(2 << 20) }
-    // The client sends all that it may before it reads the setting.
-    self.pair.move()
-    #expect(uploads.allSatisfy { $0.credit == Self.small - Self.window })
-    for upload in uploads { upload.read() }
-    self.pair.move()
-    #expect(uploads.allSatisfy { $0.served.messages.count == 64 && $0.call.isOpen })
-    #expect(self.pair.budget.charge(self.pair.budget.limit) && self.pauseBudget.charge(self.pauseBudget.limit))
-  }
-
-  @Test("A request resumes if paused requests hold too much, and a reset one returns its memory")
+  @Test("Paused bytes beyond their own budget count for the connection, and a reset returns both")
   func fullBudget() {
-    #expect(self.pauseBudget.charge(self.pauseBudget.limit - (1 << 20)))
+    #expect(self.pauseBudget.charge(self.pauseBudget.limit - (128 << 10)))
     let uploads = self.pause(2)
     for upload in uploads {
-      upload.send(768 << 10)
+      upload.send(128 << 10)
       self.pair.move()
     }
-    #expect(uploads.map(\.served.stream.phase) == [.paused, .reading])
-    #expect(uploads.allSatisfy { $0.served.stream.refusal == nil })
+    #expect(uploads.allSatisfy { $0.served.stream.phase == .paused && $0.served.stream.refusal == nil })
+    #expect(self.pair.budget.charge(self.pair.budget.limit - (128 << 10)) && !self.pair.budget.charge(1))
     for upload in uploads { upload.call.reset(.cancelled) }
     self.pair.move()
-    #expect(self.pauseBudget.charge(1 << 20) && !self.pauseBudget.charge(1))
+    #expect(self.pauseBudget.charge(128 << 10) && !self.pauseBudget.charge(1))
+    #expect(self.pair.budget.charge((128 << 10) - 1) && !self.pair.budget.charge(1))
   }
 
-  @Test("The window is restored when few requests are left, and repeated changes add up to no more credit")
-  func restoring() {
-    let running = self.begin()
+  @Test("Large messages count as bulk data, also those of a paused request, and small ones do not")
+  func bulkData() {
+    let (running, paused) = (self.begin(), self.pause(1)[0])
     running.read()
-    for _ in 0..<3 {
-      let uploads = self.pause(9)
-      self.wait(seconds: 2)
-      #expect(running.served.stream.connection.hasSmallWindows)
-      for upload in uploads { upload.call.reset(.cancelled) }
+    func isBulk(_ byteCount: Int, to upload: Upload) -> Bool {
+      let former = running.served.stream.uploadArrivals.bulkCount
+      upload.call.send([UInt8](repeating: 1, count: byteCount))
       self.pair.move()
-      #expect(running.served.stream.connection.hasSmallWindows)
-      self.wait(seconds: 1)
-      #expect(!running.served.stream.connection.hasSmallWindows)
-      #expect(running.credit == 2 * Self.window - Self.small)
+      return running.served.stream.uploadArrivals.bulkCount > former
     }
-    running.send(4 << 20)
-    self.pair.move()
-    #expect(running.served.messages.count == 128)
-    #expect(running.credit <= Self.window)
-    #expect(self.begin().credit == Self.window - 5)
+    for upload in [running, paused] {
+      #expect((0..<20).allSatisfy { _ in !isBulk(4 << 10, to: upload) })
+      #expect(isBulk(100 << 10, to: upload))
+    }
   }
 
   @Test("200 requests complete one after the other, beside stalled ones")

@@ -45,6 +45,8 @@ enum TestMethod {
   static let fail = MethodDescriptor(fullyQualifiedService: "test.Bytes", method: "Fail")
   static let hold = MethodDescriptor(fullyQualifiedService: "test.Bytes", method: "Hold")
   static let collect = MethodDescriptor(fullyQualifiedService: "test.Bytes", method: "Collect")
+  /// Like `Collect`, but takes a turn, and waits only after 512 KiB.
+  static let upload = MethodDescriptor(fullyQualifiedService: "test.Bytes", method: "Upload")
   static let flood = MethodDescriptor(fullyQualifiedService: "test.Bytes", method: "Flood")
   /// Like `Echo`, but with a direct stream.
   static let echoDirectly = MethodDescriptor(fullyQualifiedService: "test.Bytes", method: "EchoDirectly")
@@ -90,6 +92,9 @@ final class BytesService: RegistrableRPCService {
   /// Whether `Collect` may read, and how many of its calls have started.
   let mayCollect = Flag()
   let collecting = Counter()
+  let uploadStarts = UploadStarts()
+  /// Messages that `Upload` has read so far.
+  let uploaded = Counter()
   /// Bytes that `Flood` has written so far.
   let flooded = Counter()
   /// Messages that `EchoDirectly` has received so far, and whether it may receive more.
@@ -151,6 +156,19 @@ final class BytesService: RegistrableRPCService {
       await self.mayCollect.wait()
       var byteCount = 0
       for try await message in request.messages { byteCount += message.count }
+      return answer("\(byteCount)")
+    }
+    register(TestMethod.upload) { request, context in
+      var turn = UploadTurn(context, of: context.caller.credential?.path, in: self.uploadStarts)
+      defer { turn.end() }
+      var (messages, byteCount) = (request.messages.makeAsyncIterator(), 0)
+      while let message = try await turn.next(
+        mayWait: { _ in true }, read: { try await messages.next(isolation: #isolation) })
+      {
+        self.uploaded.add(1)
+        byteCount += message.count
+        if byteCount >= 512 << 10 { await self.mayCollect.wait() }
+      }
       return answer("\(byteCount)")
     }
     register(TestMethod.echoDirectly) { _, context in

@@ -6,6 +6,7 @@ internal import GRPCProtobuf
 internal import Support
 internal import SwiftProtobuf
 internal import Transport
+internal import Trust
 
 private import struct Synchronization.Atomic
 
@@ -17,6 +18,10 @@ package struct APIEndpoint: Sendable {
   /// Further calls that renew or close open files, so that one busy program cannot cost another its locks.
   private static let renewalReserve: Int = 1_024
 
+  private static let uploadMethods: Set<MethodDescriptor> = [
+    Blocktree_V1_FilesystemService.Method.Write.descriptor, Blocktree_V1_FilesystemService.Method.Upload.descriptor,
+  ]
+
   private final class CallCount: Sendable { let value: Atomic<Int> = Atomic(0) }
 
   private let api: RoutedAPI
@@ -24,6 +29,7 @@ package struct APIEndpoint: Sendable {
   private let reflection: SchemaReflection
   private let calls: [MethodDescriptor: SchemaCall]
   private let callCount: CallCount = CallCount()
+  let uploadStarts: UploadStarts = UploadStarts()
 
   package init(_ client: Client) throws {
     let own: [SchemaCall] = SchemaCall.all.filter { $0.endpointRoute != nil }
@@ -56,8 +62,12 @@ package struct APIEndpoint: Sendable {
   }
 
   private func serve(_ stream: LocalCallServer.Stream, _ context: ServerContext) async {
-    let call: ServedByteCall = ServedByteCall(stream)
     let method: MethodDescriptor = context.descriptor
+    // All local programs share one queue. With a turn for each connection, many connections would lift the limit.
+    let principal: TreePath? = Self.uploadMethods.contains(method) ? .root : nil
+    let turn: UploadTurn = UploadTurn(context, of: principal, in: self.uploadStarts)
+    defer { turn.end() }
+    let call: ServedByteCall = ServedByteCall(stream, turn)
     let effects: CallEffects = CallEffects(method, changesState: self.calls[method]?.changesState ?? true)
     let reserve: Int = method.method == "KeepFiles" || method.method == "CloseFiles" ? Self.renewalReserve : 0
     do {
@@ -105,11 +115,12 @@ package struct APIEndpoint: Sendable {
 private final class ServedByteCall: @unchecked Sendable {
   /// Used by one task at a time, because a call asks for its next request only when it has the previous one.
   private var requests: RPCAsyncSequence<RPCRequestPart<[UInt8]>, any Error>.AsyncIterator
+  private var turn: UploadTurn
   private let responses: RPCWriter<RPCResponsePart<[UInt8]>>.Closable
   private let hasAnswered: Atomic<Bool> = Atomic(false)
 
-  init(_ stream: LocalCallServer.Stream) {
-    (self.requests, self.responses) = (stream.inbound.makeAsyncIterator(), stream.outbound)
+  init(_ stream: LocalCallServer.Stream, _ turn: UploadTurn) {
+    (self.requests, self.responses, self.turn) = (stream.inbound.makeAsyncIterator(), stream.outbound, turn)
   }
 
   /// The caller's deadline cancels the call, so it has no timeout of its own.
@@ -123,18 +134,26 @@ private final class ServedByteCall: @unchecked Sendable {
     }
     return ByteCall(
       metadata: metadata, timeout: nil,
-      next: {
-        guard case .message(let message)? = try await self.requests.next(isolation: #isolation) else {
-          // An end that is due to a cancellation must not complete a write.
-          try Task.checkCancellation()
-          return nil
-        }
-        return message
-      },
+      next: { try await self.turn.next(mayWait: Self.mayWait, read: self.readMessage) },
       answered: { message in
         if !self.hasAnswered.exchange(true, ordering: .relaxed) { try await self.responses.write(.metadata([:])) }
         try await self.responses.write(.message(message))
       })
+  }
+
+  private func readMessage() async throws -> [UInt8]? {
+    guard case .message(let message)? = try await self.requests.next(isolation: #isolation) else {
+      // An end that is due to a cancellation must not complete a write.
+      try Task.checkCancellation()
+      return nil
+    }
+    return message
+  }
+
+  /// A write to an open file never waits, because other calls and a lease may depend on it. `Write` and `Upload` have
+  /// their header in the same field.
+  private static func mayWait(_ first: [UInt8]) -> Bool {
+    (try? Blocktree_V1_WriteRequest(serializedBytes: first))?.header.openFile.isEmpty ?? true
   }
 
   func end(_ status: Status, _ trailers: Metadata) async {

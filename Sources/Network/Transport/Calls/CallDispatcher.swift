@@ -160,7 +160,7 @@ final class CallDispatcher: Sendable {
     if self.callHooks.methodsWithFewFields.contains(method.descriptor) {
       stream.fieldCountMax = TransportLimits.maxEventLoopFieldCount
     }
-    if !method.isDirect { stream.allowPause() }
+    if method.isDirect { stream.openFullWindow() }
     let port = method.isDirect ? StreamPort(stream, on: eventLoop) : nil
     let call = ServedCall(
       stream, method.descriptor, port: port, observer: self.callHooks.observer,

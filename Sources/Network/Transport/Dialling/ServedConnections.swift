@@ -354,8 +354,11 @@ package final class ServedConnections: Sendable {
       throw .closed
     }
     let eventLoop = channel.eventLoop
+    // Nodes keep their windows, so that commits wait for no credit. Those of anonymous callers are tiny anyway.
+    let isClient: Bool = credential.map { $0.kind == .user || !identity.hasCurrentProtocol } ?? false
     let handler = try HTTP2Connection(
-      isServer: true, limits: limits, budget: connection.budget, countFields: self.countProtobufFields,
+      isServer: true, limits: isClient ? limits.forClient : limits, budget: connection.budget,
+      countFields: self.countProtobufFields,
       inflateInBackground: { BackgroundDecoding(on: eventLoop, $0, then: $1) },
       at: eventLoop.now, serve: serve)
     do { try channel.pipeline.syncOperations.addHandler(handler) } catch { throw .closed }

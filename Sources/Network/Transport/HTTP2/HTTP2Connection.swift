@@ -37,8 +37,6 @@ final class HTTP2Connection: ChannelInboundHandler {
   /// After this time, a server that is ending a connection refuses new calls, even if the client has not acknowledged
   /// the end.
   private static let shutdownNoticeTimeout = TimeAmount.seconds(1)
-  /// Small windows last at least this long, which keeps SETTINGS frames far below the peer's limit on their rate.
-  private static let smallWindowCheckInterval: TimeAmount = .seconds(1)
   /// For this time after a call that it has passed on, a server leaves the closing to the client. The answer may still
   /// be in transit, a closed socket would drop it, and the client cannot repeat such a call.
   /// An exposing program waits longer: its line may be thin, and its client is a process, which does close.
@@ -86,7 +84,8 @@ final class HTTP2Connection: ChannelInboundHandler {
   private var hasWithdrawnRequests: Bool = false
   private var lingerEnd: NIODeadline = .distantPast
   private var lingerTimer: Scheduled<Void>?
-  private var smallWindowTimer: Scheduled<Void>?
+  /// How often bulk data has arrived for a stream that does not have its full window yet.
+  var earlyBulkArrivalCount: Int = 0
 
   /// - Parameters:
   ///   - serve: called with each stream of a client; a server needs it.
@@ -181,7 +180,6 @@ final class HTTP2Connection: ChannelInboundHandler {
     self.context = nil
     self.keepaliveTimer?.cancel()
     self.lingerTimer?.cancel()
-    self.smallWindowTimer?.cancel()
     self.reportEnding()
     self.events.endAll()
     self.processStreamChanges()
@@ -253,7 +251,6 @@ final class HTTP2Connection: ChannelInboundHandler {
         if self.isServer, !stream.hasServingBegun, stream.hasHead, stream.isOpen {
           stream.hasServingBegun = true
           self.serve(stream)
-          if self.hasSmallWindows { stream.makeUpForSmallWindow() }
           // The client began this call before it knew that the connection is ending, so notify the call of it now.
           if self.isEnding { stream.owningCall?.connectionBeganDraining() }
         }
@@ -297,35 +294,6 @@ final class HTTP2Connection: ChannelInboundHandler {
   func markChanged(_ stream: HTTP2Stream) {
     self.events.markChanged(stream)
     self.scheduleFlush()
-  }
-
-  // MARK: Small windows
-
-  /// Whether the initial window is lowered. Streams that are being read then get the difference as extra credit.
-  var hasSmallWindows: Bool { self.session.streamWindowByteCount < self.limits.streamWindowByteCount }
-
-  /// Lowers the initial window if many requests are paused. HTTP/2 has no other way to take credit back.
-  func lowerWindowsIfNeeded() {
-    guard self.session.streamWindowByteCount > TransportLimits.smallWindowByteCount,
-      self.events.streams.values.count(where: { $0.phase == .paused }) > TransportLimits.fullWindowPausedStreamsMax
-    else { return }
-    self.session.setStreamWindow(TransportLimits.smallWindowByteCount)
-    for stream in self.events.streams.values where stream.hasServingBegun { stream.makeUpForSmallWindow() }
-    self.scheduleFlush()
-    self.restoreWindowsLater()
-  }
-
-  private func restoreWindowsLater() {
-    self.smallWindowTimer = self.context?.eventLoop.assumeIsolated().scheduleTask(in: Self.smallWindowCheckInterval) {
-      // Count running requests, too: they keep their extra credit, so each can then send two windows.
-      let receivingCount: Int = self.events.streams.values.count { !$0.hasReceivedAll }
-      guard receivingCount <= TransportLimits.fullWindowPausedStreamsMax, self.session.areSettingsAcknowledged else {
-        return self.restoreWindowsLater()
-      }
-      self.smallWindowTimer = nil
-      self.session.setStreamWindow(self.limits.streamWindowByteCount)
-      self.scheduleFlush()
-    }
   }
 
   // MARK: Sending

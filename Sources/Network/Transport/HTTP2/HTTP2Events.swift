@@ -39,8 +39,6 @@ final class HTTP2Events {
   var hasPingAnswer = false
   /// Whether the peer has answered a ``RoundTripProbe`` since the connection last looked.
   var hasProbeAnswer: Bool = false
-  /// The SETTINGS frames that the peer has acknowledged.
-  private(set) var settingsAnswerCount: Int = 0
   private var lastHeadersStreamID: Int32?
   /// The stream whose fields nghttp2 could not decode, which ends the connection.
   private(set) var undecodableStreamID: Int32?
@@ -155,11 +153,7 @@ final class HTTP2Events {
   }
 
   fileprivate func receivedSettings(_ frame: nghttp2_settings) {
-    if frame.hd.flags & UInt8(NGHTTP2_FLAG_ACK.rawValue) != 0 {
-      // Only the first SETTINGS frame is a probe.
-      if self.settingsAnswerCount == 0 { self.hasProbeAnswer = true }
-      self.settingsAnswerCount += 1
-    }
+    if frame.hd.flags & UInt8(NGHTTP2_FLAG_ACK.rawValue) != 0 { self.hasProbeAnswer = true }
   }
 
   func streamEnded(_ id: Int32, _ code: UInt32) {

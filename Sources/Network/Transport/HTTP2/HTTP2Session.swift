@@ -16,9 +16,8 @@ final class HTTP2Session {
   private let events: HTTP2Events
   let session: OpaquePointer
   private var fieldFilter: LargeFieldFilter?
-  /// The initial window of streams in our last SETTINGS frame. The peer may not have applied it yet.
-  private(set) var streamWindowByteCount: Int
-  private var sentSettingsCount: Int = 1
+  /// The initial window of streams in our only SETTINGS frame. The peer may not have applied it yet.
+  private let streamWindowByteCount: Int
 
   init(
     _ record: HTTP2Events, _ limits: TransportLimits
@@ -51,7 +50,7 @@ final class HTTP2Session {
     guard let session else { throw .closed }
     self.events = record
     self.session = session
-    self.streamWindowByteCount = limits.streamWindowByteCount
+    self.streamWindowByteCount = limits.initialWindowByteCount
     self.fieldFilter = limits.skipsLargeAnswerFields && !record.isServer ? LargeFieldFilter() : nil
     self.sendSettings(limits)
   }
@@ -60,7 +59,7 @@ final class HTTP2Session {
 
   private func sendSettings(_ limits: TransportLimits) {
     var settings: [nghttp2_settings_entry] = [
-      (NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, limits.streamWindowByteCount),
+      (NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, limits.initialWindowByteCount),
       (NGHTTP2_SETTINGS_MAX_FRAME_SIZE, TransportLimits.maxFrameByteCount),
       (NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, limits.headerListByteCountMax),
       self.events.isServer
@@ -152,7 +151,7 @@ final class HTTP2Session {
   }
 
   /// The bytes that the peer may still send on the stream, once it has applied our settings. Negative if it has sent
-  /// more than a lowered window allows.
+  /// more than they allow, before it knew them.
   func credit(of stream: HTTP2Stream) -> Int {
     let applied: Int = Int(nghttp2_session_get_local_settings(self.session, NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE))
     // `nghttp2_session_get_stream_local_window_size` would report a negative window as zero.
@@ -162,17 +161,6 @@ final class HTTP2Session {
   }
 
   // MARK: The connection
-
-  var areSettingsAcknowledged: Bool { self.events.settingsAnswerCount >= self.sentSettingsCount }
-
-  /// Sets the initial window of streams. The credit of all open streams changes by the difference (RFC 9113, 6.9.2).
-  func setStreamWindow(_ byteCount: Int) {
-    var setting: nghttp2_settings_entry = nghttp2_settings_entry(
-      settings_id: Int32(NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE.rawValue), value: UInt32(clamping: byteCount))
-    guard nghttp2_submit_settings(self.session, Self.noFlags, &setting, 1) == 0 else { return }
-    self.streamWindowByteCount = byteCount
-    self.sentSettingsCount += 1
-  }
 
   func ping() { nghttp2_submit_ping(self.session, Self.noFlags, nil) }
 

@@ -40,10 +40,11 @@ final class HTTP2Stream {
 
   /// Decides how much credit the peer gets.
   enum ReceivePhase {
-    /// The handler may still pause the request. With small windows, only its first message gets further credit.
+    /// The peer has the start window, and gets further credit only to complete its first message.
     case firstMessage
     /// The peer gets no credit.
     case paused
+    /// The peer has the full window.
     case reading
   }
 
@@ -91,7 +92,9 @@ final class HTTP2Stream {
   /// The part of `chargedByteCount` that neither the window's reservation nor `pauseBudget` covers.
   private var unreservedByteCount: Int = 0
   var window: ReceiveWindow
-  private(set) var phase: ReceivePhase = .reading
+  private(set) var phase: ReceivePhase
+  /// How often bulk data has arrived since the stream has its full window.
+  private(set) var bulkArrivalCount: Int = 0
   /// Nil if the request was never paused.
   private var pauseBudget: ReceiveBudget?
   /// The part of `chargedByteCount` that counts in `pauseBudget` instead of the connection's budget.
@@ -115,6 +118,7 @@ final class HTTP2Stream {
     self.connection = connection
     self.id = id
     self.window = ReceiveWindow(connection.limits, growingWithin: connection.growthBudget)
+    self.phase = connection.limits.startWindowByteCount == nil ? .reading : .firstMessage
     self.hop = hop
     self.isUnparsed = hop != nil
     self.reader = MessageReader(byteCountMax: connection.limits.maxMessageByteCount)
@@ -144,7 +148,7 @@ final class HTTP2Stream {
 
   /// Takes the next message, and lets the peer send more. Nil if there is none, or it is still being decompressed.
   func popMessage() -> [UInt8]? {
-    if self.phase == .firstMessage, self.window.hasReader { self.resumeReceiving() }
+    if self.phase == .firstMessage, self.window.hasReader { self.openFullWindow() }
     guard self.refusal == nil || !self.connection.isServer, self.prepareNextMessage(),
       let received = self.messages.popFirst()
     else { return nil }
@@ -289,43 +293,38 @@ final class HTTP2Stream {
     self.connection.session.resumeSending(self)
   }
 
-  // MARK: Pausing a request
+  // MARK: Admitting a request
 
-  /// Lets the handler pause the request until it asks for the second message. Call this when serving begins.
-  func allowPause() { self.phase = .firstMessage }
-
-  /// Gives the peer no more credit. Does nothing after ``resumeReceiving()``.
-  ///
-  /// - Parameter budget: counts the unread bytes. If they do not fit, the request resumes.
-  func pauseReceiving(within budget: ReceiveBudget) {
-    guard self.phase == .firstMessage else { return }
-    (self.phase, self.pauseBudget) = (.paused, budget)
-    guard self.chargePauseBudget() else { return self.resumeReceiving() }
-    self.settleReceiveBudget()
-    self.connection.lowerWindowsIfNeeded()
-  }
-
-  func resumeReceiving() {
+  /// Gives the peer the full window. Without this call, it gets that when the owner asks for the second message.
+  func openFullWindow() {
+    guard self.phase != .reading else { return }
     if exchange(&self.phase, with: .reading) == .paused { self.waiters.wakeReader() }
     self.openWindow()
-    if self.connection.hasSmallWindows { self.makeUpForSmallWindow() }
+    if !self.hasReceivedEnd, self.isOpen { self.updateWindow() }
   }
 
-  /// Gives the peer the credit that the stream's phase allows, and that a lowered initial window has withheld.
-  func makeUpForSmallWindow() {
-    guard !self.hasReceivedEnd, self.isOpen else { return }
-    if self.phase == .reading { return self.updateWindow() }
-    guard self.phase == .firstMessage, !self.window.hasReader, self.messages.isEmpty else { return }
-    self.grantCredit(self.reader.missingByteCount - self.connection.session.credit(of: self))
+  /// Gives the peer no more credit until ``openFullWindow()``. The owner can still take the messages that arrive.
+  ///
+  /// - Parameter budget: counts the unread bytes instead of the connection's budget, as far as they fit.
+  func pauseReceiving(within budget: ReceiveBudget) {
+    (self.phase, self.pauseBudget) = (.paused, budget)
+    self.chargePauseBudget()
+    self.settleReceiveBudget()
   }
 
-  /// Returns false if the request is paused, and its new bytes do not fit.
-  private func chargePauseBudget() -> Bool {
-    guard self.phase == .paused, let pauseBudget else { return true }
+  /// Lets a first message arrive that does not fit into the start window.
+  private func grantCreditForFirstMessage() {
+    let isAtFirstMessage: Bool = self.messages.count + (self.reader.isInsideMessage ? 1 : 0) == 1
+    guard isAtFirstMessage, !self.window.hasReader, !self.hasReceivedEnd, self.isOpen else { return }
+    let shortfall: Int = self.reader.missingByteCount - self.connection.session.credit(of: self)
+    // Without credit, some clients do not even send the empty frame that ends the request.
+    if shortfall >= 0 { self.grantCredit(shortfall + TransportLimits.maxFrameByteCount) }
+  }
+
+  private func chargePauseBudget() {
+    guard self.phase == .paused, let pauseBudget else { return }
     let byteCount: Int = self.chargedByteCount - self.pausedByteCount
-    let fits: Bool = pauseBudget.charge(byteCount)
-    if fits { self.pausedByteCount += byteCount } else { pauseBudget.release(byteCount) }
-    return fits
+    if pauseBudget.charge(byteCount) { self.pausedByteCount += byteCount } else { pauseBudget.release(byteCount) }
   }
 
   // MARK: For an owner that passes the call on
@@ -494,17 +493,18 @@ final class HTTP2Stream {
     self.window.receive(byteCount, at: self.connection.now, distance: self.connection.probe.distance)
     guard self.isOpen, self.refusal == nil else { return true }
     self.chargedByteCount += byteCount
-    let mustResume: Bool = !self.chargePauseBudget()
-    let isWithinBudget: Bool = self.settleReceiveBudget()
-    if mustResume { self.resumeReceiving() }
-    return isWithinBudget
+    if byteCount + self.reader.missingByteCount >= TransportLimits.bulkByteCountMin {
+      if self.phase == .reading { self.bulkArrivalCount += 1 } else { self.connection.earlyBulkArrivalCount += 1 }
+    }
+    self.chargePauseBudget()
+    return self.settleReceiveBudget()
   }
 
   /// Lets the peer send more, unless complete messages wait for the owner and the stream holds many bytes. An
   /// incomplete message must continue: the owner cannot take it before it is complete.
   func openWindow() {
     guard !self.isUnparsed, self.phase != .paused else { return }
-    if self.phase == .firstMessage, self.connection.hasSmallWindows { return self.makeUpForSmallWindow() }
+    if self.phase == .firstMessage { return self.grantCreditForFirstMessage() }
     let excess: Int = self.messages.isEmpty ? 0 : self.chargedByteCount - self.connection.limits.readAheadByteCount
     self.openWindow(by: self.window.heldByteCount - max(excess, 0))
   }

@@ -32,7 +32,7 @@ package struct LocalCallServer: Sendable {
     guard let serve = self.calls.makeHandlerForStreamsIfServing(of: connection, on: channel.eventLoop) else {
       throw ConnectionError.closed
     }
-    var limits: TransportLimits = ProxyLimits.localConnection
+    var limits: TransportLimits = ProxyLimits.localConnection.forClient
     // The handler refuses excess calls. A lower limit would make them wait in the client, and renewals behind them.
     limits.maxConcurrentStreams *= 2
     // A program that cancels all its waiting calls must keep its locks.

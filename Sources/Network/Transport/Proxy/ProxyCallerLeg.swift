@@ -56,6 +56,7 @@ final class ProxyCallerLeg: ProxyLeg, @unchecked Sendable {
   /// Takes over the stream.
   func begin() {
     self.stream.owningCall = self
+    self.stream.openFullWindow()
     self.router?.callBegan()
     if let deadline, self.hop != .exposing {
       self.deadlineTimer = self.eventLoop.scheduleTask(deadline: deadline) { self.fail(Self.pastDeadline) }

@@ -1,52 +1,40 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeSchema
-internal import Foundation
 internal import GRPCCore
 internal import Transport
 internal import Trust
 
-/// The messages of a `Write` or `Upload` call. A new upload of a whole file gets its first message only in its turn.
+/// The messages of a `Write` or `Upload` call. A new upload of a whole file may wait for its turn.
 ///
 /// The handler must call ``end()``.
 struct PacedUpload<Message: ContentMessage & Sendable>: AsyncSequence, Sendable {
   struct AsyncIterator: AsyncIteratorProtocol {
-    fileprivate let upload: PacedUpload
+    fileprivate var turn: UploadTurn
     fileprivate var messages: RPCAsyncSequence<Message, any Error>.AsyncIterator
-    fileprivate var isFirst: Bool = true
-    /// Nil unless the upload has taken a turn.
-    fileprivate var flow: RequestFlow?
 
     mutating func next() async throws -> Message? { try await self.next(isolation: nil) }
 
     mutating func next(isolation actor: isolated (any Actor)?) async throws(any Error) -> Message? {
-      if let flow { self.upload.starts.note(flow, isIdle: true) }
-      let message: Message? = try await self.messages.next(isolation: actor)
-      if let flow { self.upload.starts.note(flow, isIdle: false) }
-      if exchange(&self.isFirst, with: false), let message, message.beginsLongUpload, let flow = self.upload.flow,
-        let principal = self.upload.principal, try await !flow.isComplete
-      {
-        try await self.upload.starts.waitForTurn(flow, of: principal)
-        self.flow = flow
-      }
-      return message
+      var turn: UploadTurn = self.turn
+      defer { self.turn = turn }
+      return try await turn.next(mayWait: { $0.beginsLongUpload }) { try await self.messages.next(isolation: actor) }
     }
   }
 
   private let request: RPCAsyncSequence<Message, any Error>
-  private let starts: UploadStarts
-  private let flow: RequestFlow?
-  /// Nil for an anonymous caller, whose upload is refused at once.
-  private let principal: TreePath?
+  private let turn: UploadTurn
 
   init(_ request: RPCAsyncSequence<Message, any Error>, _ context: ServerContext, _ starts: UploadStarts) {
-    (self.request, self.starts) = (request, starts)
-    (self.flow, self.principal) = (context.requestFlow, context.caller.credential?.path)
+    // The upload of an anonymous caller is refused at once.
+    (self.request, self.turn) = (request, UploadTurn(context, of: context.caller.credential?.path, in: starts))
   }
 
   var messages: RPCAsyncSequence<Message, any Error> { RPCAsyncSequence(wrapping: self) }
 
-  func makeAsyncIterator() -> AsyncIterator { AsyncIterator(upload: self, messages: self.request.makeAsyncIterator()) }
+  func makeAsyncIterator() -> AsyncIterator {
+    AsyncIterator(turn: self.turn, messages: self.request.makeAsyncIterator())
+  }
 
-  func end() { if let flow { self.starts.end(flow) } }
+  func end() { self.turn.end() }
 }

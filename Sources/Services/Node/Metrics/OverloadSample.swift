@@ -2,6 +2,7 @@
 
 internal import Filesystem
 internal import Telemetry
+internal import Transport
 
 private import struct Synchronization.Atomic
 
@@ -35,8 +36,8 @@ extension OverloadSample {
   init(_ counts: OverloadCounts) {
     self.init(
       waitingReads: counts.waitingReads.load(ordering: .relaxed),
-      waitingUploads: counts.waitingUploads.load(ordering: .relaxed),
+      waitingUploads: counts.uploads.waitingCount,
       droppedReads: counts.droppedReads.load(ordering: .relaxed),
-      droppedChanges: counts.droppedChanges.load(ordering: .relaxed))
+      droppedChanges: counts.droppedChanges.load(ordering: .relaxed) + counts.uploads.droppedCount)
   }
 }
