@@ -1173,7 +1173,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Returns how much disk space the cluster of the answering node has and uses. The caller must be allowed to pass all
-        /// > directories above the path.
+        /// > directories above the path. With `planned_bytes`, it also checks whether a write can fit.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -2133,7 +2133,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Returns how much disk space the cluster of the answering node has and uses. The caller must be allowed to pass all
-        /// > directories above the path.
+        /// > directories above the path. With `planned_bytes`, it also checks whether a write can fit.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -3095,7 +3095,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Returns how much disk space the cluster of the answering node has and uses. The caller must be allowed to pass all
-        /// > directories above the path.
+        /// > directories above the path. With `planned_bytes`, it also checks whether a write can fit.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -5510,7 +5510,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Returns how much disk space the cluster of the answering node has and uses. The caller must be allowed to pass all
-        /// > directories above the path.
+        /// > directories above the path. With `planned_bytes`, it also checks whether a write can fit.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -6913,7 +6913,7 @@ extension Blocktree_V1_FilesystemService {
         /// > Source IDL Documentation:
         /// >
         /// > Returns how much disk space the cluster of the answering node has and uses. The caller must be allowed to pass all
-        /// > directories above the path.
+        /// > directories above the path. With `planned_bytes`, it also checks whether a write can fit.
         /// > 
         /// > For applications; only reads. Local endpoint: routed.
         ///
@@ -8324,7 +8324,7 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Returns how much disk space the cluster of the answering node has and uses. The caller must be allowed to pass all
-    /// > directories above the path.
+    /// > directories above the path. With `planned_bytes`, it also checks whether a write can fit.
     /// > 
     /// > For applications; only reads. Local endpoint: routed.
     ///
@@ -9753,7 +9753,7 @@ extension Blocktree_V1_FilesystemService.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Returns how much disk space the cluster of the answering node has and uses. The caller must be allowed to pass all
-    /// > directories above the path.
+    /// > directories above the path. With `planned_bytes`, it also checks whether a write can fit.
     /// > 
     /// > For applications; only reads. Local endpoint: routed.
     ///

@@ -3280,6 +3280,19 @@ public nonisolated struct Blocktree_V1_StatFilesystemRequest: Sendable {
   /// Clears the value of `known`. Subsequent reads from it will return its default value.
   public mutating func clearKnown() {self._known = nil}
 
+  /// Asks whether writes fit that add this many bytes of the caller's files to the directory at `path`; 0 asks nothing.
+  /// A file takes whole sectors, and at least one. If the bytes cannot fit a quota or the disks, even by displacing the
+  /// trash, the call fails as the writes would: with LIMIT_REACHED or NO_SPACE. Success promises nothing: the node
+  /// reserves no space, and searches the trash only for some seconds. Ignored unless the caller may write the directory.
+  public var plannedBytes: UInt64 = 0
+
+  /// For `planned_bytes`: whether the files get other owners if the caller may give files away, as in a move. The
+  /// caller's own quota then does not apply.
+  public var keepsOwners: Bool = false
+
+  /// Whether to set `usable_bytes` and `live_bytes`. Below a quota, the node may search the trash for some seconds.
+  public var countsUsableBytes: Bool = false
+
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
   public init() {}
@@ -3337,6 +3350,15 @@ public nonisolated struct Blocktree_V1_StatFilesystemResponse: Sendable {
   /// Whether the node could not get the quotas from the cluster that stores the path. `limits` is then empty, but a
   /// write can still exceed a quota.
   public var limitsUnknown: Bool = false
+
+  /// --- Advanced ---
+  /// For `counts_usable_bytes`: an estimate of the bytes that the caller can store at the path, within the disk and all
+  /// quotas. Includes the trash that a write would displace. The trash in a directory's quota counts only if the caller
+  /// may write the directory at the path.
+  public var usableBytes: UInt64 = 0
+
+  /// For `counts_usable_bytes`: the bytes in use without that trash, in the innermost quota, or else on the disk.
+  public var liveBytes: UInt64 = 0
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -3687,133 +3709,139 @@ public nonisolated struct Blocktree_V1_FilesystemServiceSessionResponse: Sendabl
 }
 
 /// The result of one operation.
-public nonisolated struct Blocktree_V1_FilesystemResult: Sendable {
+public nonisolated struct Blocktree_V1_FilesystemResult: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   /// The id of the operation.
-  public var id: UInt64 = 0
+  public var id: UInt64 {
+    get {_storage._id}
+    set {_uniqueStorage()._id = newValue}
+  }
 
   /// The answer or error.
-  public var result: Blocktree_V1_FilesystemResult.OneOf_Result? = nil
+  public var result: OneOf_Result? {
+    get {return _storage._result}
+    set {_uniqueStorage()._result = newValue}
+  }
 
   /// The operation failed. The stream continues.
   public var failure: Blocktree_V1_Failure {
     get {
-      if case .failure(let v)? = result {return v}
+      if case .failure(let v)? = _storage._result {return v}
       return Blocktree_V1_Failure()
     }
-    set {result = .failure(newValue)}
+    set {_uniqueStorage()._result = .failure(newValue)}
   }
 
   /// Answers stat, make_directory, make_symbolic_link, make_link, write, truncate, rename, set_attributes and
   /// change_extended_attribute.
   public var info: Blocktree_V1_FileInfo {
     get {
-      if case .info(let v)? = result {return v}
+      if case .info(let v)? = _storage._result {return v}
       return Blocktree_V1_FileInfo()
     }
-    set {result = .info(newValue)}
+    set {_uniqueStorage()._result = .info(newValue)}
   }
 
   /// Answers list.
   public var list: Blocktree_V1_ListResponse {
     get {
-      if case .list(let v)? = result {return v}
+      if case .list(let v)? = _storage._result {return v}
       return Blocktree_V1_ListResponse()
     }
-    set {result = .list(newValue)}
+    set {_uniqueStorage()._result = .list(newValue)}
   }
 
   /// Answers read_symbolic_link.
   public var symbolicLink: Blocktree_V1_ReadSymbolicLinkResponse {
     get {
-      if case .symbolicLink(let v)? = result {return v}
+      if case .symbolicLink(let v)? = _storage._result {return v}
       return Blocktree_V1_ReadSymbolicLinkResponse()
     }
-    set {result = .symbolicLink(newValue)}
+    set {_uniqueStorage()._result = .symbolicLink(newValue)}
   }
 
   /// Answers read.
   public var read: Blocktree_V1_ReadResponse {
     get {
-      if case .read(let v)? = result {return v}
+      if case .read(let v)? = _storage._result {return v}
       return Blocktree_V1_ReadResponse()
     }
-    set {result = .read(newValue)}
+    set {_uniqueStorage()._result = .read(newValue)}
   }
 
   /// Answers remove.
   public var remove: Blocktree_V1_RemoveResponse {
     get {
-      if case .remove(let v)? = result {return v}
+      if case .remove(let v)? = _storage._result {return v}
       return Blocktree_V1_RemoveResponse()
     }
-    set {result = .remove(newValue)}
+    set {_uniqueStorage()._result = .remove(newValue)}
   }
 
   /// Answers stat_filesystem.
   public var filesystem: Blocktree_V1_StatFilesystemResponse {
     get {
-      if case .filesystem(let v)? = result {return v}
+      if case .filesystem(let v)? = _storage._result {return v}
       return Blocktree_V1_StatFilesystemResponse()
     }
-    set {result = .filesystem(newValue)}
+    set {_uniqueStorage()._result = .filesystem(newValue)}
   }
 
   /// Answers open_file.
   public var opened: Blocktree_V1_OpenFileResponse {
     get {
-      if case .opened(let v)? = result {return v}
+      if case .opened(let v)? = _storage._result {return v}
       return Blocktree_V1_OpenFileResponse()
     }
-    set {result = .opened(newValue)}
+    set {_uniqueStorage()._result = .opened(newValue)}
   }
 
   /// Answers keep_files.
   public var kept: Blocktree_V1_KeepFilesResponse {
     get {
-      if case .kept(let v)? = result {return v}
+      if case .kept(let v)? = _storage._result {return v}
       return Blocktree_V1_KeepFilesResponse()
     }
-    set {result = .kept(newValue)}
+    set {_uniqueStorage()._result = .kept(newValue)}
   }
 
   /// Answers lock_file.
   public var locked: Blocktree_V1_LockFileResponse {
     get {
-      if case .locked(let v)? = result {return v}
+      if case .locked(let v)? = _storage._result {return v}
       return Blocktree_V1_LockFileResponse()
     }
-    set {result = .locked(newValue)}
+    set {_uniqueStorage()._result = .locked(newValue)}
   }
 
   /// Answers find_file_lock.
   public var foundLock: Blocktree_V1_FindFileLockResponse {
     get {
-      if case .foundLock(let v)? = result {return v}
+      if case .foundLock(let v)? = _storage._result {return v}
       return Blocktree_V1_FindFileLockResponse()
     }
-    set {result = .foundLock(newValue)}
+    set {_uniqueStorage()._result = .foundLock(newValue)}
   }
 
   /// Answers close_files.
   public var closed: Blocktree_V1_CloseFilesResponse {
     get {
-      if case .closed(let v)? = result {return v}
+      if case .closed(let v)? = _storage._result {return v}
       return Blocktree_V1_CloseFilesResponse()
     }
-    set {result = .closed(newValue)}
+    set {_uniqueStorage()._result = .closed(newValue)}
   }
 
   /// Answers read_extended_attributes.
   public var extendedAttributes: Blocktree_V1_ReadExtendedAttributesResponse {
     get {
-      if case .extendedAttributes(let v)? = result {return v}
+      if case .extendedAttributes(let v)? = _storage._result {return v}
       return Blocktree_V1_ReadExtendedAttributesResponse()
     }
-    set {result = .extendedAttributes(newValue)}
+    set {_uniqueStorage()._result = .extendedAttributes(newValue)}
   }
 
   public var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -3851,6 +3879,8 @@ public nonisolated struct Blocktree_V1_FilesystemResult: Sendable {
   }
 
   public init() {}
+
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 /// Asks to add a credential file.
@@ -8577,7 +8607,7 @@ nonisolated extension Blocktree_V1_ChangeExtendedAttributeResponse: SwiftProtobu
 
 nonisolated extension Blocktree_V1_StatFilesystemRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".StatFilesystemRequest"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}known\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}path\0\u{1}known\0\u{3}planned_bytes\0\u{3}keeps_owners\0\u{3}counts_usable_bytes\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -8587,6 +8617,9 @@ nonisolated extension Blocktree_V1_StatFilesystemRequest: SwiftProtobuf.Message,
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularStringField(value: &self.path) }()
       case 2: try { try decoder.decodeSingularMessageField(value: &self._known) }()
+      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.plannedBytes) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.keepsOwners) }()
+      case 5: try { try decoder.decodeSingularBoolField(value: &self.countsUsableBytes) }()
       default: break
       }
     }
@@ -8603,12 +8636,24 @@ nonisolated extension Blocktree_V1_StatFilesystemRequest: SwiftProtobuf.Message,
     try { if let v = self._known {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
     } }()
+    if self.plannedBytes != 0 {
+      try visitor.visitSingularUInt64Field(value: self.plannedBytes, fieldNumber: 3)
+    }
+    if self.keepsOwners != false {
+      try visitor.visitSingularBoolField(value: self.keepsOwners, fieldNumber: 4)
+    }
+    if self.countsUsableBytes != false {
+      try visitor.visitSingularBoolField(value: self.countsUsableBytes, fieldNumber: 5)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_StatFilesystemRequest, rhs: Blocktree_V1_StatFilesystemRequest) -> Bool {
     if lhs.path != rhs.path {return false}
     if lhs._known != rhs._known {return false}
+    if lhs.plannedBytes != rhs.plannedBytes {return false}
+    if lhs.keepsOwners != rhs.keepsOwners {return false}
+    if lhs.countsUsableBytes != rhs.countsUsableBytes {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -8616,7 +8661,7 @@ nonisolated extension Blocktree_V1_StatFilesystemRequest: SwiftProtobuf.Message,
 
 nonisolated extension Blocktree_V1_StatFilesystemResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   public static let protoMessageName: String = _protobuf_package + ".StatFilesystemResponse"
-  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}total_bytes\0\u{3}used_bytes\0\u{3}free_bytes\0\u{1}inodes\0\u{3}sector_size\0\u{1}generation\0\u{3}total_inodes\0\u{3}free_inodes\0\u{3}trash_bytes\0\u{3}trash_items\0\u{1}limits\0\u{3}early_deleted_items\0\u{3}last_early_deletion_ns\0\u{3}limits_unknown\0")
+  public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}total_bytes\0\u{3}used_bytes\0\u{3}free_bytes\0\u{1}inodes\0\u{3}sector_size\0\u{1}generation\0\u{3}total_inodes\0\u{3}free_inodes\0\u{3}trash_bytes\0\u{3}trash_items\0\u{1}limits\0\u{3}early_deleted_items\0\u{3}last_early_deletion_ns\0\u{3}limits_unknown\0\u{3}usable_bytes\0\u{3}live_bytes\0")
 
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -8638,6 +8683,8 @@ nonisolated extension Blocktree_V1_StatFilesystemResponse: SwiftProtobuf.Message
       case 12: try { try decoder.decodeSingularUInt64Field(value: &self.earlyDeletedItems) }()
       case 13: try { try decoder.decodeSingularInt64Field(value: &self.lastEarlyDeletionNs) }()
       case 14: try { try decoder.decodeSingularBoolField(value: &self.limitsUnknown) }()
+      case 15: try { try decoder.decodeSingularUInt64Field(value: &self.usableBytes) }()
+      case 16: try { try decoder.decodeSingularUInt64Field(value: &self.liveBytes) }()
       default: break
       }
     }
@@ -8686,6 +8733,12 @@ nonisolated extension Blocktree_V1_StatFilesystemResponse: SwiftProtobuf.Message
     if self.limitsUnknown != false {
       try visitor.visitSingularBoolField(value: self.limitsUnknown, fieldNumber: 14)
     }
+    if self.usableBytes != 0 {
+      try visitor.visitSingularUInt64Field(value: self.usableBytes, fieldNumber: 15)
+    }
+    if self.liveBytes != 0 {
+      try visitor.visitSingularUInt64Field(value: self.liveBytes, fieldNumber: 16)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -8704,6 +8757,8 @@ nonisolated extension Blocktree_V1_StatFilesystemResponse: SwiftProtobuf.Message
     if lhs.earlyDeletedItems != rhs.earlyDeletedItems {return false}
     if lhs.lastEarlyDeletionNs != rhs.lastEarlyDeletionNs {return false}
     if lhs.limitsUnknown != rhs.limitsUnknown {return false}
+    if lhs.usableBytes != rhs.usableBytes {return false}
+    if lhs.liveBytes != rhs.liveBytes {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -9307,256 +9362,294 @@ nonisolated extension Blocktree_V1_FilesystemResult: SwiftProtobuf.Message, Swif
   public static let protoMessageName: String = _protobuf_package + ".FilesystemResult"
   public static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}failure\0\u{1}info\0\u{1}list\0\u{3}symbolic_link\0\u{1}read\0\u{1}remove\0\u{1}filesystem\0\u{1}opened\0\u{1}kept\0\u{1}locked\0\u{3}found_lock\0\u{1}closed\0\u{3}extended_attributes\0")
 
+  fileprivate class _StorageClass {
+    var _id: UInt64 = 0
+    var _result: Blocktree_V1_FilesystemResult.OneOf_Result?
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _id = source._id
+      _result = source._result
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
+
   public mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.id) }()
-      case 2: try {
-        var v: Blocktree_V1_Failure?
-        var hadOneofValue = false
-        if let current = self.result {
-          hadOneofValue = true
-          if case .failure(let m) = current {v = m}
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularUInt64Field(value: &_storage._id) }()
+        case 2: try {
+          var v: Blocktree_V1_Failure?
+          var hadOneofValue = false
+          if let current = _storage._result {
+            hadOneofValue = true
+            if case .failure(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._result = .failure(v)
+          }
+        }()
+        case 3: try {
+          var v: Blocktree_V1_FileInfo?
+          var hadOneofValue = false
+          if let current = _storage._result {
+            hadOneofValue = true
+            if case .info(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._result = .info(v)
+          }
+        }()
+        case 4: try {
+          var v: Blocktree_V1_ListResponse?
+          var hadOneofValue = false
+          if let current = _storage._result {
+            hadOneofValue = true
+            if case .list(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._result = .list(v)
+          }
+        }()
+        case 5: try {
+          var v: Blocktree_V1_ReadSymbolicLinkResponse?
+          var hadOneofValue = false
+          if let current = _storage._result {
+            hadOneofValue = true
+            if case .symbolicLink(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._result = .symbolicLink(v)
+          }
+        }()
+        case 6: try {
+          var v: Blocktree_V1_ReadResponse?
+          var hadOneofValue = false
+          if let current = _storage._result {
+            hadOneofValue = true
+            if case .read(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._result = .read(v)
+          }
+        }()
+        case 7: try {
+          var v: Blocktree_V1_RemoveResponse?
+          var hadOneofValue = false
+          if let current = _storage._result {
+            hadOneofValue = true
+            if case .remove(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._result = .remove(v)
+          }
+        }()
+        case 8: try {
+          var v: Blocktree_V1_StatFilesystemResponse?
+          var hadOneofValue = false
+          if let current = _storage._result {
+            hadOneofValue = true
+            if case .filesystem(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._result = .filesystem(v)
+          }
+        }()
+        case 9: try {
+          var v: Blocktree_V1_OpenFileResponse?
+          var hadOneofValue = false
+          if let current = _storage._result {
+            hadOneofValue = true
+            if case .opened(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._result = .opened(v)
+          }
+        }()
+        case 10: try {
+          var v: Blocktree_V1_KeepFilesResponse?
+          var hadOneofValue = false
+          if let current = _storage._result {
+            hadOneofValue = true
+            if case .kept(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._result = .kept(v)
+          }
+        }()
+        case 11: try {
+          var v: Blocktree_V1_LockFileResponse?
+          var hadOneofValue = false
+          if let current = _storage._result {
+            hadOneofValue = true
+            if case .locked(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._result = .locked(v)
+          }
+        }()
+        case 12: try {
+          var v: Blocktree_V1_FindFileLockResponse?
+          var hadOneofValue = false
+          if let current = _storage._result {
+            hadOneofValue = true
+            if case .foundLock(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._result = .foundLock(v)
+          }
+        }()
+        case 13: try {
+          var v: Blocktree_V1_CloseFilesResponse?
+          var hadOneofValue = false
+          if let current = _storage._result {
+            hadOneofValue = true
+            if case .closed(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._result = .closed(v)
+          }
+        }()
+        case 14: try {
+          var v: Blocktree_V1_ReadExtendedAttributesResponse?
+          var hadOneofValue = false
+          if let current = _storage._result {
+            hadOneofValue = true
+            if case .extendedAttributes(let m) = current {v = m}
+          }
+          try decoder.decodeSingularMessageField(value: &v)
+          if let v = v {
+            if hadOneofValue {try decoder.handleConflictingOneOf()}
+            _storage._result = .extendedAttributes(v)
+          }
+        }()
+        default: break
         }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.result = .failure(v)
-        }
-      }()
-      case 3: try {
-        var v: Blocktree_V1_FileInfo?
-        var hadOneofValue = false
-        if let current = self.result {
-          hadOneofValue = true
-          if case .info(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.result = .info(v)
-        }
-      }()
-      case 4: try {
-        var v: Blocktree_V1_ListResponse?
-        var hadOneofValue = false
-        if let current = self.result {
-          hadOneofValue = true
-          if case .list(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.result = .list(v)
-        }
-      }()
-      case 5: try {
-        var v: Blocktree_V1_ReadSymbolicLinkResponse?
-        var hadOneofValue = false
-        if let current = self.result {
-          hadOneofValue = true
-          if case .symbolicLink(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.result = .symbolicLink(v)
-        }
-      }()
-      case 6: try {
-        var v: Blocktree_V1_ReadResponse?
-        var hadOneofValue = false
-        if let current = self.result {
-          hadOneofValue = true
-          if case .read(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.result = .read(v)
-        }
-      }()
-      case 7: try {
-        var v: Blocktree_V1_RemoveResponse?
-        var hadOneofValue = false
-        if let current = self.result {
-          hadOneofValue = true
-          if case .remove(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.result = .remove(v)
-        }
-      }()
-      case 8: try {
-        var v: Blocktree_V1_StatFilesystemResponse?
-        var hadOneofValue = false
-        if let current = self.result {
-          hadOneofValue = true
-          if case .filesystem(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.result = .filesystem(v)
-        }
-      }()
-      case 9: try {
-        var v: Blocktree_V1_OpenFileResponse?
-        var hadOneofValue = false
-        if let current = self.result {
-          hadOneofValue = true
-          if case .opened(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.result = .opened(v)
-        }
-      }()
-      case 10: try {
-        var v: Blocktree_V1_KeepFilesResponse?
-        var hadOneofValue = false
-        if let current = self.result {
-          hadOneofValue = true
-          if case .kept(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.result = .kept(v)
-        }
-      }()
-      case 11: try {
-        var v: Blocktree_V1_LockFileResponse?
-        var hadOneofValue = false
-        if let current = self.result {
-          hadOneofValue = true
-          if case .locked(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.result = .locked(v)
-        }
-      }()
-      case 12: try {
-        var v: Blocktree_V1_FindFileLockResponse?
-        var hadOneofValue = false
-        if let current = self.result {
-          hadOneofValue = true
-          if case .foundLock(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.result = .foundLock(v)
-        }
-      }()
-      case 13: try {
-        var v: Blocktree_V1_CloseFilesResponse?
-        var hadOneofValue = false
-        if let current = self.result {
-          hadOneofValue = true
-          if case .closed(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.result = .closed(v)
-        }
-      }()
-      case 14: try {
-        var v: Blocktree_V1_ReadExtendedAttributesResponse?
-        var hadOneofValue = false
-        if let current = self.result {
-          hadOneofValue = true
-          if case .extendedAttributes(let m) = current {v = m}
-        }
-        try decoder.decodeSingularMessageField(value: &v)
-        if let v = v {
-          if hadOneofValue {try decoder.handleConflictingOneOf()}
-          self.result = .extendedAttributes(v)
-        }
-      }()
-      default: break
       }
     }
   }
 
   public func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    if self.id != 0 {
-      try visitor.visitSingularUInt64Field(value: self.id, fieldNumber: 1)
-    }
-    switch self.result {
-    case .failure?: try {
-      guard case .failure(let v)? = self.result else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
-    }()
-    case .info?: try {
-      guard case .info(let v)? = self.result else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
-    }()
-    case .list?: try {
-      guard case .list(let v)? = self.result else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
-    }()
-    case .symbolicLink?: try {
-      guard case .symbolicLink(let v)? = self.result else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
-    }()
-    case .read?: try {
-      guard case .read(let v)? = self.result else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
-    }()
-    case .remove?: try {
-      guard case .remove(let v)? = self.result else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
-    }()
-    case .filesystem?: try {
-      guard case .filesystem(let v)? = self.result else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
-    }()
-    case .opened?: try {
-      guard case .opened(let v)? = self.result else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 9)
-    }()
-    case .kept?: try {
-      guard case .kept(let v)? = self.result else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 10)
-    }()
-    case .locked?: try {
-      guard case .locked(let v)? = self.result else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 11)
-    }()
-    case .foundLock?: try {
-      guard case .foundLock(let v)? = self.result else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 12)
-    }()
-    case .closed?: try {
-      guard case .closed(let v)? = self.result else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 13)
-    }()
-    case .extendedAttributes?: try {
-      guard case .extendedAttributes(let v)? = self.result else { preconditionFailure() }
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 14)
-    }()
-    case nil: break
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      if _storage._id != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._id, fieldNumber: 1)
+      }
+      switch _storage._result {
+      case .failure?: try {
+        guard case .failure(let v)? = _storage._result else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+      }()
+      case .info?: try {
+        guard case .info(let v)? = _storage._result else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+      }()
+      case .list?: try {
+        guard case .list(let v)? = _storage._result else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+      }()
+      case .symbolicLink?: try {
+        guard case .symbolicLink(let v)? = _storage._result else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
+      }()
+      case .read?: try {
+        guard case .read(let v)? = _storage._result else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
+      }()
+      case .remove?: try {
+        guard case .remove(let v)? = _storage._result else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
+      }()
+      case .filesystem?: try {
+        guard case .filesystem(let v)? = _storage._result else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
+      }()
+      case .opened?: try {
+        guard case .opened(let v)? = _storage._result else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 9)
+      }()
+      case .kept?: try {
+        guard case .kept(let v)? = _storage._result else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 10)
+      }()
+      case .locked?: try {
+        guard case .locked(let v)? = _storage._result else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 11)
+      }()
+      case .foundLock?: try {
+        guard case .foundLock(let v)? = _storage._result else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 12)
+      }()
+      case .closed?: try {
+        guard case .closed(let v)? = _storage._result else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 13)
+      }()
+      case .extendedAttributes?: try {
+        guard case .extendedAttributes(let v)? = _storage._result else { preconditionFailure() }
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 14)
+      }()
+      case nil: break
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   public static func ==(lhs: Blocktree_V1_FilesystemResult, rhs: Blocktree_V1_FilesystemResult) -> Bool {
-    if lhs.id != rhs.id {return false}
-    if lhs.result != rhs.result {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._id != rhs_storage._id {return false}
+        if _storage._result != rhs_storage._result {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -210,7 +210,7 @@ type FilesystemServiceClient interface {
 	// For applications; changes state. Local endpoint: routed.
 	ChangeExtendedAttribute(ctx context.Context, in *ChangeExtendedAttributeRequest, opts ...grpc.CallOption) (*ChangeExtendedAttributeResponse, error)
 	// Returns how much disk space the cluster of the answering node has and uses. The caller must be allowed to pass all
-	// directories above the path.
+	// directories above the path. With `planned_bytes`, it also checks whether a write can fit.
 	//
 	// For applications; only reads. Local endpoint: routed.
 	StatFilesystem(ctx context.Context, in *StatFilesystemRequest, opts ...grpc.CallOption) (*StatFilesystemResponse, error)
@@ -1043,7 +1043,7 @@ type FilesystemServiceServer interface {
 	// For applications; changes state. Local endpoint: routed.
 	ChangeExtendedAttribute(context.Context, *ChangeExtendedAttributeRequest) (*ChangeExtendedAttributeResponse, error)
 	// Returns how much disk space the cluster of the answering node has and uses. The caller must be allowed to pass all
-	// directories above the path.
+	// directories above the path. With `planned_bytes`, it also checks whether a write can fit.
 	//
 	// For applications; only reads. Local endpoint: routed.
 	StatFilesystem(context.Context, *StatFilesystemRequest) (*StatFilesystemResponse, error)
