@@ -14,23 +14,12 @@ package enum ProcessWideTimer {
 
   /// Returns at the next common wake-up for this interval. All callers with the same interval wake at the same time.
   ///
-  /// - Parameter interval: rounded to a multiple of ``tickInterval``.
+  /// - Parameters:
+  ///   - interval: rounded to a multiple of ``tickInterval``.
+  ///   - condition: ends the wait early. Checked after each ``tickInterval``. Must be quick, because one task checks
+  ///     the conditions of all waiters.
   /// - Throws: `CancellationError`, at once.
-  package static func next(every interval: Duration) async throws {
-    try await self.nextOrEarlyWakeUp(every: interval, condition: nil)
-  }
-
-  /// Waits like ``next(every:)``, but returns after a ``tickInterval`` already if there is work to do.
-  ///
-  /// - Parameter hasWork: checked after each ``tickInterval``. Must be quick, because one task checks the conditions of
-  ///   all waiters.
-  package static func next(every interval: Duration, orWhen hasWork: @escaping @Sendable () -> Bool) async throws {
-    try await self.nextOrEarlyWakeUp(every: interval, condition: hasWork)
-  }
-
-  private static func nextOrEarlyWakeUp(every interval: Duration, condition: ProcessTimerWaiters.Condition?)
-    async throws
-  {
+  package static func next(every interval: Duration, orWhen condition: (@Sendable () -> Bool)? = nil) async throws {
     let count = max(1, UInt64((interval / self.tickInterval).rounded()))
     try Task.checkCancellation()
     let due = self.waiters.withLock { $0.due(every: count, after: self.tickCount) }

@@ -66,15 +66,15 @@ package final class OutboundLinks: Sendable {
   /// Runs the connections until the task is cancelled. Call it once.
   package func run() async {
     await withDiscardingTaskGroup { group in
-      while !Task.isCancelled {
+      let worker: Worker = Worker("connecting to other nodes", every: Self.peerRefreshInterval, startsAtOnce: true) {
+        self.planner.withLock { $0.isDialDue(.now) }
+      }
+      await worker.run { _ in
         let wanted = await self.candidatePeers()
         var random = SystemRandomNumberGenerator()
         let places = self.planner.withLock { $0.chooseProcessesToDial(wanted, now: .now, using: &random) }
         for place in places { group.addTask { await self.connectUntilClosed(place) } }
         for channel in self.planner.withLock({ $0.unneededChannels() }) { channel.close(promise: nil) }
-        try? await ProcessWideTimer.next(every: Self.peerRefreshInterval) {
-          self.planner.withLock { $0.isDialDue(.now) }
-        }
       }
       group.cancelAll()
     }

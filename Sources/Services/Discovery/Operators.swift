@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import Filesystem
-private import Support
+package import Support
 package import Trust
 
 /// The operators of a process: the owner of the directory that it serves, the owner of the root directory, and the
@@ -16,7 +16,7 @@ package final class Operators: Sendable {
   private let findOwners: FindOwners
   private let lastKnownOwners = Mutex<HomeAndRootOwners?>(nil)
 
-  /// How often ``run()`` updates ``domainOwner``. If the owners cannot be read, the last known one stays.
+  /// How often ``run(_:)`` updates ``domainOwner``. If the owners cannot be read, the last known one stays.
   private static let ownerRefreshInterval = Duration.seconds(10)
 
   /// - Parameters:
@@ -46,10 +46,11 @@ package final class Operators: Sendable {
   package var domainOwner: TreePath? { self.lastKnownOwners.withLock { $0?.rootOwner } }
 
   /// Keeps ``domainOwner`` up to date, until the task is cancelled.
-  package func run() async {
-    while !Task.isCancelled {
-      if let owners = try? await self.findOwners() { self.lastKnownOwners.withLock { $0 = owners } }
-      try? await Task.sleep(for: Self.ownerRefreshInterval)
+  package func run(_ jobs: JobMonitor) async {
+    let worker: Worker = Worker("finding the domain's owner", every: Self.ownerRefreshInterval, startsAtOnce: true)
+    await worker.run(reportingTo: jobs) { _ in
+      let owners: HomeAndRootOwners = try await self.findOwners()
+      self.lastKnownOwners.withLock { $0 = owners }
     }
   }
 }

@@ -34,9 +34,9 @@ extension Node {
     }
     services += self.metricsServices(server)
     if let filesystem = components.filesystem {
-      services.append(OverloadWarning(counts: filesystem.core.overload, logger: self.logger))
+      services.append(UntilShutdown(OverloadWarning(counts: filesystem.core.overload, logger: self.logger).run))
     }
-    if let member { services.append(BackgroundJob(name: "MemberConnectionService") { await member.connections.run() }) }
+    if let member { services.append(UntilShutdown { await member.connections.run() }) }
     if let clients { services += self.credentialMonitoringServices(clients, server) }
     // A process that waits for a store needs this, too: perhaps its present credential is the reason.
     services.append(
@@ -45,12 +45,16 @@ extension Node {
     services.append(self.makeCallAnsweringService(server))
     if let member { services += self.memberMaintenanceServices(member, server) }
     if let gateway = components.gateway {
-      services.append(GatewayClusterWatch(components: gateway, end: context.end, logger: self.logger))
       services.append(
-        SiteEntryRepair(scan: SiteEntryScan(gateway.filesystem.core), jobs: context.jobs, logger: self.logger))
-      services.append(TrashCleanup(filesystem: gateway.filesystem, jobs: context.jobs, logger: self.logger))
+        UntilShutdown(
+          GatewayClusterWatch(components: gateway, end: context.end, jobs: context.jobs, logger: self.logger).run))
+      services.append(
+        UntilShutdown(
+          SiteEntryRepair(scan: SiteEntryScan(gateway.filesystem.core), jobs: context.jobs, logger: self.logger).run))
+      services.append(
+        UntilShutdown(TrashCleanup(filesystem: gateway.filesystem, jobs: context.jobs, logger: self.logger).run))
     }
-    services += [self.addressPublisher(server), self.outboundLinkService(server)]
+    services += [UntilShutdown(self.addressPublisher(server).run), self.outboundLinkService(server)]
     services.append(
       context.network.links.relayService(pool: context.network.pool, drainTime: self.configuration.gracePeriod / 2))
     if let clients {
@@ -58,10 +62,13 @@ extension Node {
         AdvertisedAddressCheck(
           own: context.identity.credential, pool: context.network.pool, listeningTransport: server.transport,
           advertisedAddresses: server.dialableAddresses, logger: self.logger))
-      if let member { services.append(LeadershipHandover(replica: member.sectors.replica)) }
+      if let handover = member?.handover {
+        // Hand over before the node stops answering calls, so that clients need not wait for an election.
+        services.append(UntilShutdown(handover.run) { await handover.handOver(because: .stopping) })
+      }
       // The streams of messages must end before the server waits for open calls.
       services.append(
-        BackgroundJob(name: "MessageHubService") {
+        UntilShutdown {
           await clients.hub.waitUntilEnding()
         } end: { [gracePeriod = self.configuration.gracePeriod] in
           await clients.hub.drain(within: gracePeriod)
@@ -70,7 +77,7 @@ extension Node {
       // This is one of the first services to end, because releasing locks needs the earlier ones.
       if let openFiles = clients.openFiles {
         services.append(
-          BackgroundJob(name: "OpenFileService") {
+          UntilShutdown {
             await openFiles.run()
           } end: {
             await openFiles.end()
@@ -99,20 +106,24 @@ extension Node {
   {
     let (own, network) = (server.context.identity.credential, server.context.network)
     return [
-      OutboundDiscoveryQueries(discovery: clients.discovery),
-      PeerRefusalWatch(
-        own: own, pool: network.pool, knownProcesses: network.knownProcesses,
-        hasLeader: { [replica = server.components.member?.sectors.replica] in replica?.leader != nil },
-        logger: self.logger),
-      BackgroundJob(name: "AdmissionPriorityUpdater") {
-        await PeriodicJob.run(every: .seconds(2), startsAtOnce: true) { _ in
+      UntilShutdown { await clients.discovery.run(server.context.jobs) },
+      UntilShutdown(
+        PeerRefusalWatch(
+          own: own, pool: network.pool, knownProcesses: network.knownProcesses,
+          hasLeader: { [replica = server.components.member?.sectors.replica] in replica?.leader != nil },
+          logger: self.logger
+        ).run),
+      UntilShutdown {
+        await Worker("finding the owners with priority", every: .seconds(2), startsAtOnce: true).run { _ in
           await clients.admissionPriorities.refreshDirectoryOwners()
         }
       },
-      RevokedConnectionCleanup(
-        connections: server.transport.connections, reverseConnections: network.links.reverseConnections,
-        revocationCheck: clients.discovery.revocation,
-        logger: self.logger),
+      UntilShutdown(
+        RevokedConnectionCleanup(
+          connections: server.transport.connections, reverseConnections: network.links.reverseConnections,
+          revocationCheck: clients.discovery.revocation,
+          logger: self.logger
+        ).run),
     ]
   }
 
@@ -127,24 +138,30 @@ extension Node {
         identity: { MemberIdentity(of: cluster, run) }, addressesToCheck: member.ownAddresses,
         listeningTransport: server.transport,
         logger: self.logger),
-      AcknowledgementRecording(replica: cluster.replica),
-      StaleLockCleanup(cluster: cluster, jobs: jobs, logger: self.logger),
-      AbandonedUploadCleanup(cluster: cluster, jobs: jobs, logger: self.logger),
-      BackgroundJob(name: "QuotaCounting") { await cluster.quotas.runQuotaCounting(jobs) },
+      // The leader records how far each member's log has come, so that members can notice a rolled-back disk.
+      UntilShutdown {
+        await Worker("recording acknowledgements", every: .seconds(1)).run { _ in
+          cluster.replica.recordAcknowledgedPositions()
+        }
+      },
+      UntilShutdown(StaleLockCleanup(cluster: cluster, jobs: jobs).run),
+      UntilShutdown(AbandonedUploadCleanup(cluster: cluster, jobs: jobs, logger: self.logger).run),
+      UntilShutdown { await cluster.quotas.runQuotaCounting(jobs) },
       FormerCredentialKeeper(
         cluster: cluster,
         file: FormerCredentialListFile(
           path: self.directory.formerCredentials(generation: member.storage.generation.rawValue)),
         jobs: jobs, logger: self.logger, trust: server.context.network.trust),
-      MembershipKeeper(
-        cluster: cluster, connections: member.connections, incarnations: member.incarnations, run: run,
-        dialer: member.dialer, transfers: member.transfers,
-        members: MemberListFile(self.directory, jobs: jobs, logger: self.logger), logger: self.logger),
+      UntilShutdown(
+        MembershipKeeper(
+          cluster: cluster, connections: member.connections, incarnations: member.incarnations, run: run,
+          dialer: member.dialer, transfers: member.transfers, handover: member.handover,
+          members: MemberListFile(self.directory, jobs: jobs), logger: self.logger
+        ).run),
       ViolationWatch(cluster: cluster, end: server.context.end, logger: self.logger),
-      KeylessLeaderHandover(
-        cluster: cluster, connections: member.connections, inbox: member.inbox, ownRun: run, logger: self.logger),
-      AbandonedImportCleanup(cluster: cluster, location: member.storage.storeLocation, jobs: jobs, logger: self.logger),
-      member.scrub,
+      UntilShutdown(
+        AbandonedImportCleanup(cluster: cluster, location: member.storage.storeLocation, jobs: jobs).run),
+      UntilShutdown(member.scrub.run),
     ]
     if member.parent == nil {
       services.append(
@@ -155,17 +172,18 @@ extension Node {
     if let parent = member.parent { services += self.parentClusterServices(member, parent, server) }
     if let filesystem = member.filesystem {
       services += [
-        MarkedInodeCleanup(cluster: cluster, filesystem: filesystem, jobs: jobs, logger: self.logger),
-        SiteEntryRepair(scan: SiteEntryScan(filesystem.core), jobs: jobs, logger: self.logger),
-        BackgroundJob(name: "BackgroundTaskService") { await filesystem.taskRunner.runTasks(jobs) },
-        BackgroundJob(name: "RenewedCertificates") { [own = server.context.identity.credential] in
-          await PeriodicJob.run(every: .seconds(1)) { round in
+        UntilShutdown(
+          MarkedInodeCleanup(cluster: cluster, filesystem: filesystem, jobs: jobs, logger: self.logger).run),
+        UntilShutdown(SiteEntryRepair(scan: SiteEntryScan(filesystem.core), jobs: jobs, logger: self.logger).run),
+        UntilShutdown { await filesystem.taskRunner.runTasks(jobs) },
+        UntilShutdown { [own = server.context.identity.credential] in
+          await Worker("storing renewed certificates", every: .seconds(1)).run { round in
             // No handshake shows a node its own certificate. Note it again each minute, in case storing it has failed.
-            if round % 60 == 0 { cluster.credentials.noteCertificate(own) }
+            if round.number % 60 == 0 { cluster.credentials.noteCertificate(own) }
             await filesystem.credentials.own.storeNotedRenewals()
           }
         },
-        TrashCleanup(filesystem: filesystem, jobs: jobs, logger: self.logger),
+        UntilShutdown(TrashCleanup(filesystem: filesystem, jobs: jobs, logger: self.logger).run),
       ]
     }
     return services
@@ -178,19 +196,25 @@ extension Node {
     guard let ancestors = member.ancestors else { return [] }
     let (context, network) = (server.context, server.context.network)
     return [
-      MemberCredentialSync(
-        cluster: member.sectors, parent: parent, inbox: member.inbox, leaderDialer: member.dialer, jobs: context.jobs,
-        logger: self.logger),
-      RemovedProcessSuspension(
-        own: context.identity.credential,
-        check: RefusalCheck(pool: network.pool, dialer: network.links.dialer, broker: network.links.broker),
-        knownProcesses: network.knownProcesses,
-        replica: member.sectors.replica, connections: server.transport.connections, removal: member.removal,
-        isRetired: { [sectors = member.sectors] in sectors.isRetired }, jobs: context.jobs, logger: self.logger),
-      ParentWatch(
-        parent: parent, cluster: member.sectors, filesystem: member.filesystem, ancestors: ancestors,
-        processes: self.processCache(context), copies: self.parentCache(of: parent.home, context),
-        identity: context.identity, incarnations: context.network.incarnations, jobs: context.jobs, logger: self.logger),
+      UntilShutdown(
+        MemberCredentialSync(
+          cluster: member.sectors, parent: parent, inbox: member.inbox, handover: member.handover,
+          leaderDialer: member.dialer, jobs: context.jobs, logger: self.logger
+        ).run),
+      UntilShutdown(
+        RemovedProcessSuspension(
+          own: context.identity.credential,
+          check: RefusalCheck(pool: network.pool, dialer: network.links.dialer, broker: network.links.broker),
+          knownProcesses: network.knownProcesses,
+          handover: member.handover, connections: server.transport.connections, removal: member.removal,
+          isRetired: { [sectors = member.sectors] in sectors.isRetired }, jobs: context.jobs, logger: self.logger
+        ).run),
+      UntilShutdown(
+        ParentWatch(
+          parent: parent, cluster: member.sectors, filesystem: member.filesystem, ancestors: ancestors,
+          processes: self.processCache(context), copies: self.parentCache(of: parent.home, context),
+          identity: context.identity, incarnations: context.network.incarnations, jobs: context.jobs
+        ).run),
     ]
   }
 
@@ -211,12 +235,12 @@ extension Node {
     // Dependencies first: services are shut down in the opposite order. After any failure, the others also end in
     // order.
     var configuration = ServiceGroupConfiguration(
-      services: ([BackgroundJob(name: "SharedTimerService") { await ProcessWideTimer.run() }] + services).map {
+      services: ([UntilShutdown { await ProcessWideTimer.run() }] + services).map {
         .init(
           service: $0, successTerminationBehavior: .gracefullyShutdownGroup,
           failureTerminationBehavior: .gracefullyShutdownGroup,
           // The default name lists all fields of the service by reflection, which slows down the start.
-          serviceName: ($0 as? BackgroundJob)?.name ?? String(describing: type(of: $0)))
+          serviceName: String(describing: type(of: $0)))
       },
       logger: self.logger.atLeast(.warning))
     // Calls and waits for commits are ended when the grace time is over. This limit is only for unexpected delays.

@@ -8,6 +8,7 @@ internal import NIOPosix
 package import SectorStore
 internal import Sectors
 internal import Signals
+internal import Support
 internal import Traces
 internal import Transport
 package import Trust
@@ -130,7 +131,7 @@ package struct Node: Sendable {
       }
       let context = NodeContext(
         identity: identity, home: home, network: network, listen: listen, pool: pool, eventLoops: eventLoops, end: end,
-        run: run, metrics: metrics, start: start, whenReady: whenReady)
+        run: run, jobs: JobMonitor(logger: self.logger), metrics: metrics, start: start, whenReady: whenReady)
       let trustWatch: TrustWatch = TrustWatch(self.directory, context, logger: self.logger)
       try await network.withRunningConnections {
         // Start before the services, which may wait for another cluster.

@@ -22,7 +22,7 @@ struct NodeContext: Sendable {
   let eventLoops: MultiThreadedEventLoopGroup
   let end: StopOrRestartRequest
   let run: ProcessRun
-  let jobs: JobMonitor = JobMonitor { JobErrorText.of($0) }
+  let jobs: JobMonitor
   /// The counts continue when the node restarts with another store.
   let metrics: MetricsRegistry
   let start: NodeMetrics.StartTime

@@ -73,6 +73,19 @@ extension Replica {
     guard self.recordLeaderContact(sender, into: &effects), self.mayCampaign, !self.isStopping else { return }
     self.placement.hold(for: hold, at: self.now)
     self.campaign(isTransfer: true, into: &effects)
+    self.resignation = hold == 0 ? (sender, self.term) : nil
+  }
+
+  /// This leader's term, and the member that has handed over to it. `resigned` is nil after an election or an
+  /// operator's transfer. The whole value is nil unless this member leads.
+  package var leadershipOrigin: (term: Term, resigned: MemberID?)? {
+    guard self.role == .leader else { return nil }
+    return (self.term, self.resignation?.term == self.term ? self.resignation?.leader : nil)
+  }
+
+  /// The voters that could take over from this leader, in the order of `successors(where:)`.
+  package var possibleSuccessors: [ReplicaStatus.Member] {
+    self.successors { $0.hasWritableDisk }.map(ReplicaStatus.Member.init)
   }
 
   /// Steps down, and tells a successor to campaign, so that the cluster need not wait for an election timeout.
@@ -115,19 +128,20 @@ extension Replica {
     peer.hasWritableDisk && !self.lastResortLeaders.contains(peer.member)
   }
 
-  /// The voter with the longest log, among suitable ones that were heard from recently. Of equal ones, the
-  /// nearest to a majority.
   private func bestSuccessor(where isSuitable: (ReplicationProgress) -> Bool) -> MemberID? {
+    self.successors(where: isSuitable).first?.member
+  }
+
+  /// The suitable voters that were heard from recently. The longest log comes first, and of equal ones the voter that
+  /// is nearest to a majority.
+  private func successors(where isSuitable: (ReplicationProgress) -> Bool) -> [ReplicationProgress] {
     func rank(_ peer: ReplicationProgress) -> (LogIndex, UInt64) {
       (peer.match, .max - (self.placement.offer(of: peer.member) ?? .max))
     }
-    var best: ReplicationProgress?
-    for peer in self.peers where self.membership.voters.contains(peer.member) && isSuitable(peer) {
-      guard self.wasHeardRecently(peer) else { continue }
-      if let found = best, rank(found) >= rank(peer) { continue }
-      best = peer
+    return self.peers.filter {
+      self.membership.voters.contains($0.member) && isSuitable($0) && self.wasHeardRecently($0)
     }
-    return best?.member
+    .sorted { rank($0) > rank($1) }
   }
 
   func wasHeardRecently(_ peer: ReplicationProgress) -> Bool {

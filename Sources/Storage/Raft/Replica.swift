@@ -33,6 +33,8 @@ public struct Replica: Sendable {
   package var lastResortLeaders: Set<MemberID> = []
   /// Whether this member is about to stop, so that it accepts no transfer of leadership.
   package var isStopping: Bool = false
+  /// The last leader that has handed over to this member without an operator's request, and the term of the campaign.
+  var resignation: (leader: MemberID, term: Term)?
   /// Whether this member abstains: it sends nothing, and accepts no entries. See `Replica+Rollback`.
   package internal(set) var isRolledBack: Bool = false
 

@@ -307,6 +307,14 @@ extension ReplicaDriver {
     }
   }
 
+  /// The writable voters that have answered this leader recently. The longest log comes first.
+  package var possibleSuccessors: [ReplicaStatus.Member] { self.state.withLock { $0.replica.possibleSuccessors } }
+
+  /// This leader's term, and the member that has handed over to it by itself. Nil unless this member leads.
+  package var leadershipOrigin: (term: Term, resigned: MemberID?)? {
+    self.state.withLock { $0.replica.leadershipOrigin }
+  }
+
   /// Sets the voters that get leadership only if no other voter can take it.
   package func setLastResortLeaders(_ members: Set<MemberID>) {
     self.state.withLock { $0.replica.lastResortLeaders = members }

@@ -140,29 +140,31 @@ package struct PublicServer: Sendable {
   }
 
   private func keepLoaded(_ certificate: ServerCertificate) async {
-    var lastFailure: String?
+    let jobs: JobMonitor = self.monitor(noting: "keeping the former certificate")
     var lastDateProblem: String?
-    await PeriodicJob.run(every: Self.certificateCheckInterval, startsAtOnce: true) { _ in
-      do {
-        let isNew = try await LocalFile.onThread { try certificate.reload(at: .now) }
-        if isNew { self.settings.note("loaded a new certificate, with the fingerprint \(certificate.fingerprint)") }
-        lastFailure = nil
-      } catch {
-        let failure = ErrorText.sentence(for: error)
-        if failure != lastFailure { self.settings.note("keeping the former certificate: \(failure)") }
-        lastFailure = failure
+    let worker: Worker = Worker("loading the certificate", every: Self.certificateCheckInterval, startsAtOnce: true)
+    await worker.run(reportingTo: jobs) { _ in
+      defer {
+        let problem: String? = certificate.dateProblem(at: .now)
+        if let problem, problem != lastDateProblem { self.settings.note("clients will refuse this server: \(problem)") }
+        lastDateProblem = problem
       }
-      let problem: String? = certificate.dateProblem(at: .now)
-      if let problem, problem != lastDateProblem { self.settings.note("clients will refuse this server: \(problem)") }
-      lastDateProblem = problem
+      let isNew = try await LocalFile.onThread { try certificate.reload(at: .now) }
+      if isNew { self.settings.note("loaded a new certificate, with the fingerprint \(certificate.fingerprint)") }
     }
   }
 
   private func keepRenewed() async {
-    await PeriodicJob.run(every: Self.renewalCheckInterval) { _ in
-      do { try await LocalFile.onThread { try self.selfSigned.renewIfDue() } } catch {
-        self.settings.note("cannot renew the certificate: \(ErrorText.sentence(for: error))")
-      }
+    let jobs: JobMonitor = self.monitor(noting: "cannot renew the certificate")
+    await Worker("renewing the certificate", every: Self.renewalCheckInterval).run(reportingTo: jobs) { _ in
+      try await LocalFile.onThread { try self.selfSigned.renewIfDue() }
+    }
+  }
+
+  /// Makes a monitor that logs each new error of a job after this text.
+  private func monitor(noting text: String) -> JobMonitor {
+    JobMonitor(describe: { ErrorText.sentence(for: $0) }) { event, _, error in
+      if event == .failed { self.settings.note("\(text): \(error)") }
     }
   }
 }

@@ -64,7 +64,8 @@ struct FormerCredentialListFileTests {
         log.change { $0 += String(decoding: bytes, as: UTF8.self) }
       }
     }
-    let keeper = FormerCredentialKeeper(cluster: try cluster.group, file: file, jobs: JobMonitor(), logger: logger)
+    let keeper = FormerCredentialKeeper(
+      cluster: try cluster.group, file: file, jobs: JobMonitor(logger: logger), logger: logger)
     try await cluster.group.credentialRemovals.remember(self.former("/bob"))
     try await withThrowingTaskGroup(of: Void.self) { group in
       group.addTask { try await keeper.run() }

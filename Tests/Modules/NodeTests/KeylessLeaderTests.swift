@@ -6,11 +6,12 @@ import DaemonClusters
 import EmbeddedClusters
 import Foundation
 import GRPCCore
-import Raft
+import NIOPosix
 import SwiftProtobuf
 import TestSupport
 import Testing
 import Transport
+import Trust
 
 @testable import Node
 
@@ -18,17 +19,13 @@ import Transport
 struct KeylessLeaderTests {
   private typealias Files = Blocktree_V1_FilesystemService.Client<NodeClientTransport>
 
-  @Test("Handovers to a voter get rarer, until it restarts or an hour has passed")
-  func backoff() {
-    var backoff = HandoverBackoff()
-    let start = ContinuousClock.now
-    func attempts(_ seconds: Range<Int>, to voter: UInt64 = 1, run: UInt64 = 1) -> [Int] {
-      seconds.filter { backoff.beginAttempt(to: MemberID(voter), run: run, at: start + .seconds($0)) }
+  @Test("It hands back at once after each transfer by an operator")
+  func handsBack() async throws {
+    try await EmbeddedCluster.with(1) { cluster in
+      try await cluster.add(1, to: "/", services: ["sector"])
+      // With a pause after each handover, the last rounds would take an hour.
+      for _ in 0..<8 { try await cluster.lendLeadership(to: 1, until: 0) }
     }
-    #expect(attempts(0..<7_000) == [0, 2, 10, 42, 170, 682, 2_730, 6_330])
-    #expect(attempts(7_000..<7_005, to: 2) == [7_000, 7_002])
-    #expect(attempts(7_005..<7_020, run: 2) == [7_005, 7_007, 7_015])
-    #expect(attempts(11_000..<11_005, run: 2) == [11_000, 11_002])
   }
 
   @Test("The root cluster keeps its last member with keys")
@@ -70,7 +67,7 @@ struct KeylessLeaderTests {
     }
   }
 
-  /// Leadership returns to the storage-only node so often that it backs off from both other members for half a minute.
+  /// Both other members give leadership back so often that the storage-only node backs off from them for half a minute.
   @Test("It hands back, and while it stays, its followers serve all changes of present users")
   func stays() async throws {
     try await EmbeddedCluster.with(2) { cluster in
@@ -79,18 +76,13 @@ struct KeylessLeaderTests {
       var users: [Profile] = []
       for number in Self.changes.indices { users.append(try await cluster.addUser("/user\(number)")) }
       func handoverCount() -> Int { cluster.logText(of: 2).ranges(of: "because this node has no keys").count }
-      while handoverCount() < 6 {
+      while true {
         let count = handoverCount()
-        try await eventually("the transfer warns") {
-          let answer = try? await cluster.withClient {
-            try await $0.cluster.transferLeadership(to: cluster.path(of: 2))
-          }
-          return answer?.willHandBack == true
-        }
+        try await eventually("the transfer warns") { await (try? Self.giveBack(to: 2, in: cluster)) == true }
+        if count >= 5 { break }
         try await eventually("it hands back") { handoverCount() > count }
         _ = try await cluster.leader(except: [2])
       }
-      try await cluster.transferLeadership(to: 2)
 
       try await cluster.withClient { client in
         async let refusal = #expect(throws: BlocktreeError.self) { try await client.tasks(at: "/") }
@@ -115,6 +107,17 @@ struct KeylessLeaderTests {
       let names = try await cluster.withClient { try await $0.list("/open").reduce(into: []) { $0.append($1.name) } }
       #expect(names.sorted() == Self.changes.indices.map { "before\($0)" })
     }
+  }
+
+  /// Makes the leader hand over at a node's request, which counts as giving leadership back. Returns `willHandBack`.
+  private static func giveBack(to member: Int, in cluster: EmbeddedCluster) async throws -> Bool {
+    let leader = try await cluster.leader()
+    let security = try cluster.directory(member).identity(at: Date()).transportSecurity()
+    return try await Dialer(security, group: MultiThreadedEventLoopGroup.singleton)
+      .withConnection(to: cluster.networkAddress(of: leader)) { connection in
+        try await Blocktree_V1_ClusterService.Client(wrapping: connection.client)
+          .transferLeadership(.with { $0.to = cluster.path(of: member) }).willHandBack
+      }
   }
 
   /// Our client asks for the leader in each of these calls.

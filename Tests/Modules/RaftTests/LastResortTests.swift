@@ -17,6 +17,18 @@ struct LastResortTests {
     #expect(subject.replica.status.transferTarget == (lag < 200 ? 3 : 2))
   }
 
+  @Test("A leader knows who has handed over to it, unless an operator has asked", arguments: [false, true])
+  func origin(isManual: Bool) throws {
+    var subject = try Subject()
+    var order = Message(incarnation: GroupIncarnation(7), term: 4, body: .timeoutNow)
+    order.report.hold = isManual ? 1 : 0
+    subject.step(.received(order, from: 2))
+    #expect(subject.replica.leadershipOrigin == nil)
+    subject.hear(3, 5, .voteReply(granted: true))
+    let origin = try #require(subject.replica.leadershipOrigin)
+    #expect(origin.term == 5 && origin.resigned == (isManual ? nil : 2))
+  }
+
   @Test("Such a member takes over, unless it is stopping", arguments: [false, true])
   func takesOver(isStopping: Bool) throws {
     var subject = try Subject()

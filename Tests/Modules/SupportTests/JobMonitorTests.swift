@@ -10,8 +10,20 @@ struct JobMonitorTests {
     let text: String?
   }
 
-  private let jobs: JobMonitor = JobMonitor { ($0 as? Fault)?.text }
+  private final class Lines: Sendable { let all = Mutex<[String]>([]) }
+
+  private let lines = Lines()
+  private let jobs: JobMonitor
   private let start: ContinuousClock.Instant = .now
+
+  init() {
+    self.jobs = JobMonitor(describe: { ($0 as? Fault)?.text }) { [lines] event, _, error in
+      lines.all.withLock { $0.append(event == .waits ? "waits" : "\(event) \(error)") }
+    }
+  }
+
+  /// Returns the lines since the last call.
+  private func takeLines() -> [String] { self.lines.all.withLock { exchange(&$0, with: []) } }
 
   /// Returns the errors that are reported after one more failure.
   private func fail(_ text: String?, at second: Int, applies: Bool = true) async -> [String] {
@@ -50,6 +62,27 @@ struct JobMonitorTests {
     #expect(await self.fail("a", at: 20) == ["a"])
     self.jobs.clearAll()
     #expect(self.jobs.failures.isEmpty)
+  }
+
+  @Test("The log gets each new error, one line when the job keeps failing, and one when it works again")
+  func log() async {
+    for second in 0..<100 { _ = await self.fail(nil, at: second) }
+    await self.jobs.attempt("job") {}
+    #expect(self.takeLines() == ["waits"])
+    for second in 100..<20_000 { _ = await self.fail(second < 200 ? "a" : "b", at: second) }
+    for _ in 0..<2 { await self.jobs.attempt("job") {} }
+    #expect(self.takeLines() == ["failed a", "keepsFailing a", "failed b", "recovered a"])
+  }
+
+  @Test("Errors that change, or come and go, cause five lines an hour", arguments: [false, true])
+  func flood(succeedsInBetween: Bool) async {
+    for second in 0..<7_200 {
+      _ = await self.fail(succeedsInBetween ? "a" : "\(second)", at: second)
+      if succeedsInBetween { await self.jobs.attempt("job") {} }
+    }
+    let lines = self.takeLines()
+    #expect(lines.count { $0.hasPrefix("failed") } == 10)
+    #expect(lines.count == (succeedsInBetween ? 10 : 11))
   }
 
   @Test("A long error is shortened")

@@ -52,24 +52,6 @@ struct SupportTests {
     #expect(backoff.pause == .seconds(1))
   }
 
-  @Test("A periodic job continues after failures, and logs a repeated one once")
-  func periodicJob() async {
-    let task = Task {
-      let jobs: JobMonitor = JobMonitor()
-      var logged: [Int] = []
-      await PeriodicJob.run(every: .zero) { round in
-        await jobs.attempt("job") {
-          if round == 4 { withUnsafeCurrentTask { $0?.cancel() } }
-          if round != 2 { throw Failure(code: round == 4 ? EINTR : EIO) }
-        } logFailure: { _ in
-          logged.append(round)
-        }
-      }
-      return logged
-    }
-    #expect(await task.value == [0, 3])
-  }
-
   @Test("A durable file is private, and leaves no temporary file, also after a failure")
   func durableFile() throws {
     let scratch = try Scratch()

@@ -23,9 +23,11 @@ extension OpenFiles {
   /// Renews locks and openings, checks owners and credentials, and closes abandoned files, until the task is cancelled.
   package func run() async {
     await withDiscardingTaskGroup { group in
-      while !Task.isCancelled {
+      let worker: Worker = Worker("maintaining open files", every: .seconds(8), startsAtOnce: true) {
+        self.state.withLock { !$0.isIdle }
+      }
+      await worker.run { _ in
         for duty in self.takeDueJobs(at: self.now()) { group.addTask { await self.perform(duty) } }
-        try? await ProcessWideTimer.next(every: .seconds(8)) { self.state.withLock { !$0.isIdle } }
       }
     }
   }

@@ -19,7 +19,8 @@ package struct TaskRunner: Sendable {
       group.addTask { await InheritedTrashRules(filesystem: self.core).run(jobs) }
       group.addTask { await self.findSiteHandovers(jobs) }
       group.addTask { await self.recheckKeyHolders(jobs) }
-      while !Task.isCancelled {
+      // Check regularly even without a change, because the owners may be changed in another cluster.
+      await Worker("running tasks", every: .seconds(4), startsAtOnce: true).run { round in
         let moment = self.core.role.stateRevision
         let soonest = ContinuousClock.now + .milliseconds(400)
         if let leader = self.core.role.leader {
@@ -34,8 +35,7 @@ package struct TaskRunner: Sendable {
         } else {
           self.tasks.table.dropUnfinishedTasks()
         }
-        // Check regularly even without a change, because the owners may be changed in another cluster.
-        try? await ProcessWideTimer.next(every: .seconds(4)) {
+        round.wakesEarly = {
           ContinuousClock.now >= soonest
             && (self.tasks.table.hasUnfinishedTasks || self.core.role.stateRevision != moment)
         }
@@ -46,7 +46,7 @@ package struct TaskRunner: Sendable {
 
   private func findSiteHandovers(_ jobs: JobMonitor) async {
     var nextSurvey: ContinuousClock.Instant = .now
-    while !Task.isCancelled {
+    await Worker("beginning handovers at sites", every: .seconds(4), startsAtOnce: true).run { _ in
       if let leader = self.core.role.leader {
         if .now >= nextSurvey {
           await jobs.attempt("finding handovers at sites") {
@@ -56,15 +56,13 @@ package struct TaskRunner: Sendable {
         }
         await self.tasks.handovers.addDueSiteTasks(to: self.tasks.table, in: self.core)
       }
-      try? await ProcessWideTimer.next(every: .seconds(4)) { false }
     }
   }
 
   private func recheckKeyHolders(_ jobs: JobMonitor) async {
     var attempted: Set<KeyHolder> = []
     var siteKeys: SiteKeyWatch = SiteKeyWatch(keys: self.keys)
-    while !Task.isCancelled {
-      try? await ProcessWideTimer.next(every: .seconds(4)) { false }
+    await Worker("checking key holders", every: .seconds(4)).run { _ in
       await jobs.attempt("finding removed key holders") {
         if let leader = self.core.role.leader { try await siteKeys.checkIfDue(as: leader) }
       }

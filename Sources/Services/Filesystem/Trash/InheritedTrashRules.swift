@@ -18,10 +18,9 @@ struct InheritedTrashRules: Sendable {
   /// Updates the copies while this process leads, until the task is cancelled. This repeats updates that have failed,
   /// and passes on changes that other clusters have made.
   func run(_ jobs: JobMonitor) async {
-    await PeriodicJob.run(every: Self.updateInterval) { _ in
-      await jobs.attempt("copying trash rules to delegated directories") {
-        if self.filesystem.role.isLeading { try await self.update(atOrBelow: self.filesystem.home.path) }
-      }
+    let worker: Worker = Worker("copying trash rules to delegated directories", every: Self.updateInterval)
+    await worker.run(reportingTo: jobs) { _ in
+      if self.filesystem.role.isLeading { try await self.update(atOrBelow: self.filesystem.home.path) }
     }
   }
 

@@ -86,16 +86,16 @@ package struct TrashKeeper: Sendable {
     var last: PreviousTrashScan?
     // Sites are read over the network, so changes in this cluster do not bring their check forward.
     var nextSiteCheck: ContinuousClock.Instant = .now
-    var moment: SectorCluster.StateRevision?
-    while !Task.isCancelled {
-      let (former, seen, siteCheck) = (last, moment, nextSiteCheck)
-      try? await ProcessWideTimer.next(every: .seconds(8)) {
-        guard let former else { return self.role.stateRevision != seen }
-        guard let leader = self.role.leader else { return true }
-        return siteCheck <= .now || self.isScanDue(after: former)
-          || self.state.fullDisk.hasUnhandledRefusals(of: leader)
+    await Worker("keeping the trash", every: .seconds(8), startsAtOnce: true).run { round in
+      let seen: SectorCluster.StateRevision? = self.role.stateRevision
+      defer {
+        round.wakesEarly = { [last, nextSiteCheck] in
+          guard let last else { return self.role.stateRevision != seen }
+          guard let leader = self.role.leader else { return true }
+          return nextSiteCheck <= .now || self.isScanDue(after: last)
+            || self.state.fullDisk.hasUnhandledRefusals(of: leader)
+        }
       }
-      moment = self.role.stateRevision
       await jobs.attempt("registering the trash") {
         if self.role.isLeading, self.ledger.hasChangeReport || self.hasGateways {
           try await self.ledger.register()
@@ -107,17 +107,17 @@ package struct TrashKeeper: Sendable {
         }
         jobs.clear(job)
         last = nil
-        continue
+        return
       }
       await RoomMaker(keeper: self, generation: leader.generation).makeRoomForUnknownWriters()
       if self.ledger.hasChangeReport { self.state.changeFlag.noteChange() }
-      let entersSites: Bool = siteCheck <= .now
-      if let last, !entersSites, !self.isScanDue(after: last) { continue }
+      let entersSites: Bool = nextSiteCheck <= .now
+      if let last, !entersSites, !self.isScanDue(after: last) { return }
       let begin = ContinuousClock.now
       if last == nil, begin < endOfStart, !self.state.changeFlag.isChanged, self.isPostponable,
         leader.store.scrubPassByteCount >= TrashSchedule.largeStoreByteCountMin
       {
-        continue
+        return
       }
       var scan: TrashScan?
       let hasSucceeded: Bool = await jobs.attempt(job) {

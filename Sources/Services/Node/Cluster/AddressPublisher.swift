@@ -8,7 +8,6 @@ internal import Links
 internal import Logging
 internal import Replication
 internal import Sectors
-internal import ServiceLifecycle
 internal import Support
 internal import SwiftProtobuf
 internal import Transport
@@ -19,7 +18,7 @@ internal import Trust
 ///
 /// It works even if no other process can reach this one: it calls the leader of the cluster that stores the credential
 /// file.
-struct AddressPublisher: ServiceLifecycle.Service {
+struct AddressPublisher: Sendable {
   /// The cluster that stores the credential file of this process.
   enum StoringCluster: Sendable {
     /// The process's own cluster. Another member may lead it.
@@ -50,34 +49,23 @@ struct AddressPublisher: ServiceLifecycle.Service {
   /// How long a member waits to catch up with its leader before it asks the other members for the file.
   private static let catchUpTimeout = Duration.seconds(2)
 
-  func run() async throws {
-    await cancelWhenGracefulShutdown {
-      var (backoff, checkDelay) = (Self.retryBackoff, Self.secondCheckDelay)
-      while !Task.isCancelled {
-        let addresses: [NetworkAddress] = await self.addresses() ?? []
-        let isPublished: Bool = await self.jobs.attempt("publishing the address") {
-          // Without addresses, keep the published ones.
-          if !addresses.isEmpty { try await self.publish(addresses) }
-        } logFailure: {
-          self.logger.info(
-            "the published address of this node cannot be checked or updated yet", metadata: ["error": "\($0)"])
-        }
-        if isPublished {
-          try? await self.wait(checkDelay, whileAt: addresses)
-          (backoff, checkDelay) = (Self.retryBackoff, Self.credentialFileCheckInterval)
-        } else {
-          try? await backoff.sleep()
-        }
+  func run() async {
+    var (backoff, checkDelay): (Backoff, Duration) = (Self.retryBackoff, Self.secondCheckDelay)
+    var published: (addresses: [NetworkAddress], nextCheck: ContinuousClock.Instant)?
+    let worker: Worker = Worker("publishing the address", every: Self.machineCheckInterval, startsAtOnce: true)
+    await worker.run(reportingTo: self.jobs) { round in
+      let recent: [NetworkAddress]? = published.flatMap { $0.nextCheck > .now ? $0.addresses : nil }
+      if recent != nil, !self.followsMachine { return }
+      let addresses: [NetworkAddress] = await self.addresses() ?? []
+      if addresses == recent { return }
+      // Without addresses, keep the published ones.
+      do { if !addresses.isEmpty { try await self.publish(addresses) } } catch {
+        (published, round.interval) = (nil, backoff.next())
+        throw error
       }
+      published = (addresses, .now + checkDelay)
+      (backoff, checkDelay) = (Self.retryBackoff, Self.credentialFileCheckInterval)
     }
-  }
-
-  private func wait(_ delay: Duration, whileAt addresses: [NetworkAddress]) async throws {
-    guard self.followsMachine else { return try await Task.sleep(for: delay) }
-    let end: ContinuousClock.Instant = .now + delay
-    repeat {
-      try await ProcessWideTimer.next(every: Self.machineCheckInterval)
-    } while await self.addresses() ?? [] == addresses && ContinuousClock.now < end
   }
 
   /// Updates the credential file. The change is durable on a majority when this returns.

@@ -2,6 +2,7 @@
 
 internal import Sectors
 internal import ServiceLifecycle
+internal import Support
 internal import Trust
 
 /// Ends a process without a store once the ``DuplicateProcessWatch`` of its copy has found it.
@@ -9,11 +10,9 @@ struct DuplicateProcessStop: ServiceLifecycle.Service {
   let own: TreePath
   let run: ProcessRun
 
-  private static let checkInterval = Duration.seconds(1)
-
   func run() async throws {
-    try? await cancelWhenGracefulShutdown {
-      while !self.run.mustStopAsDuplicate { try await Task.sleep(for: Self.checkInterval) }
+    await cancelWhenGracefulShutdown {
+      await Worker("waiting for a duplicate", every: .seconds(1)).run { $0.isLast = self.run.mustStopAsDuplicate }
     }
     if self.run.mustStopAsDuplicate { throw NodeError.runsTwice(self.own, at: nil) }
   }

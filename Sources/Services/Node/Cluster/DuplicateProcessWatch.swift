@@ -68,19 +68,23 @@ struct DuplicateProcessWatch: ServiceLifecycle.Service {
   func run() async throws {
     // When the services restart with another store or certificate, this watch ends without an error. The next one uses
     // the same `ProcessRun`.
-    try? await cancelWhenGracefulShutdown {
+    await cancelWhenGracefulShutdown {
       var next = ContinuousClock.now + Self.firstCheckDelay
-      while !self.run.mustStopAsDuplicate {
-        try await ProcessWideTimer.next(every: Self.checkInterval) { [run, next] in
-          run.mustStopAsDuplicate || next <= .now
+      await Worker("looking for a duplicate", every: Self.checkInterval, startsAtOnce: true).run { round in
+        if ContinuousClock.now >= next {
+          next = ContinuousClock.now + Self.checkInterval
+          await self.checkForDuplicates()
         }
-        guard ContinuousClock.now >= next else { continue }
-        next = ContinuousClock.now + Self.checkInterval
-        guard let listening = try? await self.listeningTransport.listeningAddresses else { continue }
-        for place in self.addressesToCheck().subtracting(listening) { await self.checkForDuplicate(at: place) }
+        round.isLast = self.run.mustStopAsDuplicate
+        round.wakesEarly = { [run, next] in run.mustStopAsDuplicate || next <= .now }
       }
     }
     if self.run.mustStopAsDuplicate { throw NodeError.runsTwice(self.own.path, at: nil) }
+  }
+
+  private func checkForDuplicates() async {
+    guard let listening = try? await self.listeningTransport.listeningAddresses else { return }
+    for place in self.addressesToCheck().subtracting(listening) { await self.checkForDuplicate(at: place) }
   }
 
   private func checkForDuplicate(at address: NetworkAddress) async {

@@ -45,33 +45,34 @@ struct FormerCredentialKeeper: ServiceLifecycle.Service {
 
   private static let readRetryInterval = Duration.seconds(1)
 
+  /// The shutdown cancels only the waits, so that the file gets the last removals.
   func run() async throws {
-    guard var known = await self.readFile() else { return }
-    await self.restoreFormerCredentials(known)
+    guard let read = await cancelWhenGracefulShutdown({ await self.readFile() }) else { return }
+    await self.restoreFormerCredentials(read)
+    var known: FormerCredentials = await cancelWhenGracefulShutdown { await self.followCluster(from: read) }
+    _ = await self.writeIfChanged(&known, after: nil)
+  }
+
+  /// Updates the file until the task is cancelled, and returns its content.
+  private func followCluster(from read: FormerCredentials) async -> FormerCredentials {
+    var known: FormerCredentials = read
     var revision: UInt64?
-    while !Task.isCancelled {
+    await Worker("keeping the list of removed credentials", every: .seconds(8), startsAtOnce: true).run { round in
       await self.jobs.attempt("recording removed credentials") {
         guard self.mustBeginRecordingRemovals else { return }
         // A new leader waits here until it has committed its first entry, which may never happen.
-        try await cancelWhenGracefulShutdown {
-          try await self.cluster.credentialRemovals.beginRecordingCredentialRemovals()
-        }
+        try await self.cluster.credentialRemovals.beginRecordingCredentialRemovals()
       }
       let seen: UInt64 = self.cluster.credentials.revision
       revision = await self.writeIfChanged(&known, after: revision)
-      let written = revision
       if let warrant = self.cluster.incarnation.warrant { self.trust?.learn(warrant) }
       self.trust?.learn(self.cluster.statements.published)
-      let hasEnded =
-        (try? await cancelWhenGracefulShutdown {
-          try await ProcessWideTimer.next(every: .seconds(8)) {
-            self.cluster.credentials.formerCredentialsRevision != written || self.mustBeginRecordingRemovals
-              || (self.cluster.incarnation.warrant != nil && self.cluster.credentials.revision != seen)
-          }
-        }) == nil
-      if hasEnded { break }
+      round.wakesEarly = { [written = revision] in
+        self.cluster.credentials.formerCredentialsRevision != written || self.mustBeginRecordingRemovals
+          || (self.cluster.incarnation.warrant != nil && self.cluster.credentials.revision != seen)
+      }
     }
-    _ = await self.writeIfChanged(&known, after: revision)
+    return known
   }
 
   /// Reads the file, and retries if the system reports an error. Begins a new list only if the content is damaged, as
@@ -79,23 +80,17 @@ struct FormerCredentialKeeper: ServiceLifecycle.Service {
   private func readFile() async -> FormerCredentials? {
     let file = self.file
     var known: FormerCredentials?
-    while true {
-      await self.jobs.attempt("reading the list of removed credentials") {
-        do { known = try await LocalFile.onThread { try file.read() } } catch {
-          guard case NodeError.malformed = error else { throw error }
-          self.logger.warning("writing the list of removed credentials again", metadata: ["error": "\(error)"])
-          known = FormerCredentials()
-        }
-      } logFailure: {
-        self.logger.error("the list of removed credentials cannot be read: trying again", metadata: ["error": "\($0)"])
+    let worker: Worker = Worker(
+      "reading the list of removed credentials", every: Self.readRetryInterval, startsAtOnce: true)
+    await worker.run(reportingTo: self.jobs) { round in
+      do { known = try await LocalFile.onThread { try file.read() } } catch {
+        guard case NodeError.malformed = error else { throw error }
+        self.logger.warning("writing the list of removed credentials again", metadata: ["error": "\(error)"])
+        known = FormerCredentials()
       }
-      if let known { return known }
-      do {
-        try await cancelWhenGracefulShutdown { try await ProcessWideTimer.next(every: Self.readRetryInterval) }
-      } catch {
-        return nil
-      }
+      round.isLast = true
     }
+    return known
   }
 
   private var mustBeginRecordingRemovals: Bool {
@@ -145,8 +140,6 @@ struct FormerCredentialKeeper: ServiceLifecycle.Service {
     let isWritten: Bool = await self.jobs.attempt("writing the list of removed credentials") {
       if content != known { try await LocalFile.onThread { try file.write(content) } }
       known = content
-    } logFailure: {
-      self.logger.debug("the list of removed credentials was not written", metadata: ["error": "\($0)"])
     }
     return isWritten ? new : nil
   }

@@ -3,7 +3,6 @@
 internal import Raft
 internal import Replication
 internal import Sectors
-internal import ServiceLifecycle
 internal import Support
 
 /// Passes messages of other members to the consensus once it runs. Earlier messages are dropped, as on any network.
@@ -49,33 +48,5 @@ final class MemberInbox: Sendable {
       if !self.isRefusedAsLeader(member) { self.replica.withLock { $0 }?.reportRefusal(forLacking: position) }
     }
     return callbacks
-  }
-}
-
-/// Hands leadership over before the node stops answering calls, so that clients need not wait for an election.
-struct LeadershipHandover: ServiceLifecycle.Service {
-  let replica: ReplicaDriver
-
-  /// The timeout of a handover. If no member has taken over by then, the other members hold an election.
-  private static let handoverTimeout = Duration.seconds(2)
-
-  func run() async throws {
-    try? await gracefulShutdown()
-    // A storage-only successor would hand leadership back at once.
-    self.replica.declineTransfers()
-    await Self.handOverLeadership(self.replica)
-  }
-
-  /// Makes another member lead, if this one does. Returns when that is done or has timed out.
-  static func handOverLeadership(_ replica: ReplicaDriver) async {
-    let status = replica.status
-    guard status.leadership.role == .leader, status.membership.voters.count > 1 else { return }
-    try? await withTimeout(Self.handoverTimeout + min(.nanoseconds(replica.replyAllowance), Self.handoverTimeout)) {
-      _ = await replica.transferLeadership()
-      // The target has been asked to take over. This member still answers calls until the target has won.
-      for _ in 0..<40 where replica.status.leadership.role == .leader {
-        try? await Task.sleep(for: .milliseconds(10))
-      }
-    }
   }
 }

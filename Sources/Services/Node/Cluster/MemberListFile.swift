@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import FoundationEssentials
-internal import Logging
 internal import Sectors
 internal import Support
 internal import Trust
@@ -28,13 +27,11 @@ final class MemberListFile: Sendable {
 
   private let path: String
   private let jobs: JobMonitor
-  private let logger: Logger
   private let written: Mutex<Content?>
 
-  init(_ directory: NodeDirectory, jobs: JobMonitor, logger: Logger) {
+  init(_ directory: NodeDirectory, jobs: JobMonitor) {
     self.path = directory.members
     self.jobs = jobs
-    self.logger = logger
     self.written = Mutex(Self.content(of: directory))
   }
 
@@ -71,8 +68,6 @@ final class MemberListFile: Sendable {
       encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
       try OwnerOnlyFiles.write(Array(encoder.encode(content)) + [UInt8(ascii: "\n")], to: self.path)
       self.written.withLock { $0 = content }
-    } logFailure: { error in
-      self.logger.debug("the list of members was not written", metadata: ["error": "\(error)"])
     }
   }
 }

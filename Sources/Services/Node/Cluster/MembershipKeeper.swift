@@ -8,7 +8,6 @@ internal import Raft
 internal import Replication
 internal import Sectors
 internal import SectorStore
-internal import ServiceLifecycle
 internal import Support
 internal import Transport
 internal import Trust
@@ -17,20 +16,21 @@ internal import Trust
 /// identity, adds them as learners, sends snapshots to those that lack too much, gives votes to those that have caught
 /// up, and removes members whose credentials are gone. On every member, it passes the addresses of the other members to
 /// the connections.
-final class MembershipKeeper: ServiceLifecycle.Service {
+final class MembershipKeeper: Sendable {
   let cluster: SectorCluster
   let connections: MemberConnections
   let incarnations: IncarnationGuard
   private let ownRun: ProcessRun
   let dialer: Dialer
   private let transfers: SnapshotTransfers
+  private let handover: LeadershipHandover
   let memberListFile: MemberListFile
   let logger: Logger
   private let state = Mutex(State())
 
   init(
     cluster: SectorCluster, connections: MemberConnections, incarnations: IncarnationGuard, run: ProcessRun,
-    dialer: Dialer, transfers: SnapshotTransfers,
+    dialer: Dialer, transfers: SnapshotTransfers, handover: LeadershipHandover,
     members: MemberListFile, logger: Logger
   ) {
     self.cluster = cluster
@@ -39,6 +39,7 @@ final class MembershipKeeper: ServiceLifecycle.Service {
     self.ownRun = run
     self.dialer = dialer
     self.transfers = transfers
+    self.handover = handover
     self.memberListFile = members
     self.logger = logger
   }
@@ -54,8 +55,6 @@ final class MembershipKeeper: ServiceLifecycle.Service {
     var snapshotRecipients: Set<MemberID> = []
     /// The state at the last check, if there was nothing to do.
     var lastIdleRevision: SectorCluster.StateRevision?
-    var damageHandover = DamageHandoverPolicy()
-    var refusalHandover: RefusalHandoverPolicy = RefusalHandoverPolicy()
     /// The last term in which this member has logged that it leads.
     var loggedTerm: UInt64?
   }
@@ -66,20 +65,16 @@ final class MembershipKeeper: ServiceLifecycle.Service {
   private static let silenceBeforeIdentityQuery: UInt64 = 2_000_000_000
   private static let identityQueryInterval: UInt64 = 1_000_000_000
 
-  func run() async throws {
-    await cancelWhenGracefulShutdown {
-      await withDiscardingTaskGroup { tasks in
-        let (rounds, round) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
-        tasks.addTask { for await _ in self.cluster.clusterChanges { round.yield() } }
-        tasks.addTask {
-          while !Task.isCancelled {
-            round.yield()
-            try? await ProcessWideTimer.next(every: Self.interval) { self.mayHaveWork }
-          }
-          round.finish()
-        }
-        for await _ in rounds { await self.updateMembership(&tasks) }
+  func run() async {
+    await withDiscardingTaskGroup { tasks in
+      let (rounds, round) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
+      tasks.addTask { for await _ in self.cluster.clusterChanges { round.yield() } }
+      tasks.addTask {
+        await Worker("checking the membership", every: Self.interval, startsAtOnce: true) { self.mayHaveWork }
+          .run { _ in round.yield() }
+        round.finish()
       }
+      for await _ in rounds { await self.updateMembership(&tasks) }
     }
   }
 
@@ -220,17 +215,12 @@ final class MembershipKeeper: ServiceLifecycle.Service {
   }
 
   private func handOver(ifRefused isRefused: Bool, by path: TreePath) async {
-    let status: ReplicaStatus = self.cluster.replica.status
     let now: UInt64 = MonotonicClock.now.nanoseconds
-    let heard: [MemberID] = status.members.filter { $0.lastHeard.nanoseconds + Self.silenceBeforeIdentityQuery > now }
-      .map(\.member)
-    let voters: [MemberID] = status.membership.voters.filter { heard.contains($0) }
-    guard let member = self.cluster.members.member(at: path), !heard.contains(member),
-      let successor = RefusalHandoverPolicy.successor(of: status.member, among: voters),
-      self.state.withLock({ $0.refusalHandover.shouldHandOver(isRefused: isRefused, by: member, at: .now) })
+    guard let member = self.cluster.members.member(at: path),
+      let progress = self.cluster.replica.status.members.first(where: { $0.member == member }),
+      progress.lastHeard.nanoseconds + Self.silenceBeforeIdentityQuery <= now
     else { return }
-    self.logger.notice("handing leadership over, because a member refuses this leader", metadata: ["member": "\(path)"])
-    _ = await self.cluster.replica.transferLeadership(to: successor)
+    await self.handover.noteAnswer(of: member, isRefused: isRefused)
   }
 
   private func changeMembership(_ status: ReplicaStatus, to wanted: Set<MemberID>) async {
@@ -403,9 +393,7 @@ final class MembershipKeeper: ServiceLifecycle.Service {
         let lacksSpace = (error as? StatusDetails)?.reason == "NO_SPACE"
         _ = self.transfers.end(to: member, lacksSpace ? .noSpace : .failed)
         self.logger.warning("a snapshot was not sent", metadata: ["to": "\(path)", "error": "\(error)"])
-        if self.state.withLock({ $0.damageHandover.shouldHandOver(after: error, at: .now) }) {
-          await LeadershipHandover.handOverLeadership(self.cluster.replica)
-        }
+        if case .damaged? = error as? StoreError { await self.handover.handOver(because: .unreadableData) }
         await self.pauseAfterFailure(lacksSpace ? began.duration(to: .now) * 4 : .zero)
       }
       self.expireCachedIdentity(path)

@@ -6,21 +6,22 @@ internal import Raft
 internal import Replication
 internal import SectorStore
 internal import Sectors
-internal import ServiceLifecycle
 internal import Support
 internal import Trust
 
 /// Verifies everything that the store holds, slowly and repeatedly. It repairs damage that a pass or a read has found,
 /// with data from the other members. If that is impossible, it restarts the process with a new store, as soon as the
 /// cluster does not need the damaged one.
-final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
+final class ScrubKeeper: Sendable, StoreMaintenance {
   private let cluster: SectorCluster
   private let healer: SectorHealer
   private let release: DamagedStoreReleaseRequester
+  private let handover: LeadershipHandover
   private let storeLocation: StoreLocation
   private let end: StopOrRestartRequest
   private let schedule: ScrubSchedule
   private let recordPath: String
+  private let jobs: JobMonitor
   private let logger: Logger
   /// The progress before this start.
   private let progressAtStart: ScrubProgress
@@ -75,17 +76,18 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
 
   init(
     cluster: SectorCluster, healer: SectorHealer, release: DamagedStoreReleaseRequester, place: StoreLocation,
-    end: StopOrRestartRequest,
-    pace: ScrubSchedule,
-    directory: NodeDirectory, logger: Logger
+    handover: LeadershipHandover, end: StopOrRestartRequest, pace: ScrubSchedule,
+    directory: NodeDirectory, jobs: JobMonitor, logger: Logger
   ) {
     self.cluster = cluster
     self.healer = healer
     self.release = release
+    self.handover = handover
     self.storeLocation = place
     self.end = end
     self.schedule = pace
     self.recordPath = directory.scrub
+    self.jobs = jobs
     self.logger = logger
     var record = ScrubProgress.read(directory.scrub, member: cluster.replica.member.rawValue)
     record.clampLastPassEnd(now: Self.unixSeconds())
@@ -125,13 +127,15 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
 
   // MARK: Running
 
-  func run() async throws {
+  func run() async {
     let record = self.progressAtStart
     var work = ScrubTaskState(record: record, nextStepTime: .now + .seconds(Self.scrubDelayAfterStart(record)))
     work.cursor = record.cursor.flatMap { ScrubCursor(encoded: Array($0)) }
     if let due = self.nextPassAfterCompleted(record) { work.nextStepTime = due }
-    let initial = work
-    await cancelWhenGracefulShutdown { await self.runPasses(initial) }
+    await Worker("verifying the store", every: .seconds(8), startsAtOnce: true).run(reportingTo: self.jobs) {
+      try await self.runRound(&$0, &work)
+    }
+    self.writeProgress(&work)
   }
 
   /// The delay before the first pass, in seconds.
@@ -149,47 +153,37 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
 
   private static func unixSeconds() -> Int64 { WallClock.nanoseconds() / 1_000_000_000 }
 
-  private func runPasses(_ initial: ScrubTaskState) async {
-    var work = initial
-    while !Task.isCancelled {
-      await self.repairDamage(&work)
-      if let request = self.sharedState.withLock({ shared in
-        defer { shared.request = nil }
-        return shared.request
-      }) {
-        self.beginPass(&work, request.number, rate: request.rate, isRequested: true)
-      }
-      // Only a pass finds the omitted places again.
-      if self.cluster.store.knownDamage.hasRoomForOmitted { work.nextStepTime = .now }
-      let isDue = work.nextStepTime <= .now && self.mayRunPass(work)
-      if isDue, work.record.running == nil {
-        let number = self.sharedState.withLock { shared in
-          shared.lastNumber += 1
-          return shared.lastNumber
-        }
-        self.beginPass(&work, number, rate: nil, isRequested: false)
-      }
-      do {
-        if isDue, work.record.running != nil {
-          try await self.verifyNextPiece(&work)
-        } else {
-          let due = self.mayRunPass(work) ? work.nextStepTime : nil
-          // Notice when an operator deletes a store, so that the doctor stops reporting it.
-          let hasStoresSetAside: Bool = !self.storesSetAside.isEmpty
-          if hasStoresSetAside { _ = self.listStoresSetAside() }
-          let isBusy = !work.damagedPlaces.isEmpty || hasStoresSetAside
-          try await ProcessWideTimer.next(every: .seconds(8)) {
-            isBusy || self.hasRequestOrDamage || due.map { $0 <= .now } ?? false
-          }
-        }
-      } catch is CancellationError {
-        break
-      } catch {
-        // The store refuses all calls; `StoreSupervisor` ends the node.
-        try? await Task.sleep(for: .seconds(1))
-      }
+  /// Throws if the store refuses all calls. `StoreSupervisor` then ends the node.
+  private func runRound(_ round: inout Worker.Round, _ work: inout ScrubTaskState) async throws {
+    await self.repairDamage(&work)
+    if let request = self.sharedState.withLock({ shared in
+      defer { shared.request = nil }
+      return shared.request
+    }) {
+      self.beginPass(&work, request.number, rate: request.rate, isRequested: true)
     }
-    self.writeProgress(&work)
+    // Only a pass finds the omitted places again.
+    if self.cluster.store.knownDamage.hasRoomForOmitted { work.nextStepTime = .now }
+    let isDue = work.nextStepTime <= .now && self.mayRunPass(work)
+    if isDue, work.record.running == nil {
+      let number = self.sharedState.withLock { shared in
+        shared.lastNumber += 1
+        return shared.lastNumber
+      }
+      self.beginPass(&work, number, rate: nil, isRequested: false)
+    }
+    if isDue, work.record.running != nil {
+      round.interval = .seconds(1)
+      try await self.verifyNextPiece(&work)
+      round.interval = .zero
+      return
+    }
+    let due = self.mayRunPass(work) ? work.nextStepTime : nil
+    // Notice when an operator deletes a store, so that the doctor stops reporting it.
+    let hasStoresSetAside: Bool = !self.storesSetAside.isEmpty
+    if hasStoresSetAside { _ = self.listStoresSetAside() }
+    let isBusy = !work.damagedPlaces.isEmpty || hasStoresSetAside
+    round.wakesEarly = { isBusy || self.hasRequestOrDamage || due.map { $0 <= .now } ?? false }
   }
 
   /// Whether passes run by themselves, or this one was requested.
@@ -403,13 +397,9 @@ final class ScrubKeeper: ServiceLifecycle.Service, StoreMaintenance {
     }
     let status = self.cluster.replica.status
     guard status.membership.members.count > 1 else { return .refused("there is no other member") }
-    if status.leadership.role == .leader {
-      // The leader decides whether the cluster needs a damaged store. So another member must lead first.
-      _ = try? await LeadershipTransfer(self.cluster).transferLeadership(to: nil)
-      guard self.cluster.replica.leader != self.cluster.replica.member else {
-        return .refused(DamagedStoreReleaseRequester.refusalText(for: .leads))
-      }
-    }
+    // Only another leader can decide whether the cluster needs this store.
+    await self.handover.handOver(because: .needsNewStore)
+    guard !self.cluster.isLeading else { return .refused(DamagedStoreReleaseRequester.refusalText(for: .leads)) }
     guard let leader = self.cluster.members.leader, leader.path != self.cluster.memberPath else {
       return .refused("the cluster has no leader")
     }

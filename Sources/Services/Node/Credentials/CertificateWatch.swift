@@ -23,14 +23,15 @@ struct CertificateWatch: ServiceLifecycle.Service {
   private static let reminderLeadTime: TimeInterval = 90 * 86_400
 
   func run() async throws {
-    try? await cancelWhenGracefulShutdown {
+    await cancelWhenGracefulShutdown {
       var reminded = Date.distantPast
-      while true {
+      await Worker("watching the certificate", every: Self.interval, startsAtOnce: true).run { round in
         let now = WallClock.date()
         if let renewed = Self.renewedCredential(self.credential, in: self.directory, at: now) {
           self.logger.notice(
             "the node has new certificates; restarting with them",
             metadata: ["process": "\(renewed.path)", "until": "\(renewed.notAfter.formatted(.iso8601))"])
+          round.isLast = true
           return self.end.request(.credentialRenewed)
         }
         if Self.isRenewalDue(self.credential.validity, at: now),
@@ -39,7 +40,6 @@ struct CertificateWatch: ServiceLifecycle.Service {
           reminded = now
           self.remind(at: now)
         }
-        try await ProcessWideTimer.next(every: Self.interval)
       }
     }
     // Do not return before the shutdown: the node stops when one of its services ends.

@@ -3,6 +3,7 @@
 internal import BlocktreeClient
 internal import Links
 internal import Logging
+internal import Support
 internal import Transport
 internal import Trust
 
@@ -10,7 +11,7 @@ internal import Trust
 ///
 /// No process is notified of its removal: the others just stop sending messages. A refusal is no proof either, because
 /// an attacker on the network could fake it. So this service only logs its observations, and waits.
-struct PeerRefusalWatch: PeriodicService {
+struct PeerRefusalWatch: Sendable {
   let own: VerifiedCredential
   let pool: ConnectionPool
   let knownProcesses: KnownProcesses
@@ -18,9 +19,8 @@ struct PeerRefusalWatch: PeriodicService {
   /// accepted.
   let hasLeader: @Sendable () -> Bool
   let logger: Logger
-  var standing: AcceptanceTracker = AcceptanceTracker()
 
-  static let interval: Duration = .seconds(4)
+  private static let interval: Duration = .seconds(4)
   /// The number of consecutive refusals before they are logged: a process that has just started may not know this one
   /// yet.
   private static let refusalsMin = 2
@@ -60,11 +60,12 @@ struct PeerRefusalWatch: PeriodicService {
     }
   }
 
-  mutating func runRound(_ round: Int) async {
-    let answer =
-      if self.hasLeader() { AcceptanceTracker.Answer.accepted } else { await self.askPeersForAcceptance() }
-    let change: AcceptanceTracker.AcceptanceChange? = self.standing.record(answer)
-    self.logChange(change)
+  func run() async {
+    var standing: AcceptanceTracker = AcceptanceTracker()
+    await Worker("checking that other nodes accept this one", every: Self.interval).run { _ in
+      let answer: AcceptanceTracker.Answer = self.hasLeader() ? .accepted : await self.askPeersForAcceptance()
+      self.logChange(standing.record(answer))
+    }
   }
 
   private func askPeersForAcceptance() async -> AcceptanceTracker.Answer {

@@ -6,9 +6,7 @@ internal import GRPCCore
 internal import GRPCProtobuf
 internal import Links
 internal import Logging
-internal import Replication
 internal import Sectors
-internal import ServiceLifecycle
 internal import Support
 internal import Transport
 internal import Trust
@@ -49,11 +47,11 @@ final class OwnRemovalState: Sendable {
 /// The parent cluster stores that credential, and closes the connections of removed processes. Without this service,
 /// the process would lead until its members learn of the removal, and would then answer from its cached data about the
 /// directories above.
-struct RemovedProcessSuspension: ServiceLifecycle.Service {
+struct RemovedProcessSuspension: Sendable {
   let own: VerifiedCredential
   let check: RefusalCheck
   let knownProcesses: KnownProcesses
-  let replica: ReplicaDriver
+  let handover: LeadershipHandover
   let connections: ServedConnections
   let removal: OwnRemovalState
   let isRetired: @Sendable () -> Bool
@@ -68,20 +66,16 @@ struct RemovedProcessSuspension: ServiceLifecycle.Service {
   private static let remedy: String =
     "stop it if it was removed, or see 'btnode help reattach' if the parent was restored"
 
-  func run() async throws {
-    try? await cancelWhenGracefulShutdown {
-      while true {
-        try await ProcessWideTimer.next(every: self.removal.isRemoved ? Self.intervalWhileRemoved : Self.interval)
-        await self.jobs.attempt("serving its directory") {
-          if self.removal.isRemoved, !self.isRetired() {
-            throw NodeError.restoreFailed("the parent cluster does not know this node; \(Self.remedy)")
-          }
-        }
-        guard let isRemoved = await self.askParentWhetherRemoved(), isRemoved != self.removal.isRemoved else {
-          continue
-        }
+  func run() async {
+    await Worker("serving its directory", every: Self.interval).run(reportingTo: self.jobs) { round in
+      if let isRemoved = await self.askParentWhetherRemoved(), isRemoved != self.removal.isRemoved {
         try Task.checkCancellation()
         await isRemoved ? self.stopServing() : self.resumeServing()
+      }
+      guard self.removal.isRemoved else { return }
+      round.interval = Self.intervalWhileRemoved
+      if !self.isRetired() {
+        throw NodeError.restoreFailed("the parent cluster does not know this node; \(Self.remedy)")
       }
     }
   }
@@ -103,7 +97,7 @@ struct RemovedProcessSuspension: ServiceLifecycle.Service {
     self.logger.warning(
       "the parent cluster refuses this node: redirecting callers to the other nodes of its directory",
       metadata: ["process": "\(self.own.path)", "remedy": "\(Self.remedy)"])
-    await LeadershipHandover.handOverLeadership(self.replica)
+    await self.handover.handOver(because: .removed)
     // Keep the connections of processes, because members still need messages. Other callers will connect to another
     // process.
     self.connections.closeConnections { $0.caller.credential?.kind != .process }

@@ -3,6 +3,7 @@
 internal import Discovery
 internal import Links
 internal import Logging
+internal import Support
 internal import Transport
 internal import Trust
 
@@ -11,15 +12,17 @@ internal import Trust
 ///
 /// For credential files that are stored here, the change is known at once. Those of other clusters are checked again
 /// while their principal has a connection open, see `RevocationCheck`.
-struct RevokedConnectionCleanup: PeriodicService {
+struct RevokedConnectionCleanup: Sendable {
   let connections: ServedConnections
   let reverseConnections: ReverseConnections
   let revocationCheck: RevocationCheck
   let logger: Logger
 
-  static let interval: Duration = .seconds(1)
+  func run() async {
+    await Worker("closing revoked connections", every: .seconds(1)).run { _ in self.closeConnections() }
+  }
 
-  func runRound(_ round: Int) async {
+  private func closeConnections() {
     let now = WallClock.date()
     let count =
       self.connections.closeConnections { identity in

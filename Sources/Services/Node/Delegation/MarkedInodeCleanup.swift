@@ -8,16 +8,13 @@ internal import Support
 /// Completes or undoes interrupted changes across two clusters. Removes abandoned uploads, and files without a name
 /// that no process has open. Each member with a filesystem service does this, because the leader may have none.
 /// Followers wait longer, so that the work is mostly done once; doing it twice is harmless.
-struct MarkedInodeCleanup: PeriodicService {
+struct MarkedInodeCleanup: Sendable {
   let cluster: SectorCluster
   let filesystem: FilesystemParts
   let jobs: JobMonitor
   let logger: Logger
-  var scan: MarkedInodeScan = MarkedInodeScan(
-    countMax: Self.unchangedInodesMax, confirmationTime: Self.confirmationTime)
-  var due: ContinuousClock.Instant = .now
 
-  static let interval: Duration = .seconds(5)
+  private static let interval: Duration = .seconds(5)
   /// The age in nanoseconds after which the leader treats a change across clusters as interrupted. A change takes
   /// longer only if its process was suspended. It then fails when the process resumes.
   private static let age: Int64 = 60_000_000_000
@@ -34,18 +31,20 @@ struct MarkedInodeCleanup: PeriodicService {
   private static let incompleteRoundPauseFactor = 500
   private static let pauseMax = Duration.seconds(300)
 
-  mutating func runRound(_ round: Int) async {
-    let begin = ContinuousClock.now
-    guard begin >= self.due else { return }
-    let age = self.cluster.isLeading ? Self.age : Self.cleanupAgeOnFollowers
-    await self.jobs.attempt("cleaning up interrupted changes") {
+  func run() async {
+    var scan: MarkedInodeScan = MarkedInodeScan(
+      countMax: Self.unchangedInodesMax, confirmationTime: Self.confirmationTime)
+    await Worker("cleaning up interrupted changes", every: Self.interval).run(reportingTo: self.jobs) { round in
+      let begin = ContinuousClock.now
+      defer {
+        let pause: Duration = min((.now - begin) * Self.incompleteRoundPauseFactor, Self.pauseMax)
+        if scan.isUnderWay { round.interval = max(pause, Self.interval) }
+      }
+      let age = self.cluster.isLeading ? Self.age : Self.cleanupAgeOnFollowers
       let done = try await self.filesystem.collector.cleanUpMarkedInodes(
-        &self.scan, stepsOlderThan: age, uploadsOlderThan: Self.uploadAgeFactor * age)
+        &scan, stepsOlderThan: age, uploadsOlderThan: Self.uploadAgeFactor * age)
       if done.settled > 0 { self.logger.info("settled unfinished names", metadata: ["count": "\(done.settled)"]) }
       if done.removed > 0 { self.logger.info("removed unfinished files", metadata: ["count": "\(done.removed)"]) }
-    } logFailure: {
-      self.logger.debug("unfinished names were not settled", metadata: ["error": "\($0)"])
     }
-    if self.scan.isUnderWay { self.due = .now + min((.now - begin) * Self.incompleteRoundPauseFactor, Self.pauseMax) }
   }
 }

@@ -19,10 +19,11 @@ internal import Trust
 /// The leader maintains the copies: processes that were added join, and removed ones leave. Followers check them, too,
 /// but less often, because the leader itself may have been removed. Then they ask it to hand leadership over, so that
 /// it leaves in order. If it does not, they stop following it.
-struct MemberCredentialSync: PeriodicService {
+struct MemberCredentialSync: Sendable {
   let cluster: SectorCluster
   let parent: ParentCluster
   let inbox: MemberInbox
+  let handover: LeadershipHandover
   let leaderDialer: Dialer
   let jobs: JobMonitor
   let logger: Logger
@@ -33,20 +34,24 @@ struct MemberCredentialSync: PeriodicService {
   var asked: TreePath?
 
   /// How often the leader of a delegated cluster asks the parent cluster.
-  static let interval: Duration = .seconds(2)
-  static let startsAtOnce: Bool = true
+  private static let interval: Duration = .seconds(2)
   /// How many times less often followers ask.
   private static let followerIntervalFactor = 2
-  /// The timeout for one handover.
+  /// The timeout for the handover, which all proposed successors share.
   private static let handoverTimeout = Duration.seconds(3)
 
-  mutating func runRound(_ round: Int) async {
+  func run() async {
+    var sync: Self = self
+    await Worker("comparing members' credentials", every: Self.interval, startsAtOnce: true).run {
+      await sync.runRound($0.number)
+    }
+  }
+
+  private mutating func runRound(_ round: Int) async {
     let isLeading: Bool = self.cluster.isLeading
     guard isLeading || round % Self.followerIntervalFactor == 0 else { return }
     await self.jobs.attempt("copying the credentials of members") {
       if isLeading { try await self.syncAsLeader() } else { try await self.findRevokedMembers() }
-    } logFailure: {
-      self.logger.debug("the members' credentials were not compared", metadata: ["error": "\($0)"])
     }
     if !isLeading { await self.deposeRevokedLeader() }
   }
@@ -95,19 +100,22 @@ struct MemberCredentialSync: PeriodicService {
     self.inbox.setRefusedLeaders(members)
   }
 
-  /// Asks the leader to make this member lead. The leader may be an honest process that does not know yet that it was
+  /// Asks the leader to let another member lead. The leader may be an honest process that does not know yet that it was
   /// removed. In a cluster of two, this is the only way, because both votes are needed.
   private func askToHandOver(_ leader: TreePath) async {
-    for address in self.cluster.members.addresses(of: leader) {
-      do {
-        return try await self.leaderDialer.withConnection(to: address, expecting: leader) { connection in
-          var options = CallOptions.defaults
-          options.timeout = Self.handoverTimeout
-          _ = try await Blocktree_V1_ClusterService.Client(wrapping: connection.client).transferLeadership(
-            .with { $0.to = self.cluster.memberPath.description }, options: options)
+    let successors: [TreePath] = self.handover.proposedSuccessors
+    for successor in successors {
+      for address in self.cluster.members.addresses(of: leader) {
+        do {
+          return try await self.leaderDialer.withConnection(to: address, expecting: leader) { connection in
+            var options = CallOptions.defaults
+            options.timeout = Self.handoverTimeout / successors.count
+            _ = try await Blocktree_V1_ClusterService.Client(wrapping: connection.client).transferLeadership(
+              .with { $0.to = successor.description }, options: options)
+          }
+        } catch {
+          self.logger.debug("leadership was not handed over", metadata: ["leader": "\(leader)", "error": "\(error)"])
         }
-      } catch {
-        self.logger.debug("leadership was not handed over", metadata: ["leader": "\(leader)", "error": "\(error)"])
       }
     }
   }

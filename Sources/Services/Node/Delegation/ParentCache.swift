@@ -78,6 +78,7 @@ struct ParentCache: Sendable {
   ///   - written: the copies that this run stored last; nil before the first call.
   func write(_ copies: PersistedAncestors?, after written: inout PersistedAncestors?) async {
     let (path, former) = (self.path, written)
+    // After a failure, the former file is still useful.
     await self.jobs.attempt("caching the records of the parent cluster") {
       guard copies != former || copies == nil else { return }
       let file = copies.flatMap { copies in
@@ -96,9 +97,6 @@ struct ParentCache: Sendable {
         return
       }
       written = copies
-    } logFailure: { error in
-      // Continue, because the former file is still useful.
-      self.logger.debug("the cached records of the parent cluster were not written", metadata: ["error": "\(error)"])
     }
   }
 }

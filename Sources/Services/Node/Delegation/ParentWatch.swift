@@ -3,7 +3,6 @@
 internal import BlocktreeClient
 internal import Filesystem
 internal import Inodes
-internal import Logging
 internal import Replication
 internal import Sectors
 internal import Support
@@ -11,7 +10,7 @@ internal import Trust
 
 /// Keeps the data about the clusters above a delegated directory up to date: the permissions of directories, and the
 /// processes. It also learns the owner of the directory, who owns the cluster's superblock.
-struct ParentWatch: PeriodicService {
+struct ParentWatch: Sendable {
   let parent: ParentCluster
   let cluster: SectorCluster
   let filesystem: FilesystemParts?
@@ -22,11 +21,8 @@ struct ParentWatch: PeriodicService {
   let identity: NodeDirectory.Identity
   let incarnations: KnownIncarnations
   let jobs: JobMonitor
-  let logger: Logger
-  var written: PersistedAncestors?
 
-  static let interval: Duration = .seconds(1)
-  static let startsAtOnce: Bool = true
+  private static let interval: Duration = .seconds(1)
   /// The known processes are looked up again once in this many rounds.
   private static let roundsPerProcessUpdate = 10
   /// A parent that answers is asked more often, because a script can replace its nodes within seconds.
@@ -35,17 +31,20 @@ struct ParentWatch: PeriodicService {
   private static let roundsPerParentCacheWrite = 5
   private static let roundsPerReclaim: Int = 2
 
-  mutating func runRound(_ round: Int) async {
+  func run() async {
+    var written: PersistedAncestors?
+    await Worker("watching the parent cluster", every: Self.interval, startsAtOnce: true).run {
+      await self.runRound($0.number, &written)
+    }
+  }
+
+  private func runRound(_ round: Int, _ written: inout PersistedAncestors?) async {
     await self.filesystem?.core.refreshAncestorsIfUsed()
     if round % Self.roundsPerProcessUpdate == 0 {
       await self.processes.updateProcesses(above: self.parent)
-      await self.jobs.attempt("reaching the parent cluster") {
-        try self.requireCurrentParent()
-      } logFailure: {
-        self.logger.warning("the parent cluster is refused", metadata: ["error": "\($0)"])
-      }
+      await self.jobs.attempt("reaching the parent cluster") { try self.requireCurrentParent() }
       // Refresh the records even without calls, so that the copies on the disk stay up to date.
-      try? await self.ancestors.refresh()
+      await self.jobs.attempt("reading the directories above") { try await self.ancestors.refresh() }
       // The owners of the home and the root directory may operate the cluster.
       self.cluster.roles.noteHomeAttributes(from: self.ancestors)
       await self.jobs.attempt("creating the superblock") { try await self.createSuperblockIfMissing() }
@@ -62,17 +61,15 @@ struct ParentWatch: PeriodicService {
         else { return }
         let isInShare: Bool = self.ancestors.records.contains { $0.attributes.part.share != nil }
         try await GenerationClaim.reclaim(for: self.cluster, from: self.parent, isInShare: isInShare, self.identity)
-      } logFailure: {
-        self.logger.warning("the site is not attached to its directory", metadata: ["error": "\($0)"])
       }
     }
     if round % Self.roundsPerParentCacheWrite == 0 {
       if let filesystem {
-        await self.copies.write(filesystem, after: &self.written)
+        await self.copies.write(filesystem, after: &written)
       } else {
         let known = self.ancestors.records
         let copies = known.isEmpty ? nil : PersistedAncestors(records: known, content: nil, links: [:])
-        await self.copies.write(copies, after: &self.written)
+        await self.copies.write(copies, after: &written)
       }
     }
   }
@@ -91,7 +88,7 @@ struct ParentWatch: PeriodicService {
   private func requireNoUnfinishedDrain() async throws {
     let own: Generation = self.cluster.generation
     guard self.cluster.isRetired, self.ancestors.records.first?.attributes.part.servedByGeneration == own,
-      let home = try? await self.parent.homeRecord(), home.attributes.part.servedByGeneration == own
+      try await self.parent.homeRecord().attributes.part.servedByGeneration == own
     else { return }
     throw NodeError.restoreFailed("the drain is unfinished; run 'btrpc node drain \(self.parent.home.path) --wait'")
   }

@@ -50,7 +50,7 @@ struct SeedAdoption: Sendable {
 
   private func follow(_ seed: NetworkAddress) async {
     var logged: Outcome?
-    await PeriodicJob.run(every: Self.interval, startsAtOnce: true) { _ in
+    await Worker("finding nodes at a seed", every: Self.interval, startsAtOnce: true).run { _ in
       guard let outcome = await self.check(seed), outcome != logged, !Task.isCancelled else { return }
       logged = outcome
       switch outcome {

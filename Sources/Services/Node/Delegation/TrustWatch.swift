@@ -27,6 +27,7 @@ struct TrustWatch: Sendable {
   private let network: NodeNetwork
   private let file: SavedTrustNews
   private let threads: NIOThreadPool
+  private let jobs: JobMonitor
   private let logger: Logger
   /// The news in the file at the start.
   private let saved: NodeTrust.News
@@ -41,6 +42,7 @@ struct TrustWatch: Sendable {
     self.network = context.network
     self.file = SavedTrustNews(directory, root: identity.root)
     self.threads = context.pool
+    self.jobs = context.jobs
     self.logger = logger
     self.saved = isRootMember ? NodeTrust.News() : self.file.read()
     self.applySavedNews()
@@ -64,7 +66,7 @@ struct TrustWatch: Sendable {
   private func follow(_ directory: TreePath) async {
     let known: KnownProcesses = self.network.knownProcesses
     var sources: NewsSources = NewsSources()
-    await PeriodicJob.run(every: Self.interval, startsAtOnce: true) { _ in
+    await Worker("asking for revocations", every: Self.interval, startsAtOnce: true).run { _ in
       sources.setListed(known.allProcesses(in: directory).filter { $0.path != self.own })
       let outcomes: [KnownProcess: NewsSources.Outcome] = await self.ask(sources.nodes)
       let missed: [KnownProcess] = sources.record(
@@ -149,19 +151,12 @@ struct TrustWatch: Sendable {
   private func enforceAndSave() async {
     var handled: [TrustStatement] = []
     var written: NodeTrust.News = NodeTrust.News()
-    var hasWarned: Bool = false
-    await PeriodicJob.run(every: .seconds(1)) { _ in
+    await Worker("enforcing revocations", every: .seconds(1)).run { _ in
       let trust: NodeTrust = self.network.trust.current
-      if !self.directories.isEmpty, trust.news != written {
-        do {
-          try await self.threads.runIfActive { try self.file.add(trust.news) }
-          (written, hasWarned) = (trust.news, false)
-        } catch {
-          if !hasWarned, !Task.isCancelled {
-            self.logger.warning("cannot save the revocations of nodes", metadata: ["error": "\(error)"])
-          }
-          hasWarned = true
-        }
+      await self.jobs.attempt("saving the revocations of nodes") {
+        guard !self.directories.isEmpty, trust.news != written else { return }
+        try await self.threads.runIfActive { try self.file.add(trust.news) }
+        written = trust.news
       }
       guard trust.statements != handled else { return }
       handled = trust.statements
@@ -169,7 +164,10 @@ struct TrustWatch: Sendable {
     }
     // The node is stopping. It may start without its uplink, and must know the last second's statements then.
     let last: NodeTrust.News = self.network.trust.current.news
-    if !self.directories.isEmpty, last != written { try? self.file.add(last) }
+    guard !self.directories.isEmpty, last != written else { return }
+    do { try self.file.add(last) } catch {
+      self.logger.warning("cannot save the revocations of nodes", metadata: ["error": "\(error)"])
+    }
   }
 
   /// The interceptor refuses only new calls, but a stream of sector operations lasts as long as its connection.

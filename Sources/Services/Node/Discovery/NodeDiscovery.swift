@@ -6,7 +6,6 @@ internal import Filesystem
 internal import Inodes
 internal import Routes
 internal import Sectors
-internal import ServiceLifecycle
 internal import Support
 internal import Trust
 
@@ -122,17 +121,13 @@ extension KnownProcesses {
   }
 }
 
-/// Runs the background tasks that query other clusters, as long as other services need the answers.
-struct OutboundDiscoveryQueries: ServiceLifecycle.Service {
-  let discovery: NodeDiscovery
-
-  func run() async throws {
-    await cancelWhenGracefulShutdown {
-      await withTaskGroup(of: Void.self) { group in
-        group.addTask { await self.discovery.processFinder.run() }
-        group.addTask { await self.discovery.lookup.run() }
-        group.addTask { await self.discovery.operators.run() }
-      }
+extension NodeDiscovery {
+  /// Runs the background tasks that query other clusters, until the task is cancelled.
+  func run(_ jobs: JobMonitor) async {
+    await withDiscardingTaskGroup { group in
+      group.addTask { await self.processFinder.run() }
+      group.addTask { await self.lookup.run() }
+      group.addTask { await self.operators.run(jobs) }
     }
   }
 }

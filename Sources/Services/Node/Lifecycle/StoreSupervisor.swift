@@ -42,17 +42,16 @@ struct StoreSupervisor: ServiceLifecycle.Service {
 
   /// Marks the node as serving when it has caught up and is a voter.
   private func markServingWhenCaughtUp() async {
-    while !Task.isCancelled {
+    await Worker("catching up", every: Self.catchUpCheckInterval, startsAtOnce: true).run { round in
+      guard self.replica.isVoter else { return }
       do throws(StoreError) {
-        if self.replica.isVoter {
-          // When this returns, everything that was committed before the call has been applied.
-          try await self.replica.catchUpForRead()
-          return self.health.set(isCatchingUp: false)
-        }
+        // When this returns, everything that was committed before the call has been applied.
+        try await self.replica.catchUpForRead()
+        self.health.set(isCatchingUp: false)
+        round.isLast = true
       } catch {
-        if error == .closed { return }
+        round.isLast = error == .closed
       }
-      try? await ProcessWideTimer.next(every: Self.catchUpCheckInterval)
     }
   }
 
@@ -78,16 +77,20 @@ struct StoreSupervisor: ServiceLifecycle.Service {
 
   /// Waits for the shutdown, or for the store to fail.
   private func waitForFailure() async -> StoreError? {
-    let failure = try? await cancelWhenGracefulShutdown { () -> StoreError? in
-      var lastLoggedLevel = FreeSpaceLevel.enough
-      while true {
-        if let failure = self.store.failure { return failure }
+    await cancelWhenGracefulShutdown {
+      var (failure, lastLoggedLevel): (StoreError?, FreeSpaceLevel) = (nil, .enough)
+      let worker: Worker = Worker("watching the disk", every: Self.freeSpaceCheckInterval, startsAtOnce: true) {
+        self.store.failure != nil
+      }
+      await worker.run { round in
+        failure = self.store.failure
+        round.isLast = failure != nil
+        if round.isLast { return }
         self.store.requestReserveRefill()
         self.logFreeSpaceChange(self.store.diskSpaceStatus, &lastLoggedLevel)
-        try await ProcessWideTimer.next(every: Self.freeSpaceCheckInterval) { [store] in store.failure != nil }
       }
+      return failure
     }
-    return failure
   }
 
   /// The levels of free disk space. The log reports each change of the level.

@@ -26,29 +26,28 @@ struct DNSProcessSearch: Sendable {
 
   /// Searches when necessary, until the task is cancelled.
   func run() async {
-    var pause = Self.connectionCheckInterval
-    while !Task.isCancelled {
-      try? await ProcessWideTimer.next(every: pause)
-      pause = Self.connectionCheckInterval
-      // Wait again, because a connection that has just closed is dialled again at once.
-      guard !Task.isCancelled, !self.outboundLinks.isConnectedToAncestor else { continue }
-      try? await ProcessWideTimer.next(every: Self.connectionCheckInterval)
-      guard !Task.isCancelled, !self.outboundLinks.isConnectedToAncestor else { continue }
-      if await !self.search() { pause = Self.failurePause }
+    var (wasConnected, hasLogged): (Bool, Bool) = (true, false)
+    await Worker("finding nodes by DNS", every: Self.connectionCheckInterval).run { round in
+      let isConnected: Bool = self.outboundLinks.isConnectedToAncestor
+      if isConnected { hasLogged = false }
+      // Wait for a second round, because a connection that has just closed is dialled again at once.
+      guard !exchange(&wasConnected, with: isConnected), !isConnected else { return }
+      wasConnected = true
+      do { if try await self.search() { return } } catch {
+        // A site may be offline for long, which is not a failure of this node.
+        if !Task.isCancelled, !exchange(&hasLogged, with: true) {
+          self.logger.info("no node above answers, and none was found by DNS", metadata: ["error": "\(error)"])
+        }
+      }
+      round.interval = Self.failurePause
     }
   }
 
   /// Searches once, and returns whether a process was found.
-  private func search() async -> Bool {
+  private func search() async throws -> Bool {
     var random = SystemRandomNumberGenerator()
-    let found: [NetworkAddress]
-    do {
-      found = try await self.resolver.processAddresses(of: self.name, using: &random)
-        .compactMap { try? NetworkAddress(host: $0.ipAddress, port: $0.port) }
-    } catch {
-      self.logger.info("no node above answers, and none was found by DNS", metadata: ["error": "\(error)"])
-      return false
-    }
+    let found: [NetworkAddress] = try await self.resolver.processAddresses(of: self.name, using: &random)
+      .compactMap { try? NetworkAddress(host: $0.ipAddress, port: $0.port) }
     return await withTaskGroup(of: Bool.self) { group in
       for address in found.prefix(Self.addressCountMax) { group.addTask { await self.checkProcess(at: address) } }
       return await group.reduce(false) { $0 || $1 }

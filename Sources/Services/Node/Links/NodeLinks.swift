@@ -102,8 +102,8 @@ struct NodeLinks: Sendable {
   }
 
   /// Makes the service that relays until the process stops, and then gives relayed calls this time to end.
-  func relayService(pool: ConnectionPool, drainTime: Duration) -> BackgroundJob {
-    BackgroundJob(name: "RelayShutdown") {
+  func relayService(pool: ConnectionPool, drainTime: Duration) -> UntilShutdown {
+    UntilShutdown {
       self.tunnelBroker.startAccepting()
       try? await gracefulShutdown()
     } end: {
@@ -121,7 +121,7 @@ struct NodeLinks: Sendable {
 
 extension Node {
   /// Makes the service that connects to other processes, so that they can call this one.
-  func outboundLinkService(_ server: NodeServer) -> BackgroundJob {
+  func outboundLinkService(_ server: NodeServer) -> UntilShutdown {
     let network = server.context.network
     var search: DNSProcessSearch?
     // No processes exist above the root directory.
@@ -137,7 +137,7 @@ extension Node {
     let seeds: SeedSearch = SeedSearch(
       seeds: self.configuration.seeds, broker: network.links.broker, knownProcesses: network.knownProcesses)
     let (links, ownAddresses) = (server.outboundLinks, server.dialableAddresses)
-    return BackgroundJob(name: "OutboundLinkService") { [search] in
+    return UntilShutdown { [search] in
       // The broker must know the addresses before the first link.
       _ = await ownAddresses()
       async let searching: Void? = search?.run()

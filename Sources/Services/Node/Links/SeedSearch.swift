@@ -26,10 +26,10 @@ struct SeedSearch: Sendable {
   }
 
   private func follow(_ seed: NetworkAddress) async {
-    repeat {
+    await Worker("finding members at a seed", every: Self.interval, startsAtOnce: true).run { _ in
       let connection: NodeConnection? =
         self.broker.ownAddresses.contains(seed) ? nil : try? await self.broker.pool.connection(to: seed)
       self.knownProcesses.setProcess(connection?.peer.path, atSeed: seed)
-    } while (try? await ProcessWideTimer.next(every: Self.interval)) != nil
+    }
   }
 }

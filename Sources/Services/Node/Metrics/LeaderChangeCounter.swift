@@ -2,13 +2,12 @@
 
 internal import Raft
 internal import Replication
-internal import ServiceLifecycle
 internal import Support
 internal import Telemetry
 
 /// Counts how often the leader or its term changes. It checks periodically, so it may miss a leader that leads only
 /// briefly.
-struct LeaderChangeCounter: ServiceLifecycle.Service {
+struct LeaderChangeCounter: Sendable {
   static let changes = "blocktree_cluster_leader_changes_total"
 
   let replica: ReplicaDriver
@@ -19,20 +18,16 @@ struct LeaderChangeCounter: ServiceLifecycle.Service {
       "How often this node saw a new leader, or the same leader in a new term, including the first one.")
   ]
 
-  func run() async throws {
+  func run() async {
     let changes = self.registry.counter(Self.changes)
-    await cancelWhenGracefulShutdown {
-      var last: ReplicaDriver.StateRevision?
-      while !Task.isCancelled {
-        let now = self.replica.stateRevision
-        if now.differsInLeadership(than: last) {
-          changes.increment()
-          last = now
-        }
-        try? await ProcessWideTimer.next(every: .seconds(8)) { [replica, last] in
-          replica.stateRevision.differsInLeadership(than: last)
-        }
+    var last: ReplicaDriver.StateRevision?
+    await Worker("counting leader changes", every: .seconds(8), startsAtOnce: true).run { round in
+      let now = self.replica.stateRevision
+      if now.differsInLeadership(than: last) {
+        changes.increment()
+        last = now
       }
+      round.wakesEarly = { [replica, last] in replica.stateRevision.differsInLeadership(than: last) }
     }
   }
 }

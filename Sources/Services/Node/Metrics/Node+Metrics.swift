@@ -22,6 +22,7 @@ extension Node {
     let endpoint = MetricsEndpoint(
       listen: listen, eventLoops: context.eventLoops, pool: context.pool, logger: self.logger,
       metricsText: metrics.metricsText)
-    return [endpoint] + (cluster.map { [LeaderChangeCounter(replica: $0.replica, registry: context.metrics)] } ?? [])
+    guard let cluster else { return [endpoint] }
+    return [endpoint, UntilShutdown(LeaderChangeCounter(replica: cluster.replica, registry: context.metrics).run)]
   }
 }

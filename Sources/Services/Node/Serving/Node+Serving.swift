@@ -79,6 +79,7 @@ extension Node {
     let incarnations: IncarnationGuard
     let dialer: Dialer
     let inbox: MemberInbox
+    let handover: LeadershipHandover
     let scrub: ScrubKeeper
     /// The present and former addresses of this process.
     let ownAddresses: @Sendable () -> Set<NetworkAddress>
@@ -124,27 +125,29 @@ extension Node {
     context.network.knownProcesses.credentials = sectors.credentials
     let filesystem = try await self.makeFilesystem(sectors, context)
     let ancestors = await self.ancestorCache(sectors, filesystem, context)
+    let handover: LeadershipHandover = LeadershipHandover(
+      cluster: sectors, connections: connections, inbox: inbox, run: context.run, logger: self.logger)
     return MemberComponents(
       store: store, storage: storage, sectors: sectors,
       sectorHandler: SectorServiceHandler(
         sectors, traces: self.traces, watch: self.makeSessionOperationObserver(context.metrics)),
       filesystem: filesystem,
       parent: context.parent, ancestors: ancestors, connections: connections, incarnations: incarnations,
-      dialer: dialer, inbox: inbox,
-      scrub: self.scrubKeeper(sectors, healer, dialer, storage, context.end),
+      dialer: dialer, inbox: inbox, handover: handover,
+      scrub: self.scrubKeeper(sectors, healer, dialer, storage, handover, context),
       ownAddresses: try self.presentAndFormerAddresses(identity, sectors))
   }
 
   private func scrubKeeper(
     _ sectors: SectorCluster, _ healer: SectorHealer, _ dialer: Dialer, _ storage: MemberStorage,
-    _ end: StopOrRestartRequest
+    _ handover: LeadershipHandover, _ context: NodeContext
   ) -> ScrubKeeper {
     ScrubKeeper(
       cluster: sectors, healer: healer,
       release: DamagedStoreReleaseRequester(
         generation: storage.generation, memberIDInStore: sectors.replica.member, dialer: dialer),
-      place: storage.storeLocation, end: end, pace: self.configuration.scrub, directory: self.directory,
-      logger: self.logger)
+      place: storage.storeLocation, handover: handover, end: context.end, pace: self.configuration.scrub,
+      directory: self.directory, jobs: context.jobs, logger: self.logger)
   }
 
   func makeFilesystem(_ sectors: SectorCluster, _ context: NodeContext) async throws -> FilesystemParts? {

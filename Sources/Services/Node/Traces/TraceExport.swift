@@ -3,6 +3,7 @@
 internal import FoundationEssentials
 internal import Logging
 internal import NIOCore
+internal import Support
 internal import Traces
 internal import Transport
 
@@ -38,7 +39,7 @@ struct TraceExport: Sendable {
   /// Runs until the task is cancelled. Then it sends the remaining spans, if that is possible at once.
   func run() async {
     var (batch, pause, isFailing) = ([FinishedSpan](), Self.interval, false)
-    while !Task.isCancelled {
+    await Worker("exporting traces", every: Self.interval, startsAtOnce: true).run { round in
       if batch.isEmpty { batch = self.recorder.dequeue(Self.batchCountMax) }
       var isIdle = batch.count < Self.batchCountMax
       if !batch.isEmpty {
@@ -48,7 +49,7 @@ struct TraceExport: Sendable {
           (batch, pause) = ([], Self.interval)
           if isFailing { self.logger.notice("the collector accepts traces again") }
           isFailing = false
-        case .failed where Task.isCancelled: continue
+        case .failed where Task.isCancelled: return
         case .failed(let why):
           if !isFailing {
             self.logger.warning(
@@ -61,7 +62,7 @@ struct TraceExport: Sendable {
           (batch, isFailing) = ([], true)
         }
       }
-      if isIdle { try? await Task.sleep(for: pause) }
+      round.interval = isIdle ? pause : .zero
     }
     let end = ContinuousClock.now + Self.shutdownTimeout
     while .now < end {

@@ -169,7 +169,7 @@ package final class RemoteVolumes: RemoteVolumeSource {
 
   private func watchForSilence() async {
     await withDiscardingTaskGroup { tasks in
-      while (try? await ProcessWideTimer.next(every: self.timing.watchInterval)) != nil {
+      await Worker("probing silent clusters", every: self.timing.watchInterval).run { _ in
         let clusters = self.state.withLock { $0.volumes.values.map(\.volume.cluster) }
         for cluster in clusters where cluster.checkForStall() {
           tasks.addTask { await cluster.probe() }

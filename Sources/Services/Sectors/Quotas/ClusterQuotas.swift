@@ -129,17 +129,15 @@ package struct ClusterQuotas: Sendable {
 
   /// Counts the inodes that existed before a limit was set, while this member leads, until the task is cancelled.
   package func runQuotaCounting(_ jobs: JobMonitor) async {
-    while !Task.isCancelled {
-      let hasWork: Bool = self.mustCountForQuotas
-      let hasSucceeded: Bool = await jobs.attempt("counting files for quotas") {
-        if hasWork { try await self.countNextInodesForQuotas() }
-      }
-      if hasWork, hasSucceeded {
-        // Let other changes pass between two steps.
-        try? await Task.sleep(for: Self.countingPause)
-      } else {
-        try? await ProcessWideTimer.next(every: .seconds(8), orWhen: { self.mustCountForQuotas })
-      }
+    let worker: Worker = Worker("counting files for quotas", every: .seconds(8), startsAtOnce: true) {
+      self.mustCountForQuotas
+    }
+    await worker.run(reportingTo: jobs) { round in
+      guard self.mustCountForQuotas else { return }
+      try await self.countNextInodesForQuotas()
+      // Let other changes pass between two steps.
+      try await Task.sleep(for: Self.countingPause)
+      round.interval = .zero
     }
   }
 

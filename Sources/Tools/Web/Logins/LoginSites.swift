@@ -39,10 +39,10 @@ final class LoginSites: Sendable {
   func run() async {
     await withDiscardingTaskGroup { group in
       group.addTask {
-        await PeriodicJob.run(every: Self.reloadInterval) { _ in await WorkerThread.run { self.reload() } }
+        await Worker("loading logins", every: Self.reloadInterval).run { _ in await WorkerThread.run { self.reload() } }
       }
       group.addTask {
-        await PeriodicJob.run(every: SharedNodes.refreshInterval, startsAtOnce: true) { _ in
+        await Worker("finding nodes", every: SharedNodes.refreshInterval, startsAtOnce: true).run { _ in
           for nodes in self.nodes.withLock({ Array($0.values) }) { await nodes.refresh() }
         }
       }

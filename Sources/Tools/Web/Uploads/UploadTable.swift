@@ -24,7 +24,9 @@ final class UploadTable: Sendable {
   /// Runs the writes until the task is cancelled.
   func run() async {
     await withDiscardingTaskGroup { group in
-      group.addTask { await PeriodicJob.run(every: Self.idleTimeMax / 4) { _ in self.stopIdleSessions(at: .now) } }
+      group.addTask {
+        await Worker("stopping idle uploads", every: Self.idleTimeMax / 4).run { _ in self.stopIdleSessions(at: .now) }
+      }
       for await (session, write) in self.begun { group.addTask { await session.run { try await write(session) } } }
     }
   }
