@@ -202,7 +202,7 @@ package.targets += folder(
   [
     // SwiftPM runs a plugin again when files of its target's folder come or go. So that has a link to Schema.
     .target(
-      name: "BlocktreeSchema", dependencies: [.grpcCore, .grpcProtobuf, .protobuf], exclude: ["Schema"],
+      name: "BlocktreeSchema", dependencies: ["Support", .grpcCore, .grpcProtobuf, .protobuf], exclude: ["Schema"],
       swiftSettings: settings, plugins: ["SchemaPlugin"]),
     // Turns Schema into Swift in each build.
     .plugin(name: "SchemaPlugin", capability: .buildTool()),
@@ -275,7 +275,7 @@ package.targets += folder(
     // Mounts directories of a domain as folders.
     module("Mount", ["BlocktreeClient", "FUSE", "Pacing", "Support", "Trust", .crypto]),
     // JSON for protobuf messages whose types are known only at run time.
-    module("ProtobufJSON", ["JSONSyntax", .protobuf]),
+    module("ProtobufJSON", ["JSONSyntax", "Support", .protobuf]),
     // Copies, moves, removes and walks trees of files.
     module("Trees", ["BlocktreeClient", "BlocktreeSchema", "Pacing", "Trust"]),
     // A page in the browser, and WebDAV.

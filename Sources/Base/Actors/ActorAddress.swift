@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
+
 /// The address of one actor of any process. As text: `/site-b/nas1@5f1c0e9b22d1a7c4.42`.
 package struct ActorAddress: Hashable, Sendable, CustomStringConvertible {
   /// The process's path: 1 to `ActorLimits.processPathByteCountMax` bytes. This module does not interpret it.
@@ -22,11 +24,7 @@ package struct ActorAddress: Hashable, Sendable, CustomStringConvertible {
     self.number = number
   }
 
-  package var description: String {
-    let digits = String(self.runID, radix: 16)
-    let padding = String(repeating: "0", count: 16 - digits.count)
-    return "\(self.processPath)@\(padding)\(digits).\(self.number)"
-  }
+  package var description: String { "\(self.processPath)@\(Hex.text(of: self.runID)).\(self.number)" }
 
   /// Parses the text form. Only the exact spelling of `description` is accepted.
   ///

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
 internal import Trust
 
 /// Stands for one content of one file forever.
@@ -54,17 +55,7 @@ package struct ContentToken: Hashable, Sendable, CustomStringConvertible {
   }
 
   /// The text that clients get: hexadecimal digits.
-  package var description: String {
-    func digit(_ value: UInt8) -> UInt8 { value + (value < 10 ? UInt8(ascii: "0") : UInt8(ascii: "a") - 10) }
-    return String(unsafeUninitializedCapacity: 2 * Self.byteCount) { text in
-      withUnsafeBytes(of: self.words) { bytes in
-        for (index, byte) in bytes.enumerated() {
-          (text[2 * index], text[2 * index + 1]) = (digit(byte >> 4), digit(byte & 15))
-        }
-      }
-      return 2 * Self.byteCount
-    }
-  }
+  package var description: String { withUnsafeBytes(of: self.words) { Hex.text($0) } }
 }
 
 extension InodeRecord {

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
+
 /// The unread fields of a protobuf message, for readers that expect them in the order of their numbers.
 ///
 /// If the next field is not the wanted one, or is malformed, a method returns nil and reads nothing. So a reader must
@@ -47,16 +49,15 @@ struct OrderedFields {
 
   private func varint(after tag: Int, in bytes: [UInt8]) -> (value: UInt64, next: Int)? {
     guard let start = self.index(after: tag, in: bytes) else { return nil }
-    var (value, shift): (UInt64, UInt64) = (0, 0)
-    for index in start..<self.end {
-      let byte = bytes[index]
-      // The tenth byte has room for only one bit.
-      guard shift < 63 || byte <= 1 else { return nil }
-      value |= UInt64(byte & 0x7f) &<< shift
-      if byte < 0x80 { return (value, index + 1) }
-      shift += 7
+    var next: Int = start
+    let value: UInt64? = Varint.read {
+      guard next < self.end else { return nil }
+      next += 1
+      return bytes[next - 1]
     }
-    return nil
+    // The tenth byte has room for only one bit.
+    guard let value, next - start < 10 || bytes[next - 1] <= 1 else { return nil }
+    return (value, next)
   }
 }
 

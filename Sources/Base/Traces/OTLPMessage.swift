@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import FoundationEssentials
+internal import Support
 internal import Tracing
 
 /// Spans in the format of a collector: an `ExportTraceServiceRequest` of OTLP 1, as JSON.
@@ -49,8 +50,8 @@ package struct OTLPMessage: Encodable {
     init(_ span: FinishedSpan) {
       let content = span.content
       self.traceId = span.trace.traceID.description
-      self.spanId = TraceContext.hexText(span.trace.spanID)
-      self.parentSpanId = span.parent.map(TraceContext.hexText)
+      self.spanId = Hex.text(of: span.trace.spanID)
+      self.parentSpanId = span.parent.map { Hex.text(of: $0) }
       self.name = content.name
       self.kind =
         switch span.kind {
@@ -87,7 +88,7 @@ package struct OTLPMessage: Encodable {
 
     init(_ trace: TraceContext) {
       self.traceId = trace.traceID.description
-      self.spanId = TraceContext.hexText(trace.spanID)
+      self.spanId = Hex.text(of: trace.spanID)
     }
   }
 

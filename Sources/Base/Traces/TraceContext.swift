@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
+
 /// The trace and the parent span of a request: the `traceparent` of W3C Trace Context,
 /// which is sent with calls between processes.
 package struct TraceContext: Hashable, Sendable {
@@ -46,7 +48,7 @@ package struct TraceContext: Hashable, Sendable {
 
   private static let traceparentByteCount = 55
 
-  package var traceparent: String { "00-\(self.traceID)-\(Self.hexText(self.spanID))-\(self.isSampled ? "01" : "00")" }
+  package var traceparent: String { "00-\(self.traceID)-\(Hex.text(of: self.spanID))-\(self.isSampled ? "01" : "00")" }
 
   private static func hexNumber(_ digits: ArraySlice<UInt8>) -> UInt64? {
     var number: UInt64 = 0
@@ -60,14 +62,8 @@ package struct TraceContext: Hashable, Sendable {
     }
     return number
   }
-
-  /// 16 hexadecimal digits.
-  static func hexText(_ number: UInt64) -> String {
-    let digits = String(number, radix: 16)
-    return String(repeating: "0", count: 16 - digits.count) + digits
-  }
 }
 
 extension TraceContext.TraceID: CustomStringConvertible {
-  package var description: String { TraceContext.hexText(self.high) + TraceContext.hexText(self.low) }
+  package var description: String { Hex.text(of: self.high) + Hex.text(of: self.low) }
 }

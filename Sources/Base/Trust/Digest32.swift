@@ -2,6 +2,7 @@
 
 private import CSymmetric
 package import Crypto
+internal import Support
 
 /// A SHA-256 digest or another 32-byte identifier, as a fixed-size value without a heap allocation.
 package struct Digest32: Hashable, Comparable, Sendable, CustomStringConvertible {
@@ -81,18 +82,7 @@ package struct Digest32: Hashable, Comparable, Sendable, CustomStringConvertible
   }
 
   /// 64 lower-case hexadecimal digits.
-  package var description: String {
-    let digits = Array("0123456789abcdef".utf8)
-    var text: [UInt8] = []
-    text.reserveCapacity(64)
-    self.withUnsafeBytes { buffer in
-      for byte in buffer {
-        text.append(digits[Int(byte >> 4)])
-        text.append(digits[Int(byte & 15)])
-      }
-    }
-    return String(decoding: text, as: UTF8.self)
-  }
+  package var description: String { self.withUnsafeBytes { Hex.text($0) } }
 
   package static func < (left: Self, right: Self) -> Bool {
     (left.a, left.b, left.c, left.d) < (right.a, right.b, right.c, right.d)

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import FoundationEssentials
 private import Glibc
 private import Support
 
@@ -48,12 +49,7 @@ package struct DiskSet: Sendable {
     var info: [UInt8] = [UInt8](repeating: 0, count: 1_024)
     let result: CInt? = info.withUnsafeMutableBytes { $0.baseAddress.map { ioctl(file, Self.ioctlBtrfsInfo, $0) } }
     guard result == 0 else { return nil }
-    var text: String = ""
-    for (index, byte) in info[16..<32].enumerated() {
-      if [4, 6, 8, 10].contains(index) { text += "-" }
-      if byte < 16 { text += "0" }
-      text += String(byte, radix: 16)
-    }
-    return text
+    return info.withUnsafeBytes { UUID(uuid: $0.loadUnaligned(fromByteOffset: 16, as: uuid_t.self)) }.uuidString
+      .lowercased()
   }
 }

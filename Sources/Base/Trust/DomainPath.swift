@@ -50,19 +50,8 @@ package struct DomainPath: Hashable, Comparable, Sendable, CustomStringConvertib
 
   /// The canonical text.
   package var uri: String {
-    let digits = Array("0123456789ABCDEF".utf8)
-    var text = Array(Self.scheme.utf8)
-    text.append(contentsOf: self.domain.description.utf8)
-    for byte in self.path.bytes {
-      if byte == UInt8(ascii: "/") || Self.isUnreserved(byte) {
-        text.append(byte)
-      } else {
-        text.append(UInt8(ascii: "%"))
-        text.append(digits[Int(byte >> 4)])
-        text.append(digits[Int(byte & 15)])
-      }
-    }
-    return String(decoding: text, as: UTF8.self)
+    Self.scheme + self.domain.description
+      + percentEncoded(self.path.bytes) { $0 == UInt8(ascii: "/") || Self.isUnreserved($0) }
   }
 
   package var description: String { self.uri }

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
+
 /// Steps through the fields of one serialized message, as the decoder does.
 struct FieldScanner {
   private var rest: Slice<UnsafeRawBufferPointer>
@@ -30,15 +32,5 @@ struct FieldScanner {
     return (UInt32(truncatingIfNeeded: tag >> 3), UInt8(truncatingIfNeeded: tag & 7), content)
   }
 
-  /// Reads a varint of up to ten bytes; nil if the bytes end before.
-  private mutating func readVarint() -> UInt64? {
-    var value: UInt64 = 0
-    var shift: UInt64 = 0
-    while shift < 64, let byte = self.rest.popFirst() {
-      value |= UInt64(byte & 0x7F) << shift
-      if byte < 0x80 { return value }
-      shift += 7
-    }
-    return nil
-  }
+  private mutating func readVarint() -> UInt64? { Varint.read { self.rest.popFirst() } }
 }

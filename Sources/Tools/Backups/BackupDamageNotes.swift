@@ -25,7 +25,7 @@ package final class BackupDamageNotes: Sendable {
 
   /// Ignores errors: the caller reports the damage itself, and the store may be read-only.
   func record(_ digest: Digest32) async {
-    let name: String = StoredBackup.hexadecimal(digest.bytes)
+    let name: String = Hex.text(digest.bytes)
     guard self.recorded.withLock({ $0.count < Self.countMax && $0.insert(name).inserted }),
       // If the disk was unplugged, its pieces are not damaged, and its folder must not be created again.
       (try? await self.location.describe(StoredBackup.markerFileName)) != nil
@@ -40,7 +40,7 @@ package final class BackupDamageNotes: Sendable {
   }
 
   func remove(_ digest: Digest32) async throws {
-    let name: String = StoredBackup.hexadecimal(digest.bytes)
+    let name: String = Hex.text(digest.bytes)
     try await self.location.remove(name + Self.suffix)
     _ = self.recorded.withLock { $0.remove(name) }
   }

@@ -2,6 +2,7 @@
 
 internal import BlocktreeClient
 internal import Inodes
+internal import Support
 internal import Trust
 
 /// Moves damaged pieces away before a backup, so that it stores them again, and tracks the damage that remains.
@@ -27,7 +28,7 @@ package struct BackupHealing: Sendable {
       if try await self.store.verifyOrQuarantine(digest) == nil { await self.store.notes.record(digest) }
     }
     let cursor: Digest32 = try await self.reread(after: try await self.cursor())
-    try await self.store.location.write(Array(StoredBackup.hexadecimal(cursor.bytes).utf8), to: Self.cursorFileName)
+    try await self.store.location.write(Array(Hex.text(cursor.bytes).utf8), to: Self.cursorFileName)
   }
 
   private func cursor() async throws -> Digest32 {
@@ -45,7 +46,7 @@ package struct BackupHealing: Sendable {
     let end: Int = min(first + Self.foldersPerBackup, 256)
     var byteCount: UInt64 = 0
     for number in first..<end {
-      let folder: String = "\(StoredBackup.piecesFolder)/\(StoredBackup.hexadecimal([UInt8(number)]))"
+      let folder: String = "\(StoredBackup.piecesFolder)/\(Hex.text([UInt8(number)]))"
       for name in try await self.store.location.list(folder)?.sorted() ?? [] {
         guard let digest = Digest32(hexadecimal: name), cursor.bytes.lexicographicallyPrecedes(digest.bytes) else {
           continue

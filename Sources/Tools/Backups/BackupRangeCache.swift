@@ -3,6 +3,7 @@
 internal import BlocktreeClient
 internal import Inodes
 internal import SnapshotItems
+internal import Support
 internal import Trust
 
 /// Remembers at the target which piece belongs to each range digest of one cluster. No backup depends on it: a missing
@@ -41,7 +42,7 @@ actor BackupRangeCache {
   }
 
   func entry(key: [UInt8], digest: Digest32) async throws -> Entry? {
-    let name = StoredBackup.hexadecimal(key)
+    let name = Hex.text(key)
     let reached = self.unreadNames.prefix { $0 <= name }
     self.unreadNames.removeFirst(reached.count)
     if let last = reached.last { self.entries = Self.decode(try await self.read(last)) }
@@ -49,14 +50,14 @@ actor BackupRangeCache {
   }
 
   func add(_ entry: Entry, key: [UInt8], digest: Digest32) async throws {
-    if self.newName == nil { self.newName = StoredBackup.hexadecimal(key) }
+    if self.newName == nil { self.newName = Hex.text(key) }
     self.newBytes += digest.bytes + entry.piece.digest.bytes
     self.newBytes += withUnsafeBytes(of: UInt32(clamping: entry.piece.byteCount).littleEndian, Array.init)
     self.newBytes += withUnsafeBytes(of: entry.modified.littleEndian, Array.init)
     // The digest decides where a file ends, so that unchanged ranges give unchanged files.
     let ends = (Int(digest.bytes[0]) << 8 | Int(digest.bytes[1])) % Self.meanEntriesPerFile == 0
     guard ends || self.newBytes.count >= Self.entriesByteCountMax else { return }
-    let last = StoredBackup.hexadecimal(key)
+    let last = Hex.text(key)
     try await self.write(replacing: self.formerNames.prefix { $0 <= last })
   }
 

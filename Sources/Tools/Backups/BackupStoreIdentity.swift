@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeClient
+internal import Support
 
 /// A random name that tells a store from other stores at the same path. Copies of a store have the same identity.
 package enum BackupStoreIdentity {
@@ -15,7 +16,7 @@ package enum BackupStoreIdentity {
 
   /// Gives a store an identity, unless another program was faster. Returns the identity that the store has then.
   package static func assign(at location: any BackupLocation) async throws -> String? {
-    let identity: String = StoredBackup.hexadecimal((0..<self.byteCount).map { _ in .random(in: .min ... .max) })
+    let identity: String = Hex.text((0..<self.byteCount).map { _ in .random(in: .min ... .max) })
     try await location.writeIfMissing(Array("\(identity)\n".utf8), to: self.fileName)
     try await location.makeWritesDurable()
     return try await self.read(at: location)

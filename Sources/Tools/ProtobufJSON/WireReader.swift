@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
+
 /// Reads protobuf's binary format.
 struct WireReader {
   private var rest: ArraySlice<UInt8>
@@ -57,13 +59,8 @@ struct WireReader {
   }
 
   private mutating func varint() throws -> UInt64 {
-    var (value, shift): (UInt64, UInt64) = (0, 0)
-    while shift < 64, let byte = self.rest.popFirst() {
-      value |= UInt64(byte & 0x7f) << shift
-      if byte < 0x80 { return value }
-      shift += 7
-    }
-    throw MappingError.malformed
+    guard let value = Varint.read(nextByte: { self.rest.popFirst() }) else { throw MappingError.malformed }
+    return value
   }
 
   private mutating func take(_ count: UInt64) throws -> ArraySlice<UInt8> {

@@ -4,6 +4,7 @@ package import BlocktreeSchema
 internal import FoundationEssentials
 private import Glibc
 package import Inodes
+internal import Support
 internal import SwiftProtobuf
 package import Trust
 
@@ -33,22 +34,18 @@ package struct StoredBackup: Sendable {
   package static let damagedFolder: String = "damaged"
 
   package static func quarantinePath(of digest: Digest32) -> String {
-    "\(self.damagedFolder)/\(self.hexadecimal(digest.bytes))"
+    "\(self.damagedFolder)/\(Hex.text(digest.bytes))"
   }
 
   package static func relativePath(of piece: BackupPiece) -> String { self.relativePath(of: piece.digest) }
 
   package static func relativePath(of digest: Digest32) -> String {
-    let name: String = self.hexadecimal(digest.bytes)
+    let name: String = Hex.text(digest.bytes)
     return "\(Self.piecesFolder)/\(name.prefix(2))/\(name)"
   }
 
   /// 64 hexadecimal digits.
-  package static func fileName(of piece: BackupPiece) -> String { self.hexadecimal(piece.digest.bytes) }
-
-  package static func hexadecimal(_ bytes: [UInt8]) -> String {
-    bytes.map { String($0 >> 4, radix: 16) + String($0 & 15, radix: 16) }.joined()
-  }
+  package static func fileName(of piece: BackupPiece) -> String { Hex.text(piece.digest.bytes) }
 
   /// Notes a damaged piece in a local store, so that the next backup reads it again. Ignores errors, and blocks.
   package static func noteDamage(of piece: BackupPiece, inFolder folder: String) {

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import BlocktreeSchema
+internal import Support
 internal import SwiftProtobuf
 
 /// A change of a file or directory.
@@ -74,11 +75,7 @@ public struct WatchPosition: Hashable, Sendable, CustomStringConvertible {
   }
 
   /// Hexadecimal digits.
-  public var description: String {
-    self.bytes.reduce(into: "") { text, byte in
-      text += (byte < 16 ? "0" : "") + String(byte, radix: 16)
-    }
-  }
+  public var description: String { Hex.text(self.bytes) }
 }
 
 /// Changes that were reported together.

@@ -74,7 +74,7 @@ extension Redirection {
     for byte in path.bytes {
       switch byte {
       case UInt8(ascii: "%"), UInt8(ascii: "="), UInt8(ascii: ";"), UInt8(ascii: ","):
-        bytes += "%\(String(byte, radix: 16))".utf8
+        bytes += "%\(Hex.text(of: byte))".utf8
       default: bytes.append(byte)
       }
     }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import NIOCore
+internal import Support
 
 /// Replaces each compressed name or value that is too long for nghttp2, which would end the whole connection.
 ///
@@ -42,8 +43,8 @@ struct FieldShortener {
     let form: (mask: UInt8, isLiteral: Bool) = self.stringCount > 0 ? (0x7F, false) : Self.form(ofField: first)
     let isComplete: Bool = self.integer.count == 1 ? first & form.mask != form.mask : last < 0x80
     guard isComplete else { return }
-    var value: Int = Int(first & form.mask)
-    for (index, byte) in self.integer.dropFirst().enumerated() { value += Int(byte & 0x7F) << (7 * index) }
+    var rest: ArraySlice<UInt8> = self.integer.dropFirst()
+    let value: Int = Int(first & form.mask) + Int(Varint.read { rest.popFirst() } ?? 0)
     self.dropsString = self.stringCount > 0 && value > Self.stringByteCountMax
     output.writeBytes(self.dropsString ? Self.replacementLength : self.integer)
     if self.dropsString { output.writeRepeatingByte(UInt8(ascii: "x"), count: Self.stringByteCountMax) }

@@ -3,6 +3,7 @@
 internal import CNghttp2
 internal import FoundationEssentials
 internal import GRPCCore
+internal import Support
 
 /// The header fields or trailers that were received for a call, parsed for the transport.
 struct ReceivedHeaders {
@@ -197,17 +198,7 @@ enum GRPCTimeout {
 /// The value of `grpc-message`: printable ASCII is kept, everything else is percent-encoded.
 enum StatusMessage {
   static func encoded(_ text: String) -> String {
-    guard !text.utf8.allSatisfy(self.isPlain) else { return text }
-    let digits = Array("0123456789ABCDEF".utf8)
-    var bytes: [UInt8] = []
-    for byte in text.utf8 {
-      if self.isPlain(byte) {
-        bytes.append(byte)
-      } else {
-        bytes += [UInt8(ascii: "%"), digits[Int(byte >> 4)], digits[Int(byte & 15)]]
-      }
-    }
-    return String(decoding: bytes, as: UTF8.self)
+    text.utf8.allSatisfy(self.isPlain) ? text : percentEncoded(text.utf8, except: self.isPlain)
   }
 
   private static func isPlain(_ byte: UInt8) -> Bool { (0x20...0x7E).contains(byte) && byte != UInt8(ascii: "%") }

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
+
 /// ``FieldReader`` cannot read these bytes. They may be valid, so SwiftProtobuf must decide.
 struct UnsupportedEncoding: Error {}
 
@@ -28,17 +30,15 @@ struct FieldReader {
   }
 
   mutating func uint64() throws(UnsupportedEncoding) -> UInt64 {
-    var value: UInt64 = 0
-    var shift: UInt64 = 0
     // Longer varints are left to SwiftProtobuf. No real counter needs ten bytes.
-    while self.index < self.end, shift < 63 {
-      let byte = self.bytes[self.index]
+    let end: Int = min(self.end, self.index + 9)
+    let value: UInt64? = Varint.read {
+      guard self.index < end else { return nil }
       self.index += 1
-      value |= UInt64(byte & 0x7f) &<< shift
-      if byte < 0x80 { return value }
-      shift += 7
+      return self.bytes[self.index - 1]
     }
-    throw UnsupportedEncoding()
+    guard let value else { throw UnsupportedEncoding() }
+    return value
   }
 
   mutating func uint32() throws(UnsupportedEncoding) -> UInt32 {

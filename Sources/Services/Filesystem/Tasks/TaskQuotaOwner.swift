@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
 internal import Trust
 
 /// Identifies the party that a task counts for: a principal that has begun tasks, or a directory whose credentials were
@@ -18,10 +19,7 @@ struct TaskQuotaOwner: Hashable, Sendable {
 
   init(digits: String) { self.digits = digits }
 
-  init(number: UInt64) {
-    let digits = String(number, radix: 16)
-    self.digits = String(repeating: "0", count: Self.digitCount - digits.count) + digits
-  }
+  init(number: UInt64) { self.digits = Hex.text(of: number) }
 
   private init(hashing label: String, _ path: TreePath) {
     let digest = Digest32(sha256: Array(label.utf8) + [0] + path.bytes)

@@ -4,6 +4,7 @@ package import GRPCCore
 internal import GRPCProtobuf
 package import Logging
 internal import NIOCore
+internal import Support
 internal import Transport
 internal import Trust
 
@@ -89,10 +90,7 @@ package struct FailureInterceptor: ServerInterceptor {
   }
 
   /// 16 hexadecimal digits.
-  private static func randomIncidentID() -> String {
-    let digits = String(UInt64.random(in: .min ... .max), radix: 16)
-    return String(repeating: "0", count: 16 - digits.count) + digits
-  }
+  private static func randomIncidentID() -> String { Hex.text(of: UInt64.random(in: .min ... .max)) }
 }
 
 extension RPCError {

@@ -3,6 +3,7 @@
 internal import FoundationEssentials
 private import Glibc
 package import Logging
+internal import Support
 internal import Transport
 
 /// Writes each event as one line to standard error: as text, as text for the journal, or as a JSON object. Each line is
@@ -113,9 +114,7 @@ package struct LineLogHandler: LogHandler {
       case "\n": result += "\\n"
       case "\r": result += "\\r"
       case "\t": result += "\\t"
-      case _ where Self.isEscaped(scalar):
-        let digits = String(scalar.value, radix: 16)
-        result += "\\u" + String(repeating: "0", count: 4 - digits.count) + digits
+      case _ where Self.isEscaped(scalar): result += "\\u" + Hex.text(of: UInt16(truncatingIfNeeded: scalar.value))
       default: result.unicodeScalars.append(scalar)
       }
     }

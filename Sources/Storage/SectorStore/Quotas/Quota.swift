@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Crypto
+internal import Support
 
 /// The inodes that a limit covers.
 package enum QuotaScope: Hashable, Sendable {
@@ -52,9 +53,7 @@ package struct Quota: Hashable, Sendable {
       case .store: Self.factPrefix + "store"
       case .directory(let inode): Self.factPrefix + "directory." + String(inode, radix: 16)
       // The path may be too long for a key.
-      case .owner(let path):
-        Self.factPrefix + "owner."
-          + SHA256.hash(data: path).map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
+      case .owner(let path): Self.factPrefix + "owner." + Hex.text(Array(SHA256.hash(data: path)))
       }
   }
 

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
+
 /// The space that an inode uses, its owner, and its type, which limits on space depend on.
 ///
 /// Otherwise, the store does not interpret records. It must read these fields itself, because it counts whenever it
@@ -73,13 +75,5 @@ struct ProtobufFields: Sequence, IteratorProtocol {
     return (tag >> 3, .bytes(self.rest.prefix(Int(byteCount))))
   }
 
-  private mutating func readNumber() -> UInt64? {
-    var number: UInt64 = 0
-    for shift in stride(from: UInt64(0), to: 70, by: 7) {
-      guard let byte = self.rest.popFirst() else { return nil }
-      number |= UInt64(byte & 0x7f) << shift
-      if byte < 0x80 { return number }
-    }
-    return nil
-  }
+  private mutating func readNumber() -> UInt64? { Varint.read { self.rest.popFirst() } }
 }

@@ -3,6 +3,7 @@
 internal import BlocktreeClient
 internal import Crypto
 internal import FoundationEssentials
+internal import Support
 internal import Trust
 
 /// Identifies an object of an ``OfflineStore``.
@@ -62,7 +63,7 @@ struct OfflineCipher: Sendable {
   /// The name of the object's file. It reveals nothing about the object.
   func fileName(of object: OfflineObject) -> String {
     let code = HMAC<SHA256>.authenticationCode(for: object.bytes, using: self.nameKey)
-    return code.prefix(16).map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
+    return Hex.text(Array(code.prefix(16)))
   }
 
   /// - Parameter salt: a new random one whenever the content of an object changes.

@@ -90,11 +90,6 @@ package enum Format {
     return seconds < 360_000 ? self.duration(.milliseconds(Int64(seconds * 1000))) : nil
   }
 
-  package static func hex(_ bytes: some Sequence<UInt8>) -> String {
-    let digits = Array("0123456789abcdef".utf8)
-    return String(decoding: bytes.flatMap { [digits[Int($0 >> 4)], digits[Int($0 & 15)]] }, as: UTF8.self)
-  }
-
   /// Aligns the columns of a table. Columns in `right` are aligned to the right. The last column is not padded.
   package static func table(_ rows: [[String]], right: Set<Int> = []) -> [String] {
     var widths: [Int] = []

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import BlocktreeClient
+internal import FoundationEssentials
 private import Support
 internal import Trust
 
@@ -103,7 +104,8 @@ package final class DAVLocks: Sendable {
       let others = locks.filter { $0.covers(path) || isDeep && $0.path.isAtOrBelow(path) }
       guard self.hasRoom(among: locks), others.isEmpty || isShared && others.allSatisfy(\.isShared) else { return nil }
       let lock = Lock(
-        token: "urn:uuid:\(Self.uuid())", path: path, isDeep: isDeep, isShared: isShared, owner: owner,
+        token: "urn:uuid:\(UUID().uuidString.lowercased())", path: path, isDeep: isDeep, isShared: isShared,
+        owner: owner,
         holder: self.holder, end: now + .seconds(Self.clampedTimeout(seconds)))
       locks.append(lock)
       return lock
@@ -181,19 +183,4 @@ package final class DAVLocks: Sendable {
   package func end(_ change: Change) { self.table.changes.withLock { $0.removeAll { $0 === change } } }
 
   private static func clampedTimeout(_ seconds: Int) -> Int { min(max(seconds, 1), Self.timeoutSecondsMax) }
-
-  /// A random UUID (RFC 9562, version 4).
-  private static func uuid() -> String {
-    var random = SystemRandomNumberGenerator()
-    var bytes = (0..<16).map { _ in UInt8.random(in: 0...255, using: &random) }
-    bytes[6] = bytes[6] & 0x0F | 0x40
-    bytes[8] = bytes[8] & 0x3F | 0x80
-    let digits = bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
-    var (text, rest) = ("", digits[...])
-    for count in [8, 4, 4, 4, 12] {
-      text += (text.isEmpty ? "" : "-") + rest.prefix(count)
-      rest = rest.dropFirst(count)
-    }
-    return text
-  }
 }

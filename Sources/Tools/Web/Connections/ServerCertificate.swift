@@ -49,8 +49,7 @@ final class ServerCertificate: Sendable {
 
   /// The SHA-256 digest of the certificate, as browsers show it.
   var fingerprint: String {
-    self.loaded.withLock { $0.certificateDigest }.bytes
-      .map { ($0 < 16 ? "0" : "") + String($0, radix: 16, uppercase: true) }.joined(separator: ":")
+    self.loaded.withLock { $0.certificateDigest }.bytes.map { Hex.text(of: $0, uppercase: true) }.joined(separator: ":")
   }
 
   /// Why clients refuse the certificate in use at this time; nil while it is valid.

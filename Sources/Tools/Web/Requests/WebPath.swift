@@ -79,20 +79,13 @@ package struct WebPath: Hashable, Sendable {
 
 /// Percent-encoding (RFC 3986, 2.1).
 package enum PercentEncoding {
-  private static let digits = Array("0123456789ABCDEF".utf8)
-
   package static func encoded(_ bytes: some Sequence<UInt8>) -> String {
-    var text: [UInt8] = []
-    for byte in bytes {
-      switch byte {
-      case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"),
-        UInt8(ascii: "0")...UInt8(ascii: "9"), UInt8(ascii: "-"), UInt8(ascii: "."), UInt8(ascii: "_"),
-        UInt8(ascii: "~"):
-        text.append(byte)
-      default: text += [UInt8(ascii: "%"), Self.digits[Int(byte >> 4)], Self.digits[Int(byte & 15)]]
+    percentEncoded(bytes) { byte in
+      switch Unicode.Scalar(byte) {
+      case "a"..."z", "A"..."Z", "0"..."9", "-", ".", "_", "~": true
+      default: false
       }
     }
-    return String(decoding: text, as: UTF8.self)
   }
 }
 

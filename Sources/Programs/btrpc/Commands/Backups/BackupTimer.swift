@@ -3,6 +3,7 @@
 internal import BlocktreeClient
 internal import Foundation
 internal import Glibc
+internal import Support
 internal import Trees
 internal import Trust
 
@@ -91,7 +92,7 @@ struct BackupTimer: Sendable {
       if byte == UInt8(ascii: "%") {
         word += "%%"
       } else if byte < 0x20 || byte > 0x7E || byte == UInt8(ascii: "\"") || byte == UInt8(ascii: "\\") {
-        word += (byte < 0x10 ? "\\x0" : "\\x") + String(byte, radix: 16)
+        word += "\\x" + Hex.text(of: byte)
       } else {
         word.unicodeScalars.append(Unicode.Scalar(byte))
       }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Administration
+internal import Support
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
@@ -202,7 +203,7 @@ struct ClusterReport: Encodable {
 extension ClusterReport.Member {
   init(_ member: ClusterOverview.Member) {
     let known = member.member
-    self.id = Format.hex(withUnsafeBytes(of: known.member.bigEndian, Array.init))
+    self.id = Hex.text(of: known.member)
     self.process = known.process
     self.addresses = known.addresses
     self.vote =

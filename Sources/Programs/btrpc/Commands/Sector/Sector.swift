@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import Trees
+internal import Support
 internal import ArgumentParser
 internal import BlocktreeClient
 internal import BlocktreeSchema
 internal import FoundationEssentials
+internal import Trees
 
 /// `btrpc sector`
 struct SectorCommand: AsyncParsableCommand {
@@ -157,12 +158,10 @@ struct SectorRead: ClientCommand {
     let bytes = Array(block.bytes)
     for start in stride(from: 0, to: bytes.count, by: 16) {
       let row = bytes[start..<min(start + 16, bytes.count)]
-      let offset = String(start, radix: 16)
       let text = String(decoding: row.map { (0x20..<0x7F).contains($0) ? $0 : UInt8(ascii: ".") }, as: UTF8.self)
-      let hex = row.map { Format.hex([$0]) }.joined(separator: " ")
+      let hex = row.map { Hex.text(of: $0) }.joined(separator: " ")
       let padding = String(repeating: " ", count: 48 - hex.count)
-      try CommandOutput.printLine(
-        "\(String(repeating: "0", count: 8 - offset.count))\(offset)  \(hex)\(padding) |\(text)|")
+      try CommandOutput.printLine("\(Hex.text(of: UInt32(clamping: start)))  \(hex)\(padding) |\(text)|")
     }
   }
 }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import Support
 internal import Trees
 internal import ArgumentParser
 internal import BlocktreeClient
@@ -108,7 +109,7 @@ struct RecordJSON: Encodable {
     self.version = record.version.rawValue
     self.content = Content(
       size: content.size, sectorSize: content.sectorSize, sectors: content.sectorCount,
-      contentID: Format.hex(content.stableContentID), keyEpoch: content.keyEpoch, treeLevels: content.treeLevels,
+      contentID: Hex.text(content.stableContentID), keyEpoch: content.keyEpoch, treeLevels: content.treeLevels,
       integrityRoot: content.treeLevels > 0 ? content.integrityRoot.description : nil,
       leafDigests: content.recordLeaves.map { $0.isHole ? "hole" : $0.digest.description },
       inlineBytes: content.inlineContent.count,

@@ -1,5 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
+/// Writes bytes as percent escapes with upper-case digits, except those for which `isPlain` holds.
+@inlinable package func percentEncoded(_ bytes: some Sequence<UInt8>, except isPlain: (UInt8) -> Bool) -> String {
+  var text: [UInt8] = []
+  for byte in bytes {
+    if isPlain(byte) { text.append(byte) } else { text += ("%" + Hex.text(of: byte, uppercase: true)).utf8 }
+  }
+  return String(decoding: text, as: UTF8.self)
+}
+
 /// Decodes percent escapes.
 ///
 /// - Parameter plusIsSpace: whether `+` means a space, as in forms.
