@@ -5,7 +5,7 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 
 # Debian packages for builds, and further ones for tests and benchmarks.
-BUILD_PACKAGES := g++ git libc-ares-dev libnghttp2-dev libsqlite3-dev pkg-config zlib1g-dev
+BUILD_PACKAGES := g++ git libc-ares-dev libexpat1-dev libnghttp2-dev libsqlite3-dev pkg-config zlib1g-dev
 SHIPPED_PACKAGES := $(BUILD_PACKAGES) binutils
 # `make test` needs these for the C client and its summary. Debian 12, Debian 13 and Ubuntu 24.04 must all have them.
 TEST_PACKAGES := gcc libprotobuf-c-dev libssl-dev openssl protobuf-c-compiler python3

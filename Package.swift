@@ -129,6 +129,8 @@ package.targets += folder(
   [
     // DNS, with the system's c-ares library.
     .systemLibrary(name: "CAres", pkgConfig: "libcares", providers: [.apt(["libc-ares-dev"])]),
+    // XML, for WebDAV.
+    .systemLibrary(name: "CExpat", pkgConfig: "expat", providers: [.apt(["libexpat1-dev"])]),
     // System calls that Swift does not import.
     .target(name: "CLinux"),
     // HTTP/2, and the compression of messages.
@@ -282,8 +284,8 @@ package.targets += folder(
     .target(
       name: "Web",
       dependencies: [
-        "Administration", "BlocktreeClient", "CLinux", "CZlib", "Support", "Transport", "Trees", "Trust", .httpTypes,
-        .hummingbird, .hummingbirdTLS,
+        "Administration", "BlocktreeClient", "CExpat", "CLinux", "CZlib", "Support", "Transport", "Trees", "Trust",
+        .httpTypes, .hummingbird, .hummingbirdTLS,
         .lifecycle, .logging, .nioCore, .nioHTTP1, .nioPosix, .nioSSL, .asn1, .crypto, .x509,
       ],
       exclude: ["Assets/Browser"], swiftSettings: settings, plugins: ["AssetsPlugin"]),

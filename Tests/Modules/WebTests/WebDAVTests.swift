@@ -88,15 +88,22 @@ struct WebDAVTests {
   func entities() {
     let bomb = "<!DOCTYPE a [<!ENTITY b \"xx\"><!ENTITY c \"&b;&b;\">]><a>&c;</a>"
     #expect(throws: XMLReader.Fault.documentType) { try self.read(bomb) }
+    #expect(throws: XMLReader.Fault.documentType) { try self.read("<!DOCTYPE a><a/>") }
     #expect(throws: XMLReader.Fault.malformed) { try self.read("<a>&b;</a>") }
   }
 
-  @Test("Excessively large documents are refused")
-  func limits() {
-    let deep = String(repeating: "<a>", count: 99) + String(repeating: "</a>", count: 99)
-    #expect(throws: XMLReader.Fault.limitExceeded) { try self.read(deep) }
-    #expect(throws: XMLReader.Fault.limitExceeded) {
-      try self.read("<a>\(String(repeating: "<b/>", count: 9_999))</a>")
+  @Test("Levels, elements, attributes and namespaces have limits")
+  func limits() throws {
+    let documents: [(limit: Int, text: (Int) -> String)] = [
+      (32, { String(repeating: "<a>", count: $0) + String(repeating: "</a>", count: $0) }),
+      (4_096, { "<a>\(String(repeating: "<b/>", count: $0 - 1))</a>" }),
+      (64, { "<a\((0..<$0).map { " b\($0)=''" }.joined())/>" }),
+      // The prefix `xml` counts, too.
+      (64, { "<a xmlns='u'><a\((2..<$0).map { " xmlns:b\($0)='u'" }.joined())/></a>" }),
+    ]
+    for (limit, text) in documents {
+      #expect(try self.read(text(limit)).name.local == "a")
+      #expect(throws: XMLReader.Fault.limitExceeded) { try self.read(text(limit + 1)) }
     }
   }
 
@@ -105,7 +112,8 @@ struct WebDAVTests {
     arguments: [
       "", "x", "<a>", "<a></b>", "<a", "<a b></a>", "<a b=c/>", "<a b='<'/>", "<b:a/>", "<a/><b/>", "<a/>x", "< a/>",
       "<a xmlns:b=''/>", "<a>&#0;</a>", "<a>&#x110000;</a>", "<a b='1'c='2'/>", "<1/>", "<a:b:c/>", "<a>&lt</a>",
-      "<a!/>", "<a$b/>", "<a\u{1}/>", "<a\u{2028}/>", "<-a/>", "<a b!='c'/>",
+      "<a!/>", "<a$b/>", "<a\u{1}/>", "<a\u{2028}/>", "<-a/>", "<a b!='c'/>", "<a b='1' b='2'/>",
+      "<a>\u{1}</a>", "<:a/>", "<a: xmlns:a='u'/>", "<a:1 xmlns:a='u'/>", "<a><b xmlns:c='u'/><c:d/></a>",
     ])
   func malformed(text: String) { #expect(throws: XMLReader.Fault.malformed) { try self.read(text) } }
 
@@ -122,9 +130,7 @@ struct WebDAVTests {
       }
       guard let element = try? XMLReader.read(bytes) else { continue }
       readCount += 1
-      // Characters that XML does not allow are replaced once, and stay the same afterwards.
-      let source = element.standaloneXML
-      #expect(try self.read(source).standaloneXML == source, Seeds.again(seed))
+      #expect(try self.read(element.standaloneXML) == element, Seeds.again(seed))
     }
     #expect(readCount > 20, Seeds.again(seed))
   }

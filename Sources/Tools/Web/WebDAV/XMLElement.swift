@@ -2,9 +2,8 @@
 
 /// An XML element, as sent by file managers: names with namespaces, text and child elements.
 ///
-/// The reader supports the part of XML 1.0 with namespaces that WebDAV needs: elements, attributes, text, CDATA and
-/// character references. It skips comments and processing instructions. It refuses document types, so that clients
-/// cannot define entities.
+/// ``XMLReader`` skips comments and processing instructions. It refuses document types, so that clients cannot define
+/// entities.
 package struct XMLElement: Hashable, Sendable {
   package struct Name: Hashable, Sendable {
     /// Empty if the name has no namespace.

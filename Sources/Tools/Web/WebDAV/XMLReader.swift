@@ -1,7 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/// Reads an ``XMLElement`` from the body of a request.
-package struct XMLReader {
+private import CExpat
+
+/// Reads an ``XMLElement`` from the body of a request, with expat.
+///
+/// This type resolves namespaces itself. expat would copy a namespace for each attribute before it reports the element,
+/// so a small request could take hundreds of megabytes.
+package final class XMLReader {
   package enum Fault: Error, Hashable, Sendable {
     /// The document is not well-formed, or neither UTF-8 nor UTF-16.
     case malformed
@@ -11,143 +16,68 @@ package struct XMLReader {
     case limitExceeded
   }
 
-  static let xmlNamespace = "http://www.w3.org/XML/1998/namespace"
-  private static let levelsMax = 32
-  private static let elementCountMax = 4_096
-  private static let attributeCountMax = 64
+  static let xmlNamespace: String = "http://www.w3.org/XML/1998/namespace"
+  private static let levelsMax: Int = 32
+  private static let elementCountMax: Int = 4_096
+  private static let attributeCountMax: Int = 64
 
-  private let bytes: [UInt8]
-  private var position = 0
-  private var elementCount = 0
+  private let parser: XML_Parser
+  /// The elements that have not ended yet, the root first, each with the namespaces of its prefixes.
+  private var open: [(element: XMLElement, scope: [String: String])] = []
+  /// The text since the last tag. expat reports it in parts.
+  private var text: String = ""
+  private var elementCount: Int = 0
+  private var root: XMLElement?
+  private var fault: Fault?
 
-  private init(_ bytes: [UInt8]) { self.bytes = bytes }
+  private init(_ parser: XML_Parser) { self.parser = parser }
 
   /// Reads a document, and returns its root element.
   package static func read(_ bytes: [UInt8]) throws(Fault) -> XMLElement {
-    // Reject invalid bytes: other readers could interpret a stored property differently.
-    guard let text = XMLCharacterEncoding.utf8(bytes) else { throw .malformed }
-    var reader = XMLReader(Self.normalizedLineEnds(text))
-    try reader.skipMiscellany()
-    let root = try reader.readElement(["xml": Self.xmlNamespace], level: 0)
-    try reader.skipMiscellany()
-    guard reader.position == reader.bytes.count else { throw .malformed }
+    // Naming an encoding overrides the document's declaration, which can be wrong. expat still recognizes UTF-16.
+    guard let count = CInt(exactly: bytes.count), let parser = XML_ParserCreate("UTF-8") else { throw .limitExceeded }
+    defer { XML_ParserFree(parser) }
+    let reader: XMLReader = XMLReader(parser)
+    XML_SetUserData(parser, Unmanaged.passUnretained(reader).toOpaque())
+    XML_SetStartDoctypeDeclHandler(parser) { data, _, _, _, _ in
+      XMLReader.handle(data) { _ throws(Fault) in throw .documentType }
+    }
+    XML_SetStartElementHandler(parser) { data, name, attributes in
+      XMLReader.handle(data) { reader throws(Fault) in try reader.beginElement(name, attributes) }
+    }
+    XML_SetEndElementHandler(parser) { data, _ in XMLReader.handle(data) { $0.endElement() } }
+    XML_SetCharacterDataHandler(parser) { data, text, count in
+      let bytes: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: text, count: Int(count))
+      XMLReader.handle(data) { $0.text += String(decoding: bytes, as: UTF8.self) }
+    }
+    let status: XML_Status = XML_Parse(parser, bytes.map { CChar(truncatingIfNeeded: $0) }, count, 1)
+    if let fault = reader.fault { throw fault }
+    guard status == XML_STATUS_OK, let root = reader.root else { throw .malformed }
     return root
   }
 
-  /// Replaces CR LF and CR by LF, as XML 1.0 requires (2.11). A CR that is meant is written as a character reference.
-  private static func normalizedLineEnds(_ bytes: [UInt8]) -> [UInt8] {
-    let (feed, carriageReturn) = (UInt8(ascii: "\n"), UInt8(ascii: "\r"))
-    guard bytes.contains(carriageReturn) else { return bytes }
-    var result: [UInt8] = []
-    result.reserveCapacity(bytes.count)
-    var previous: UInt8?
-    for byte in bytes {
-      if byte != feed || previous != carriageReturn { result.append(byte == carriageReturn ? feed : byte) }
-      previous = byte
-    }
-    return result
-  }
-
-  // MARK: Bytes
-
-  private var nextByte: UInt8? { self.position < self.bytes.count ? self.bytes[self.position] : nil }
-
-  private func isAt(_ text: StaticString) -> Bool {
-    text.withUTF8Buffer { self.bytes[self.position...].starts(with: $0) }
-  }
-
-  private mutating func skip(_ text: StaticString) throws(Fault) {
-    guard self.isAt(text) else { throw .malformed }
-    self.position += text.utf8CodeUnitCount
-  }
-
-  /// Returns the bytes before `end`, and skips `end`.
-  private mutating func take(until end: StaticString) throws(Fault) -> ArraySlice<UInt8> {
-    let start = self.position
-    while self.position < self.bytes.count {
-      if self.isAt(end) {
-        defer { self.position += end.utf8CodeUnitCount }
-        return self.bytes[start..<self.position]
-      }
-      self.position += 1
-    }
-    throw .malformed
-  }
-
-  private static func isSpace(_ byte: UInt8) -> Bool { [0x20, 0x09, 0x0A, 0x0D].contains(byte) }
-
-  private mutating func skipSpace() {
-    while let byte = self.nextByte, Self.isSpace(byte) { self.position += 1 }
-  }
-
-  /// Skips comments, processing instructions and space. Refuses a document type.
-  private mutating func skipMiscellany() throws(Fault) {
-    while true {
-      self.skipSpace()
-      if self.isAt("<?") {
-        _ = try self.take(until: "?>")
-      } else if self.isAt("<!--") {
-        _ = try self.take(until: "-->")
-      } else if self.isAt("<!") {
-        throw .documentType
-      } else {
-        return
-      }
+  /// Passes an event to the reader, and stops expat at the first fault. Ignores the events that follow it.
+  private static func handle(_ data: UnsafeMutableRawPointer?, _ event: (XMLReader) throws(Fault) -> Void) {
+    guard let data else { return }
+    let reader: XMLReader = Unmanaged<XMLReader>.fromOpaque(data).takeUnretainedValue()
+    guard reader.fault == nil else { return }
+    do { try event(reader) } catch {
+      reader.fault = error
+      XML_StopParser(reader.parser, 0)
     }
   }
 
-  // MARK: Elements
-
-  private struct RawName {
-    var prefix: String
-    var local: String
-  }
-
-  private mutating func readName() throws(Fault) -> RawName {
-    let start = self.position
-    while let byte = self.nextByte, !Self.isSpace(byte), !"<>/=\"'&".utf8.contains(byte) { self.position += 1 }
-    let parts = self.bytes[start..<self.position].split(separator: UInt8(ascii: ":"), omittingEmptySubsequences: false)
-    let names = parts.map { String(decoding: $0, as: UTF8.self) }
-    guard (1...2).contains(names.count), names.allSatisfy(Self.isName) else { throw .malformed }
-    return names.count == 2 ? RawName(prefix: names[0], local: names[1]) : RawName(prefix: "", local: names[0])
-  }
-
-  /// The characters with which a name may begin in XML 1.0, without the colon.
-  private static let nameStartCharacters: [ClosedRange<Unicode.Scalar>] = [
-    "A"..."Z", "_"..."_", "a"..."z", "\u{C0}"..."\u{D6}", "\u{D8}"..."\u{F6}", "\u{F8}"..."\u{2FF}",
-    "\u{370}"..."\u{37D}", "\u{37F}"..."\u{1FFF}", "\u{200C}"..."\u{200D}", "\u{2070}"..."\u{218F}",
-    "\u{2C00}"..."\u{2FEF}", "\u{3001}"..."\u{D7FF}", "\u{F900}"..."\u{FDCF}", "\u{FDF0}"..."\u{FFFD}",
-    "\u{10000}"..."\u{EFFFF}",
-  ]
-  /// Further characters that a name may contain.
-  private static let otherNameCharacters: [ClosedRange<Unicode.Scalar>] = [
-    "-"...".", "0"..."9", "\u{B7}"..."\u{B7}", "\u{300}"..."\u{36F}", "\u{203F}"..."\u{2040}",
-  ]
-
-  /// Checks names strictly: clients may store properties, and an invalid name would make later responses unreadable.
-  private static func isName(_ text: String) -> Bool {
-    guard let first = text.unicodeScalars.first, self.nameStartCharacters.contains(where: { $0.contains(first) }) else {
-      return false
-    }
-    return text.unicodeScalars.allSatisfy { scalar in
-      (self.nameStartCharacters + self.otherNameCharacters).contains { $0.contains(scalar) }
-    }
-  }
-
-  private mutating func readElement(_ scope: [String: String], level: Int) throws(Fault) -> XMLElement {
+  /// - Parameter list: the name and the value of each attribute, followed by nil.
+  private func beginElement(_ name: UnsafePointer<CChar>?, _ list: UnsafePointer<UnsafePointer<CChar>?>?) throws(Fault)
+  {
+    guard let name, var list else { throw .malformed }
     self.elementCount += 1
-    guard level < Self.levelsMax, self.elementCount <= Self.elementCountMax else { throw .limitExceeded }
-    try self.skip("<")
-    let name = try self.readName()
-    var scope = scope
-    var attributes: [(RawName, String)] = []
-    while true {
-      let start = self.position
-      self.skipSpace()
-      guard let byte = self.nextByte else { throw .malformed }
-      if byte == UInt8(ascii: ">") || byte == UInt8(ascii: "/") { break }
-      guard self.position > start else { throw .malformed }
-      let (key, value) = try self.readAttribute()
+    guard self.open.count < Self.levelsMax, self.elementCount <= Self.elementCountMax else { throw .limitExceeded }
+    var scope: [String: String] = self.open.last?.scope ?? ["xml": Self.xmlNamespace]
+    var attributes: [(name: PrefixedName, value: String)] = []
+    while let key = list[0], let text = list[1] {
+      list += 2
+      let (key, value): (PrefixedName, String) = (try PrefixedName(key), String(cString: text))
       if key.prefix.isEmpty, key.local == "xmlns" {
         scope[""] = value
       } else if key.prefix == "xmlns" {
@@ -157,113 +87,51 @@ package struct XMLReader {
       } else {
         attributes.append((key, value))
       }
-      guard attributes.count <= Self.attributeCountMax, scope.count <= Self.attributeCountMax else {
-        throw .limitExceeded
-      }
+      guard max(attributes.count, scope.count) <= Self.attributeCountMax else { throw .limitExceeded }
     }
-    var element = XMLElement(try Self.resolveNamespace(name, scope, isAttribute: false))
-    for (key, value) in attributes {
-      element.attributes.append(.init(name: try Self.resolveNamespace(key, scope, isAttribute: true), value: value))
+    var element: XMLElement = XMLElement(try PrefixedName(name).resolved(in: scope, default: scope[""] ?? ""))
+    for (name, value) in attributes {
+      element.attributes.append(XMLElement.Attribute(name: try name.resolved(in: scope, default: ""), value: value))
     }
-    if self.isAt("/>") {
-      self.position += 2
-      return element
-    }
-    try self.skip(">")
-    element.content = try self.readContent(scope, level: level)
-    let end = try self.readName()
-    guard end.prefix == name.prefix, end.local == name.local else { throw .malformed }
-    self.skipSpace()
-    try self.skip(">")
-    return element
+    self.endText()
+    self.open.append((element, scope))
   }
 
-  private static func resolveNamespace(
-    _ name: RawName, _ scope: [String: String], isAttribute: Bool
-  ) throws(Fault) -> XMLElement.Name {
-    if name.prefix.isEmpty { return XMLElement.Name(isAttribute ? "" : scope[""] ?? "", name.local) }
-    guard let namespace = scope[name.prefix] else { throw .malformed }
-    return XMLElement.Name(namespace, name.local)
+  private func endElement() {
+    self.endText()
+    guard let element = self.open.popLast()?.element else { return }
+    if self.open.isEmpty { self.root = element } else { self.append(.element(element)) }
   }
 
-  private mutating func readAttribute() throws(Fault) -> (RawName, String) {
-    let key = try self.readName()
-    self.skipSpace()
-    try self.skip("=")
-    self.skipSpace()
-    let value: ArraySlice<UInt8>
-    if self.isAt("\"") {
-      self.position += 1
-      value = try self.take(until: "\"")
-    } else {
-      try self.skip("'")
-      value = try self.take(until: "'")
-    }
-    guard !value.contains(UInt8(ascii: "<")) else { throw .malformed }
-    // XML 1.0, 3.3.3: a line end or tab becomes a space unless it is a character reference.
-    return (key, try Self.decodedText(value.map { Self.isSpace($0) ? UInt8(ascii: " ") : $0 }[...]))
+  private func endText() {
+    if !self.text.isEmpty { self.append(.text(self.text)) }
+    self.text = ""
   }
 
-  /// Reads up to the name in the end tag.
-  private mutating func readContent(_ scope: [String: String], level: Int) throws(Fault) -> [XMLElement.Content] {
-    var content: [XMLElement.Content] = []
-    var text = ""
-    func flush() {
-      if !text.isEmpty { content.append(.text(text)) }
-      text = ""
-    }
-    while self.nextByte != nil {
-      if self.isAt("</") {
-        self.position += 2
-        flush()
-        return content
-      } else if self.isAt("<![CDATA[") {
-        try self.skip("<![CDATA[")
-        text += String(decoding: try self.take(until: "]]>"), as: UTF8.self)
-      } else if self.isAt("<!--") {
-        _ = try self.take(until: "-->")
-      } else if self.isAt("<?") {
-        _ = try self.take(until: "?>")
-      } else if self.isAt("<!") {
-        throw .documentType
-      } else if self.isAt("<") {
-        flush()
-        content.append(.element(try self.readElement(scope, level: level + 1)))
-      } else {
-        let start = self.position
-        while let byte = self.nextByte, byte != UInt8(ascii: "<") { self.position += 1 }
-        text += try Self.decodedText(self.bytes[start..<self.position])
-      }
-    }
-    throw .malformed
+  private func append(_ content: XMLElement.Content) {
+    if let last = self.open.indices.last { self.open[last].element.content.append(content) }
+  }
+}
+
+/// The name of an element or attribute, as the document spells it.
+private struct PrefixedName {
+  /// Empty if the name has none.
+  let prefix: String
+  let local: String
+
+  /// - Parameter name: a name whose characters expat has checked.
+  init(_ name: UnsafePointer<CChar>) throws(XMLReader.Fault) {
+    let parts: [String] = String(cString: name).unicodeScalars.split(separator: ":", omittingEmptySubsequences: false)
+      .map { String($0) }
+    // Clients may store properties, and a name such as `a:1` would make later responses unreadable.
+    guard parts.count <= 2, let local = parts.last,
+      parts.allSatisfy({ $0.unicodeScalars.prefix(1).contains { $0 == "_" || $0.properties.isIDStart } })
+    else { throw .malformed }
+    (self.prefix, self.local) = (parts.count == 2 ? parts[0] : "", local)
   }
 
-  // MARK: Characters
-
-  private static let entities: [String: Unicode.Scalar] = ["lt": "<", "gt": ">", "amp": "&", "quot": "\"", "apos": "'"]
-
-  private static func decodedText(_ bytes: ArraySlice<UInt8>) throws(Fault) -> String {
-    guard bytes.contains(UInt8(ascii: "&")) else { return String(decoding: bytes, as: UTF8.self) }
-    var result = String.UnicodeScalarView()
-    var rest = bytes
-    while let sign = rest.firstIndex(of: UInt8(ascii: "&")) {
-      result += String(decoding: rest[..<sign], as: UTF8.self).unicodeScalars
-      guard let end = rest[sign...].firstIndex(of: UInt8(ascii: ";")) else { throw .malformed }
-      let name = String(decoding: rest[(sign + 1)..<end], as: UTF8.self)
-      guard let scalar = Self.entities[name] ?? Self.numericReferenceCharacter(name) else { throw .malformed }
-      result.append(scalar)
-      rest = rest[(end + 1)...]
-    }
-    result += String(decoding: rest, as: UTF8.self).unicodeScalars
-    return String(result)
-  }
-
-  /// Decodes a character reference: `#65` or `#x41`.
-  private static func numericReferenceCharacter(_ reference: String) -> Unicode.Scalar? {
-    guard reference.hasPrefix("#") else { return nil }
-    let digits = reference.dropFirst()
-    let value = digits.hasPrefix("x") ? UInt32(digits.dropFirst(), radix: 16) : UInt32(digits)
-    guard let value, value >= 0x20 || [0x09, 0x0A, 0x0D].contains(value) else { return nil }
-    return Unicode.Scalar(value)
+  func resolved(in scope: [String: String], default namespace: String) throws(XMLReader.Fault) -> XMLElement.Name {
+    guard let namespace = self.prefix.isEmpty ? namespace : scope[self.prefix] else { throw .malformed }
+    return XMLElement.Name(namespace, self.local)
   }
 }
