@@ -28,23 +28,6 @@ package struct JSONParser {
     return value
   }
 
-  /// Also accepts last commas, UTF-16 and UTF-32, because Foundation decodes parts of the same files.
-  package static func parse(file bytes: [UInt8]) throws(JSONFault) -> JSONValue {
-    let text = self.decode(bytes, as: UTF32.self) ?? self.decode(bytes, as: UTF16.self)
-    return try self.parse(text.map { Array($0.utf8) } ?? bytes, allowsLastComma: true)
-  }
-
-  /// Tries both byte orders. JSON begins with ASCII or a byte order mark; nil if the result does not.
-  private static func decode<Encoding: Unicode.Encoding>(_ bytes: [UInt8], as encoding: Encoding.Type) -> String? {
-    let width = MemoryLayout<Encoding.CodeUnit>.size
-    guard bytes.count.isMultiple(of: width) else { return nil }
-    let units: [Encoding.CodeUnit] = stride(from: 0, to: bytes.count, by: width).map { start in
-      bytes[start...].prefix(width).reduce(0) { $0 << 8 | Encoding.CodeUnit($1) }
-    }
-    let ordered = [units, units.map(\.byteSwapped)].first { $0.prefix(1).contains { $0 < 0x80 || $0 == 0xfeff } }
-    return ordered.flatMap { String(validating: $0, as: encoding) }
-  }
-
   private var next: UInt8? { self.position < self.bytes.endIndex ? self.bytes[self.position] : nil }
 
   private func fault(_ problem: String, at position: Int? = nil) -> JSONFault {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-internal import FoundationEssentials
+package import FoundationEssentials
 
 /// A point in time with nanosecond resolution, without leap seconds. It covers all years that a file time can have.
 public struct Timestamp: Hashable, Comparable, Sendable, CustomStringConvertible {
@@ -50,30 +50,44 @@ public struct Timestamp: Hashable, Comparable, Sendable, CustomStringConvertible
 
   /// RFC 3339 in UTC with all nine digits: `2026-03-01T12:00:00.000000000Z`.
   public var description: String {
-    let (days, second) = Self.floor(self.seconds, 86_400)
-    let (year, month, day) = Self.gregorianDate(days: days)
-    let date = "\(Self.padded(year, 4))-\(Self.padded(month, 2))-\(Self.padded(day, 2))"
-    let time = [second / 3600, second / 60 % 60, second % 60].map { Self.padded($0, 2) }.joined(separator: ":")
-    return "\(date)T\(time).\(Self.padded(Int64(self.fraction), 9))Z"
-  }
-
-  private static func floor(_ value: Int64, _ divisor: Int64) -> (quotient: Int64, remainder: Int64) {
-    let (quotient, remainder) = value.quotientAndRemainder(dividingBy: divisor)
-    return remainder < 0 ? (quotient - 1, remainder + divisor) : (quotient, remainder)
-  }
-
-  /// The Gregorian date of a day counted from 1970-01-01. Here years start in March, so that a leap day comes last.
-  private static func gregorianDate(days: Int64) -> (year: Int64, month: Int64, day: Int64) {
-    let (era, dayOfEra) = Self.floor(days + 719_468, 146_097)
-    let yearOfEra = (dayOfEra - dayOfEra / 1460 + dayOfEra / 36_524 - dayOfEra / 146_096) / 365
-    let dayOfYear = dayOfEra - (365 * yearOfEra + yearOfEra / 4 - yearOfEra / 100)
-    let marchMonth = (5 * dayOfYear + 2) / 153
-    let month = marchMonth < 10 ? marchMonth + 3 : marchMonth - 9
-    return (era * 400 + yearOfEra + (month <= 2 ? 1 : 0), month, dayOfYear - (153 * marchMonth + 2) / 5 + 1)
+    let (year, date): (Int64, Date) = self.gregorian
+    let afterYear: Substring = Self.style.format(date).dropFirst(4).dropLast()
+    return "\(Self.padded(year, 4))\(afterYear).\(Self.padded(Int64(self.fraction), 9))Z"
   }
 
   private static func padded(_ value: Int64, _ width: Int) -> String {
     let digits = "\(value.magnitude)"
     return (value < 0 ? "-" : "") + String(repeating: "0", count: max(0, width - digits.count)) + digits
+  }
+}
+
+// Foundation uses the Julian calendar before 1582, and does not cover all years. The Gregorian calendar repeats every
+// 400 years, including the weekdays. So Foundation gets the same day in a year near ours.
+extension Timestamp {
+  private static let secondsPer400Years: Int64 = 146_097 * 86_400
+  private static let style: Date.ISO8601FormatStyle = Date.ISO8601FormatStyle()
+
+  /// The calendar of UTC.
+  package static let calendar: Calendar = {
+    var calendar: Calendar = Calendar(identifier: .gregorian)
+    calendar.timeZone = .gmt
+    return calendar
+  }()
+
+  /// The year in UTC, and a date between 1970 and 2770 that has the same month, day, weekday and time, in seconds.
+  package var gregorian: (year: Int64, date: Date) {
+    let (cycles, rest): (Int64, Int64) = self.seconds.quotientAndRemainder(dividingBy: Self.secondsPer400Years)
+    let date: Date = Date(timeIntervalSince1970: Double(rest + Self.secondsPer400Years))
+    return (Int64(Self.calendar.component(.year, from: date)) + (cycles - 1) * 400, date)
+  }
+
+  /// - Parameters:
+  ///   - year: the year in UTC.
+  ///   - rest: the month, day and time. Days beyond the end of the month continue in the next one.
+  package init?(year: Int16, _ rest: DateComponents) {
+    var parts: DateComponents = rest
+    parts.year = 2_400 + Int(year % 400)
+    guard let date = Self.calendar.date(from: parts) else { return nil }
+    self.init(seconds: Int64(date.timeIntervalSince1970) + Int64(year / 400 - 6) * Self.secondsPer400Years, fraction: 0)
   }
 }

@@ -83,7 +83,7 @@ struct LogTests {
     #expect(line.level == "error")
     #expect(line.message == "it is \"quoted\"")
     #expect(line.metadata == ["always": "here", "value": hostile])
-    #expect(line.time.hasSuffix("Z"))
+    #expect(line.time.wholeMatch(of: /\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z/) != nil)
   }
 
   @Test("An internal error is logged with a number, and the caller gets only that number")

@@ -74,10 +74,14 @@ struct SettingsReaderTests {
     #expect(throws: NodeError.self) { try self.reader(file, environment: environment).number("threads", in: 1...9) }
   }
 
-  @Test("Files may be in each encoding of Unicode", arguments: ["", "\u{feff}"])
-  func encodings(mark: String) throws {
+  @Test("Files may be in each encoding of Unicode that their byte order mark names")
+  func encodings() throws {
+    let text = #"{"listen": "é𝄞\ud834\udd1e"}"#
     for encoding: String.Encoding in [.utf8, .utf16LittleEndian, .utf16BigEndian, .utf32LittleEndian, .utf32BigEndian] {
-      #expect(try self.reader(mark + #"{"listen": "é𝄞\ud834\udd1e"}"#, encoding: encoding).text("listen") == "é𝄞𝄞")
+      #expect(try self.reader("\u{feff}" + text, encoding: encoding).text("listen") == "é𝄞𝄞")
+      guard encoding != .utf8 else { continue }
+      let error = #expect(throws: NodeError.self) { _ = try self.reader(text, encoding: encoding) }
+      #expect(error.map { "\($0)" }?.contains("save the text as UTF-8") == true)
     }
   }
 }

@@ -8,7 +8,7 @@ import Trust
 struct SavedTextTests {
   @Test("Line ends and byte order marks of Windows are removed, also from joined files")
   func windows() throws {
-    for encoding: String.Encoding in [.utf8, .utf16LittleEndian, .utf16BigEndian] {
+    for encoding: String.Encoding in [.utf8, .utf16LittleEndian, .utf16BigEndian, .utf32LittleEndian, .utf32BigEndian] {
       let bytes = Array(try #require("\u{feff}上é\r\n\r\n\u{feff}two\r\n".data(using: encoding)))
       #expect(SavedText.decoded(bytes) == "上é\n\ntwo\n")
       // In UTF-16, one byte of the first letter is that of a line feed.

@@ -60,6 +60,17 @@ struct RequestTests {
       #expect(HTTPDate.time(text) == nil, "\(text)")
     }
   }
+
+  @Test(
+    "Distant dates use the Gregorian calendar",
+    arguments: [
+      (-12_219_292_801, "Thu, 14 Oct 1582 23:59:59 GMT"), (-62_135_596_801, "Sun, 31 Dec 0000 23:59:59 GMT"),
+      (253_402_300_799, "Fri, 31 Dec 9999 23:59:59 GMT"),
+    ] as [(Int64, String)])
+  func distantDates(seconds: Int64, text: String) {
+    let time = Timestamp(seconds: seconds, fraction: 0)
+    #expect(HTTPDate.text(time) == text && HTTPDate.time(text) == time)
+  }
 }
 
 @Suite("Archives")

@@ -139,7 +139,7 @@ struct StoredNodeState: Codable, Equatable, Sendable {
   }
 
   init(readingFrom path: String) throws(NodeError) {
-    let data = Data(try OwnerOnlyFiles.read(path))
+    let data = Data(SavedText.normalized(try OwnerOnlyFiles.read(path)))
     let decoder = JSONDecoder()
     let version: Int
     do { version = try decoder.decode(VersionOnly.self, from: data).version } catch {
@@ -150,7 +150,7 @@ struct StoredNodeState: Codable, Equatable, Sendable {
     }
     do {
       self = try decoder.decode(Self.self, from: data)
-      let members = try JSONParser.parse(file: Array(data)).membersByName ?? [:]
+      let members = try JSONParser.parse(Array(data), allowsLastComma: true).membersByName ?? [:]
       self.settings = members.filter { CodingKeys(rawValue: $0.key) == nil }
       // Refuse numbers that are too large to be written back.
       _ = try JSONEncoder().encode(self.settings)

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+internal import BlocktreeClient
 internal import FoundationEssentials
 private import Glibc
 package import Logging
@@ -123,17 +124,7 @@ package struct LineLogHandler: LogHandler {
 
   /// UTC, in milliseconds: `2031-01-02T03:04:05.678Z`.
   private static func timestamp(_ nanoseconds: Int64) -> String {
-    var seconds = time_t(nanoseconds / 1_000_000_000)
-    var parts = tm()
-    gmtime_r(&seconds, &parts)
-    func padded(_ number: Int, _ count: Int) -> String {
-      let digits = String(number)
-      return String(repeating: "0", count: max(count - digits.count, 0)) + digits
-    }
-    let date = [padded(Int(parts.tm_year) + 1900, 4), padded(Int(parts.tm_mon) + 1, 2), padded(Int(parts.tm_mday), 2)]
-    let clock = [padded(Int(parts.tm_hour), 2), padded(Int(parts.tm_min), 2), padded(Int(parts.tm_sec), 2)]
-    let milliseconds = padded(Int(nanoseconds % 1_000_000_000 / 1_000_000), 3)
-    return "\(date.joined(separator: "-"))T\(clock.joined(separator: ":")).\(milliseconds)Z"
+    Timestamp(nanoseconds: nanoseconds).description.dropLast("000000Z".count) + "Z"
   }
 
   package static func writeToStandardError(_ bytes: [UInt8]) {

@@ -2,6 +2,7 @@
 
 internal import JSONSyntax
 internal import Support
+internal import Trust
 
 /// A JSON file with settings: `node.json`, or the file of `--config`.
 struct SettingsFile {
@@ -19,9 +20,11 @@ struct SettingsFile {
   /// - Parameter hasState: whether the file also holds a ``StoredNodeState``.
   init(_ path: String, hasState: Bool) throws(NodeError) {
     self.path = path
-    let bytes = try OwnerOnlyFiles.read(path)
+    let bytes = SavedText.normalized(try OwnerOnlyFiles.read(path))
     let root: JSONValue
-    do { root = try JSONParser.parse(file: bytes) } catch { throw .malformed(path, why: error.description) }
+    do { root = try JSONParser.parse(bytes, allowsLastComma: true) } catch {
+      throw .malformed(path, why: error.description)
+    }
     guard let members = root.membersByName else { throw .malformed(path, why: "it is not a JSON object of settings") }
     // In this order, `{"log": {"level": …}}` overrides `{"log.level": …}`.
     for (key, value) in members.sorted(by: { $0.key > $1.key }) {

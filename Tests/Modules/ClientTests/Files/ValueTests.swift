@@ -20,6 +20,17 @@ struct ValueTests {
     #expect(Timestamp(nanoseconds: nanoseconds).description == text)
   }
 
+  @Test(
+    "All years are printed in the Gregorian calendar",
+    arguments: [
+      (-12_219_292_801, "1582-10-14T23:59:59"), (-62_135_596_801, "0000-12-31T23:59:59"),
+      (-62_167_219_201, "-0001-12-31T23:59:59"), (253_402_300_800, "10000-01-01T00:00:00"),
+      (Int64.max, "292277026596-12-04T15:30:07"), (Int64.min, "-292277022657-01-27T08:29:52"),
+    ] as [(Int64, String)])
+  func distantTimes(seconds: Int64, text: String) {
+    #expect(Timestamp(seconds: seconds, fraction: 999_999_999).description == text + ".999999999Z")
+  }
+
   @Test("File ids are parsed as printed, and other text is refused")
   func fileIDs() {
     #expect(FileID("1:17") == FileID(generation: 1, inode: 17))

@@ -52,7 +52,7 @@ struct JSONFaultTests {
       counts[isRead ? 1 : 0] += 1
       #expect((JSONFault(in: text) == nil) == isRead, "\(String(decoding: text, as: UTF8.self))")
       guard isRead else { continue }
-      let value = try JSONParser.parse(file: text)
+      let value = try JSONParser.parse(text, allowsLastComma: true)
       #expect(try JSONParser.parse(Array(JSONEncoder().encode(value))) == value)
     }
     #expect(counts.allSatisfy { $0 > 100 })
