@@ -144,8 +144,8 @@ extension Node {
           cluster.replica.recordAcknowledgedPositions()
         }
       },
-      UntilShutdown(StaleLockCleanup(cluster: cluster, jobs: jobs).run),
-      UntilShutdown(AbandonedUploadCleanup(cluster: cluster, jobs: jobs, logger: self.logger).run),
+      UntilShutdown(
+        ClusterCleanup(cluster: cluster, location: member.storage.storeLocation, jobs: jobs, logger: self.logger).run),
       UntilShutdown { await cluster.quotas.runQuotaCounting(jobs) },
       FormerCredentialKeeper(
         cluster: cluster,
@@ -159,8 +159,6 @@ extension Node {
           members: MemberListFile(self.directory, jobs: jobs), logger: self.logger
         ).run),
       ViolationWatch(cluster: cluster, end: server.context.end, logger: self.logger),
-      UntilShutdown(
-        AbandonedImportCleanup(cluster: cluster, location: member.storage.storeLocation, jobs: jobs).run),
       UntilShutdown(member.scrub.run),
     ]
     if member.parent == nil {
