@@ -31,11 +31,10 @@ package final class SessionTraces: Sendable {
 
   /// Begins the span of an operation; nil if it is not sampled.
   ///
-  /// - Parameters:
-  ///   - operation: an enum case with the name of the call, as for ``RecordedSpan/method(of:in:)``.
-  package func begin(_ operation: @autoclosure () -> Any, _ id: UInt64, of service: String) -> RecordedSpan? {
+  /// - Parameter method: the full name of the call that does the same.
+  package func begin(_ method: String, _ id: UInt64) -> RecordedSpan? {
     let caller = self.callerTraces.withLock { $0.isEmpty ? nil : $0.removeValue(forKey: id) }
     guard caller != nil || self.samplesUntracedOperations else { return nil }
-    return self.recorder.beginRequest(RecordedSpan.method(of: operation(), in: service), from: caller)
+    return self.recorder.beginRequest(method, from: caller)
   }
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/// A service's calls that the transport serves without the gRPC runtime: all that take one request, and its busiest
-/// streams. A process can offer the unary ones as messages, too.
+/// A service's calls that the transport serves without the gRPC runtime: all that take one request, and streams
+/// where the service wants that. A process can offer the unary ones as messages, too.
 package protocol CallTable: SingleRequestMethodProvider {
   var unaryCalls: [UnaryCall] { get }
   var serverStreamingCalls: [SingleRequestMethod] { get }

@@ -40,15 +40,10 @@ package struct UnaryCall: Sendable {
   ) async throws -> [UInt8] {
     var context: ServerContext = outer
     context.descriptor = self.method.descriptor
-    try await admit(context)
-    let check: ServerCallHooks.RequestCheck? = makeRequestCheck(context.descriptor)
-    let answer: [UInt8]
-    do { answer = try await self.answerWithinLimits(request, context, check, countFields: countFields) } catch {
-      if let refusal = context.callerCheck?.refusalOfFailure() { throw refusal }
-      throw error
+    return try await CallPipeline.performNested(context, admit: admit) {
+      try await self.answerWithinLimits(
+        request, context, makeRequestCheck(context.descriptor), countFields: countFields)
     }
-    if let refusal = context.callerCheck?.refusalOfAnswer() { throw refusal }
-    return answer
   }
 
   private func answerWithinLimits(

@@ -98,7 +98,7 @@ struct MeetingTests {
       let (directory, request) = (path("/d"), filesystem.asOwner)
       for (commits, expected) in [(false, SectorError.notLeader(nil)), (true, .notServing)] {
         await #expect(throws: FilesystemError.sector(expected)) {
-          try await CallCommits.tracking { () async throws(FilesystemError) in
+          try await Call.operation(forwarding: .never, client: nil) { () async throws(FilesystemError) in
             if commits {
               _ = try await filesystem.makeDirectory(directory, mode: Mode(truncating: 0o755), parents: false, request)
             }

@@ -31,9 +31,10 @@ struct CallTableTests {
           cluster: MemberCluster(group),
           caller: PooledDiscoveryClient(pool, FindDisclosure(directory: .root, isGateway: false)) { _, _ in },
           now: { RouteTime(nanoseconds: 1) })
+        let files = FilesystemServiceHandler(
+          parts, OpenFiles(parts, in: hub.runtime), introduction: .init(rootCertificate: [], startFrom: { [] }))
         try await body([
-          "FilesystemService": FilesystemServiceHandler(
-            parts, OpenFiles(parts, in: hub.runtime), introduction: .init(rootCertificate: [], startFrom: { [] })),
+          "FilesystemService": OperationTable.files(files), "WebLinkService": OperationTable.webLinks(files),
           "SectorService": SectorServiceHandler(group),
           "DiscoveryService": DiscoveryServiceHandler(
             DiscoveryResponder(cluster: MemberCluster(group), filesystem: parts, routes: routes), routes: routes),
@@ -72,20 +73,21 @@ struct CallTableTests {
     let messages = SchemaDescriptors.fileSet.file.flatMap(\.messageType)
     let fields = try #require(messages.first { $0.name == "FilesystemOperation" }).field.filter(\.hasOneofIndex)
     try await self.withTables { tables in
-      let files = try #require(tables["FilesystemService"] as? FilesystemServiceHandler)
+      let files = try #require(tables["FilesystemService"] as? OperationTable)
       for field in fields {
         let call = try #require(try self.methods(of: "FilesystemService").first { $0.inputType == field.typeName })
         let operation = try Blocktree_V1_FilesystemOperation(textFormatString: "\(field.name) {}").operation
-        var method: MethodDescriptor?
-        _ = try? await files.performOperation(operation, .anonymous, with: nil, method: &method)
-        #expect(method?.method == call.name)
+        let rows = files.sessionOperations.filter { row in operation.map(row.matches) == true }
+        #expect(rows.map(\.method.method) == [call.name])
       }
+      let streams = try self.methods(of: "FilesystemService").filter(\.clientStreaming).map(\.name)
+      #expect(files.clientStreamingCalls.map(\.descriptor.method).sorted() == streams.sorted())
     }
   }
 
   @Test("Only streams that can last as long as their connection get no spans")
   func endless() {
-    let names = Set(RequestTracingInterceptor.endlessMethods.compactMap { $0.split(separator: "/").last })
+    let names = Set(CallSpans.endlessMethods.compactMap { $0.split(separator: "/").last })
     #expect(names == ["Attach", "Deliver", "Expose", "HoldLeases", "HoldLock", "Invite", "Session", "Watch"])
   }
 }

@@ -105,20 +105,19 @@ struct TracesTests {
 
   @Test("Operations of a session belong to the traces that their callers name")
   func session() throws {
-    enum Operation { case makeDirectory(Int) }
     let recorder = TraceRecorder(ratio: 0)
     let caller = try #require(TraceContext(traceparent: Self.header))
     let session = SessionTraces(recorder, hearsCaller: true)
     session.storeCallerTrace(Self.header, for: 7)
-    #expect(session.begin(Operation.makeDirectory(1), 6, of: "a.B") == nil)
-    let span = try #require(session.begin(Operation.makeDirectory(1), 7, of: "a.B"))
+    #expect(session.begin("a.B/MakeDirectory", 6) == nil)
+    let span = try #require(session.begin("a.B/MakeDirectory", 7))
     #expect(span.operationName == "a.B/MakeDirectory" && span.trace.traceID == caller.traceID)
     // Each operation starts one span only.
-    #expect(session.begin(Operation.makeDirectory(1), 7, of: "a.B") == nil)
+    #expect(session.begin("a.B/MakeDirectory", 7) == nil)
     // An unauthenticated caller cannot decide what is recorded.
     let strangers = SessionTraces(recorder, hearsCaller: false)
     strangers.storeCallerTrace(Self.header, for: 7)
-    #expect(strangers.begin(Operation.makeDirectory(1), 7, of: "a.B") == nil)
+    #expect(strangers.begin("a.B/MakeDirectory", 7) == nil)
   }
 
   @Test("Outgoing calls use the program's own tracer if there is one, else the given context")

@@ -4,6 +4,7 @@ internal import GRPCCore
 internal import GRPCProtobuf
 internal import NIOCore
 internal import Support
+internal import Traces
 internal import Trust
 
 internal import struct Synchronization.Atomic
@@ -53,26 +54,23 @@ final class CallDispatcher: Sendable {
   var proxyRouter: (any ProxyRouter)? { self.callHooks.proxyRouter }
 
   /// Sets the methods that the server has.
-  func setMethods(_ methods: [MethodDescriptor]) {
-    let methods: [(String, Method)] = methods.map { descriptor in
-      let method: Method = Method(
+  ///
+  /// - Parameters:
+  ///   - descriptors: the methods of the gRPC runtime. It serves those that are in no table.
+  ///   - single: with `streamed`, the rows of the services' tables.
+  func setMethods(
+    _ descriptors: [MethodDescriptor], _ single: [SingleRequestMethod] = [], _ streamed: [StreamedRequestMethod] = []
+  ) {
+    func path(_ descriptor: MethodDescriptor) -> String { "/\(descriptor.fullyQualifiedMethod)" }
+    var methods: [String: Method] = [:]
+    for descriptor in descriptors + single.map(\.descriptor) + streamed.map(\.descriptor) {
+      methods[path(descriptor)] = Method(
         descriptor: descriptor, isDirect: self.directMethods.contains(descriptor),
         requestCheck: self.callHooks.makeRequestCheck?(descriptor))
-      return ("/\(descriptor.fullyQualifiedMethod)", method)
     }
-    self.state.withLock { $0.methods = Dictionary(methods, uniquingKeysWith: { first, _ in first }) }
-  }
-
-  /// Serves the calls of these methods without the gRPC runtime.
-  func serveWithoutRuntime(_ methods: [SingleRequestMethod], _ streamed: [StreamedRequestMethod]) {
-    self.state.withLock { state in
-      for method in streamed {
-        state.methods["/\(method.descriptor.fullyQualifiedMethod)"]?.streamedRequestMethod = method
-      }
-      for method in methods {
-        state.methods["/\(method.descriptor.fullyQualifiedMethod)"]?.singleRequestMethod = method
-      }
-    }
+    for method in single { methods[path(method.descriptor)]?.singleRequestMethod = method }
+    for method in streamed { methods[path(method.descriptor)]?.streamedRequestMethod = method }
+    self.state.withLock { $0.methods = methods }
   }
 
   func startServing(_ handler: @escaping Handler) { self.state.withLock { $0.handler = handler } }
@@ -167,9 +165,12 @@ final class CallDispatcher: Sendable {
       answerMetadata: self.callHooks.answerMetadata, on: eventLoop)
     call.learnsOfDraining = self.callHooks.announcesDraining
     stream.owningCall = call
-    if let streamed = method.streamedRequestMethod { return self.run(call, identity, on: workers, streamed.serve) }
+    let direct: DirectStream? = port.map { DirectStream($0) }
+    if let streamed = method.streamedRequestMethod {
+      return self.run(call, identity, direct: direct, on: workers, streamed.serve)
+    }
     let metadata: Metadata = stream.head.metadata
-    self.run(call, identity, direct: port.map { DirectStream($0) }, on: workers) { answers, context in
+    self.run(call, identity, direct: direct, on: workers) { answers, context in
       let inbound = RequestPartReader(metadata: metadata, streamUnlessDirect: method.isDirect ? nil : answers.access)
       let outbound = ResponsePartWriter(
         access: answers.access, metadata: self.callHooks.answerMetadata, callerCheck: answers.callerCheck)
@@ -180,7 +181,7 @@ final class CallDispatcher: Sendable {
     }
   }
 
-  /// Admits a call, and runs its handler in a task.
+  /// Passes a call through the pipeline, in a task.
   private func run(
     _ call: ServedCall, _ identity: ConnectionIdentity, direct: DirectStream? = nil, on workers: CallWorkers,
     _ serve: @escaping @Sendable (AnswerWriter, ServerContext) async throws -> Void
@@ -194,18 +195,14 @@ final class CallDispatcher: Sendable {
       connection: identity, direct: direct, executor: workers.executor, requiresLeader: call.stream.head.requiresLeader,
       abandonment: call.abandonment, deadline: call.stream.head.timeout.map { call.start + $0 },
       flow: RequestFlow(answers.access), callerCheck: callerCheck)
+    let span: RecordedSpan? = self.callHooks.beginSpan?(method, identity.caller, call.stream.head.metadata)
     workers.run {
       await withServerContextRPCCancellationHandle { cancellation in
         bound.value.handlerBegan(cancellation)
         var context: ServerContext = ServerContext(
           descriptor: method, remotePeer: origin.connection.remoteAddress, localPeer: "", cancellation: cancellation)
         context.transportSpecific = origin
-        do {
-          try await self.callHooks.admit?(context)
-          try await serve(answers, context)
-        } catch {
-          answers.fail(self.callHooks.makeRPCError(error, context))
-        }
+        await CallPipeline.perform(context, self.callHooks, span: span, answers: answers, run: serve)
       }
       if eventLoop.inEventLoop { bound.value.handlerEnded() } else { eventLoop.execute { bound.value.handlerEnded() } }
     }

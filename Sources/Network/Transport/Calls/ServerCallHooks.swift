@@ -2,9 +2,10 @@
 
 package import GRPCCore
 package import GRPCProtobuf
+package import Traces
 package import Trust
 
-/// The rules that a server applies to every call of every method.
+/// The rules that a server applies to every call of every method, in the stages of `CallPipeline`.
 ///
 /// They are not interceptors, because the runtime wraps every call in generic closures for those, which takes longer
 /// than most small calls.
@@ -14,6 +15,8 @@ package struct ServerCallHooks: Sendable {
 
   /// Whether handlers get a cancellation when the grace period begins, so that endless calls can end early.
   var announcesDraining: Bool = true
+  /// Begins the span of a call, or returns nil if the call is not sampled. Nil if tracing is off.
+  package var beginSpan: (@Sendable (MethodDescriptor, Caller, Metadata) -> RecordedSpan?)?
   /// Runs before the handler of a call, and refuses the call by throwing.
   package var admit: (@Sendable (ServerContext) async throws -> Void)?
   /// Runs before ``admit`` for a caller with a certificate. Returns the check for the call's answers, if they need one.

@@ -7,8 +7,7 @@ package import SwiftProtobuf
 /// A method that takes one message, and whose calls the transport serves without the gRPC runtime.
 ///
 /// The runtime passes each call through a chain of generic streams, which takes longer than the work of most such
-/// calls. A caller sees no difference: the same handler answers, and the same ``ServerCallHooks`` applies. The runtime
-/// serves all methods when requests are traced.
+/// calls. A caller sees no difference: the same handler answers, and the same ``ServerCallHooks`` applies.
 package struct SingleRequestMethod: Sendable {
   let descriptor: MethodDescriptor
   let serve: @Sendable (_ request: [UInt8], _ answers: AnswerWriter, _ context: ServerContext) async throws -> Void

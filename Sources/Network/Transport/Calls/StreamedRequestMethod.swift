@@ -36,6 +36,17 @@ package struct StreamedRequestMethod: Sendable {
       answers.finish(nil)
     }
   }
+
+  /// A method whose handler uses the call's `directStream`.
+  package init(direct descriptor: MethodDescriptor, _ handler: @escaping @Sendable (ServerContext) async throws -> Void)
+  {
+    self.descriptor = descriptor
+    self.serve = { answers, context in
+      answers.begin()
+      try await handler(context)
+      answers.finish(nil)
+    }
+  }
 }
 
 private struct RequestDecoder<Element: Sendable>: AsyncSequence, AsyncIteratorProtocol, Sendable {

@@ -91,8 +91,7 @@ package final class NodeServerTransport: ServerTransport {
 
   /// Receives the methods of the server from the gRPC runtime, before it calls `listen`.
   package func configure(context: GRPCServerContext) {
-    self.calls.setMethods(context.methods)
-    self.methodsWithoutRuntime.withLock { self.calls.serveWithoutRuntime($0.0, $0.1) }
+    self.methodsWithoutRuntime.withLock { self.calls.setMethods(context.methods, $0.0, $0.1) }
   }
 
   /// Serves until the server has been shut down and its last call has ended. Returns at once if it was shut down

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 package import GRPCCore
+internal import GRPCProtobuf
 
 /// Observes the results of operations on session streams, as interceptors do for calls.
 package protocol OperationObserver: Sendable {
@@ -27,5 +28,10 @@ package struct OperationFailure: Hashable, Sendable {
     self.code = Status.Code(rawValue: Int(code)).flatMap(RPCError.Code.init) ?? .unknown
     self.reason = reason
     self.metadata = metadata
+  }
+
+  init(_ status: GoogleRPCStatus) {
+    let info: ErrorDetails.ErrorInfo? = status.details.lazy.compactMap(\.errorInfo).first
+    (self.code, self.reason, self.metadata) = (status.code, info?.reason ?? "", info?.metadata ?? [:])
   }
 }

@@ -283,7 +283,7 @@ package final class Filesystem: Sendable {
       await self.performRequests(requests, on: directory)
     }
     // Another caller's task may have made the commit.
-    if case .success = response { CallCommits.noteCommit() }
+    if case .success = response { Call.current.noteCommit() }
     do { return try response.get() } catch { throw self.convertToParentUnreachable(error, about: [directory]) }
   }
 
@@ -337,7 +337,7 @@ package final class Filesystem: Sendable {
       }
       // A request that exceeds the limit is performed alone.
       let taken = group.isEmpty ? requests[responses.count...responses.count] : group
-      responses += await CallContext.run(for: taken.map(\.call), as: self.role) {
+      responses += await Call.batch(for: taken.map(\.call), as: self.role) {
         await self.performFirstRequests(taken, on: directory)
       }
     }
@@ -350,7 +350,7 @@ package final class Filesystem: Sendable {
   ) async -> [DirectoryChangeResponse] {
     let refusal: FilesystemError
     do throws(FilesystemError) {
-      let attempt = try await RetryBudget.charging(requests.first?.call.retryBudget) {
+      let attempt = try await Call.batch(charging: requests.first?.call) {
         () async throws(FilesystemError) in
         try await Retry.onConflict { () throws(FilesystemError) -> BatchResult? in
           await self.attemptBatch(requests, on: directory)
@@ -535,7 +535,7 @@ package final class Filesystem: Sendable {
       outcome = try await self.pacing.pace(prepared, in: volume) { () async throws(SectorError) in
         try await self.combiner.perform(prepared.commit, of: edit, in: volume)
       }
-      CallCommits.noteCommit()
+      Call.current.noteCommit()
     } catch {
       if case .conflict = error { return nil }
       if try await self.volumes.isCausedByRemoval(error, for: prepared.commit, in: volume) { return nil }

@@ -46,7 +46,7 @@ package struct OwnCredentials: Sendable {
   /// Stores the renewals that this member has seen in handshakes. After a failure, the next handshake tries again.
   package func storeNotedRenewals() async {
     for shown in self.core.role.takeRenewals() {
-      try? await WriteForwardingVolume.withLeaderForwarding(waitsForLeader: true) { () async throws(FilesystemError) in
+      try? await Call.worker(forwarding: .commitsAndWaitsForLeader) { () async throws(FilesystemError) in
         try await self.storeRenewal(shown)
       }
     }

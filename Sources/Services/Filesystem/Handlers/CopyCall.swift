@@ -36,11 +36,11 @@ struct CopyCall: Sendable {
   }
 
   /// - Parameter report: gets the position in the source, and ends the copy by throwing.
-  func run(isForLeader: Bool, report: (UInt64) async throws -> Void) async throws -> FileInfo {
+  func run(report: (UInt64) async throws -> Void) async throws -> FileInfo {
     let header: Blocktree_V1_WriteHeader = self.request.header
     var upload: Upload
     do throws(FilesystemError) {
-      upload = try await self.handler.parts.uploads.beginUpload(header, self.operation, isForLeader: isForLeader)
+      upload = try await self.handler.parts.uploads.beginStream(header, self.operation)
     } catch {
       return try await RepeatedOperation(self.operation, at: FileReference(header), in: self.core).answer(
         insteadOf: error)
@@ -58,7 +58,7 @@ struct CopyCall: Sendable {
     }
     do {
       try await self.transfer(reader, to: &upload, report)
-      let info: FileInfo = try await upload.finish(header, self.checksum, isForLeader: isForLeader)
+      let info: FileInfo = try await upload.finish(header, self.checksum)
       // Another attempt has completed the operation meanwhile.
       if info.fileID != upload.fileID { await upload.abandon() }
       return info

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package import BlocktreeSchema
+internal import BlocktreeSchema
 internal import Foundation
-package import GRPCCore
+internal import GRPCCore
 internal import Inodes
 internal import Sectors
 internal import SwiftProtobuf
@@ -10,53 +10,11 @@ internal import Transport
 internal import Trust
 
 extension FilesystemServiceHandler {
-  func statWithLease(
-    _ request: Blocktree_V1_StatRequest, _ caller: CallerIdentity
-  ) async throws(FilesystemError) -> Blocktree_V1_StatResponse {
-    guard let lease = try self.parts.leases.beginLeasedRead(request.lease, caller) else {
-      let info = try await self.stat(request, caller)
-      return .with { $0.info = info.message }
-    }
-    let (info, grant) = try await self.parts.leases.stat(
-      FileReference(request), lease: lease, leasesFileItself: request.lease.ofDirectoryItself, for: caller)
-    return .with {
-      if let info { $0.info = info.message }
-      if let grant { $0.lease = grant.message }
-    }
-  }
-
-  /// Lists a directory, and some below it if the request asks for that.
-  func listAhead(
-    _ request: Blocktree_V1_ListRequest, _ caller: CallerIdentity, _ abandonment: CallAbandonment?,
-    deadline: ContinuousClock.Instant?
-  ) async throws(FilesystemError) -> Blocktree_V1_ListResponse {
-    guard request.hasAhead, request.hasLease, request.withInfo, request.cursor.isEmpty, !request.trash,
-      let lease = try self.parts.leases.beginLeasedRead(request.lease, caller)
-    else { return try await self.list(request, caller, abandonment, deadline: deadline) }
-    let turns: ReadTurns = ReadTurns(in: self.filesystem, for: caller, abandonment)
-    let (requested, ahead) = try await TreeListings(listings: self.parts.listings, turns: turns).list(
-      FileReference(request), count: request.entryCountMax, guessing: ListingGuesses(request.ahead), lease: lease,
-      filling: PageFilling(deadline: deadline), for: caller)
-    return .with {
-      $0.entries = requested.page.entries.map(\.message)
-      ($0.nextCursor, $0.isStale) = (Data(requested.page.next), requested.page.isStale)
-      $0.isFiltered = requested.page.isFiltered
-      if let grant = requested.grant { $0.lease = grant.message }
-      $0.ahead = ahead.map { listing in
-        .with {
-          $0.names = listing.names.map(\.description)
-          $0.entries = listing.page.entries.map(\.message)
-          if let grant = listing.grant { $0.lease = grant.message }
-        }
-      }
-    }
-  }
-
-  package func holdLeases(
-    request: RPCAsyncSequence<Blocktree_V1_HoldLeasesRequest, any Error>,
-    response: RPCWriter<Blocktree_V1_HoldLeasesResponse>, context: ServerContext
+  func holdLeases(
+    _ request: RPCAsyncSequence<Blocktree_V1_HoldLeasesRequest, any Error>,
+    _ response: RPCWriter<Blocktree_V1_HoldLeasesResponse>, _ call: Invocation, _ context: ServerContext
   ) async throws {
-    let caller = try self.caller(context)
+    let caller: CallerIdentity = call.caller
     guard let principal = caller.path else { throw FilesystemError.permissionDenied }
     var requests = request.makeAsyncIterator()
     guard let first = try await requests.next() else { return }
@@ -69,7 +27,7 @@ extension FilesystemServiceHandler {
         throw .sector(error)
       }
     }
-    try await self.redirectUnlessServing(first.path, context)
+    try await self.redirectUnlessServing(first.path, call)
     // A gateway does not name the leader, because its callers may be unable to reach it.
     guard let member = replica else {
       return try await response.write(.with { $0.renewal = first.renewal })
@@ -92,9 +50,10 @@ extension FilesystemServiceHandler {
         for await renewal in renewals {
           renewalCount += 1
           if renewalCount.isMultiple(of: Self.renewalsPerPathCheck) {
-            try await self.redirectUnlessServing(first.path, context)
+            try await self.redirectUnlessServing(first.path, call)
           }
-          guard try await self.parts.leases.rulesAboveLeases(for: self.caller(context)) == rules else { break }
+          try self.runner.confirmCaller(call)
+          guard try await self.parts.leases.rulesAboveLeases(for: caller) == rules else { break }
           do throws(SectorError) { try await member.leaseStreams.renewLeases(over: stream, renewal: renewal) } catch {
             throw FilesystemError.sector(error)
           }
@@ -128,9 +87,10 @@ extension FilesystemServiceHandler {
   /// The holder's directory can be delegated while its stream is open. The holder must then go to the other cluster.
   private static let renewalsPerPathCheck = 10
 
-  private func redirectUnlessServing(_ directory: String, _ context: ServerContext) async throws(FilesystemError) {
-    _ = try await self.performCall(directory, context) { path, caller async throws(FilesystemError) in
-      try await self.parts.listings.list(TreePath(request: path), after: [], count: 1, withInfo: false, for: caller)
+  private func redirectUnlessServing(_ directory: String, _ call: Invocation) async throws(FilesystemError) {
+    _ = try await self.runner.run(.read, call) { call async throws(FilesystemError) in
+      try await self.parts.listings.list(
+        TreePath(request: directory), after: [], count: 1, withInfo: false, for: call.caller)
     }
   }
 

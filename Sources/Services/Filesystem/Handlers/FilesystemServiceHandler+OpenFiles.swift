@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 internal import Actors
-package import BlocktreeSchema
+internal import BlocktreeSchema
 internal import Foundation
-package import GRPCCore
+internal import GRPCCore
 internal import Inodes
 internal import Sectors
 internal import SwiftProtobuf
@@ -12,9 +12,8 @@ internal import Trust
 
 /// Operations on open files, for unary calls and session streams.
 extension FilesystemServiceHandler {
-  func openRequestedFile(
-    _ request: Blocktree_V1_OpenFileRequest, _ caller: CallerIdentity, with credential: VerifiedCredential?,
-    _ droppable: DroppableChange?
+  func openFile(
+    _ request: Blocktree_V1_OpenFileRequest, _ call: Invocation
   ) async throws(FilesystemError) -> Blocktree_V1_OpenFileResponse {
     let path = try FileReference(request)
     var owner: ActorAddress?
@@ -25,7 +24,7 @@ extension FilesystemServiceHandler {
     guard request.creates || !request.exclusive else { throw .invalid(field: "exclusive") }
     var creation: OpenFiles.Creation?
     if request.creates {
-      let context = try OperationContext(caller, request)
+      let context = try OperationContext(call.caller, request)
       creation = OpenFiles.Creation(
         mode: try Mode(
           request: request.mode, exact: request.hasExactMode ? request.exactMode : nil, default: 0o644),
@@ -35,12 +34,12 @@ extension FilesystemServiceHandler {
       creation?.leaseHolder = context.leaseHolder
       creation?.forgottenFiles = context.forgottenFiles
       creation?.fingerprint = context.fingerprint
-      creation?.droppable = droppable
+      creation?.droppable = call.droppable
       if request.hasOrigin { creation?.origin = try RequestOrigin(request.origin) }
     }
     let opened = try await self.openFiles.open(
-      path, writes: request.writes, creation: creation, owner: owner, after: Array(request.proof), for: caller,
-      with: credential)
+      path, writes: request.writes, creation: creation, owner: owner, after: Array(request.proof), for: call.caller,
+      with: call.credential)
     return .with {
       $0.openFile = opened.address
       $0.leaseMs = opened.lease.milliseconds
@@ -49,7 +48,7 @@ extension FilesystemServiceHandler {
       $0.holder = Data(opened.holder.bytes)
       $0.ordersWrites = true
       $0.proof = Data(opened.proof)
-      guard request.reservesIds, opened.wasMade, let principal = caller.path,
+      guard request.reservesIds, opened.wasMade, let principal = call.caller.path,
         let numbers = self.filesystem.numbers.reserve(in: opened.info.fileID.generation, for: principal)
       else { return }
       $0.firstReservedID.generation = opened.info.fileID.generation.rawValue
@@ -58,19 +57,11 @@ extension FilesystemServiceHandler {
     }
   }
 
-  package func openFile(
-    request: Blocktree_V1_OpenFileRequest, context: ServerContext
-  ) async throws -> Blocktree_V1_OpenFileResponse {
-    try await self.performChangingCall(request, context) { request, caller, droppable async throws(FilesystemError) in
-      try await self.openRequestedFile(request, caller, with: context.caller.credential, droppable)
-    }
-  }
-
   func keepFiles(
-    _ request: Blocktree_V1_KeepFilesRequest, _ caller: CallerIdentity, with credential: VerifiedCredential?
+    _ request: Blocktree_V1_KeepFilesRequest, _ call: Invocation
   ) throws(FilesystemError) -> Blocktree_V1_KeepFilesResponse {
     try Self.checkCount(request.openFiles)
-    let kept = try self.openFiles.renewLeases(request.openFiles, for: caller, with: credential)
+    let kept = try self.openFiles.renewLeases(request.openFiles, for: call.caller, with: call.credential)
     return .with {
       $0.files = kept.map { kept in
         .with {
@@ -83,14 +74,18 @@ extension FilesystemServiceHandler {
     }
   }
 
-  package func keepFiles(
-    request: Blocktree_V1_KeepFilesRequest, context: ServerContext
-  ) async throws -> Blocktree_V1_KeepFilesResponse {
-    try self.keepFiles(request, self.caller(context), with: context.caller.credential)
+  func lockFile(_ request: Blocktree_V1_LockFileRequest, _ call: Invocation)
+    async throws(FilesystemError) -> Blocktree_V1_LockFileResponse
+  {
+    if call.isInSession { return try await self.changeFileLock(request, call) }
+    // If the caller has gone, it must not get the lock: other clients would wait until its lease has ended.
+    return try await Self.cancellingWithCall { () async throws(FilesystemError) in
+      try await self.changeFileLock(request, call)
+    }
   }
 
-  func changeFileLock(
-    _ request: Blocktree_V1_LockFileRequest, _ caller: CallerIdentity
+  private func changeFileLock(
+    _ request: Blocktree_V1_LockFileRequest, _ call: Invocation
   ) async throws(FilesystemError) -> Blocktree_V1_LockFileResponse {
     let (kind, range) = try Self.parseLock(request.kind, offset: request.offset, length: request.length)
     let patience = Duration.milliseconds(Int64(request.waitMs))
@@ -100,7 +95,7 @@ extension FilesystemServiceHandler {
       throw .sector(error)
     }
     let lock = try await self.openFiles.lock(
-      request.openFile, kind, range, within: patience, after: former, for: caller)
+      request.openFile, kind, range, within: patience, after: former, for: call.caller)
     return .with {
       $0.token = lock.token
       $0.leaseMs = lock.lease.milliseconds
@@ -109,57 +104,40 @@ extension FilesystemServiceHandler {
     }
   }
 
-  package func lockFile(
-    request: Blocktree_V1_LockFileRequest, context: ServerContext
-  ) async throws -> Blocktree_V1_LockFileResponse {
-    let caller = try self.caller(context)
-    // If the caller has gone, it must not get the lock: other clients would wait until its lease has ended.
-    return try await Self.cancellingWithCall { try await self.changeFileLock(request, caller) }
-  }
-
   /// Runs `body` in a task that is cancelled when the RPC is cancelled.
   static func cancellingWithCall<Value: Sendable>(
-    _ body: @escaping @Sendable () async throws -> Value
-  ) async throws -> Value {
-    let task = Task { try await body() }
+    _ body: @escaping @Sendable () async throws(FilesystemError) -> Value
+  ) async throws(FilesystemError) -> Value {
+    let task: Task<Result<Value, FilesystemError>, Never> = Task {
+      do throws(FilesystemError) { return .success(try await body()) } catch { return .failure(error) }
+    }
     return try await withTaskCancellationHandler {
-      try await withRPCCancellationHandler {
-        try await task.value
+      await withRPCCancellationHandler {
+        await task.value
       } onCancelRPC: {
         task.cancel()
       }
     } onCancel: {
       task.cancel()
-    }
+    }.get()
   }
 
   func findFileLock(
-    _ request: Blocktree_V1_FindFileLockRequest, _ caller: CallerIdentity
+    _ request: Blocktree_V1_FindFileLockRequest, _ call: Invocation
   ) async throws(FilesystemError) -> Blocktree_V1_FindFileLockResponse {
     let (kind, range) = try Self.parseLock(request.kind, offset: request.offset, length: request.length)
     guard let kind else { throw .invalid(field: "kind") }
-    let lock = try await self.openFiles.findConflictingLock(against: kind, range, of: request.openFile, for: caller)
+    let lock = try await self.openFiles.findConflictingLock(
+      against: kind, range, of: request.openFile, for: call.caller)
     return .with { if let lock { $0.lock = lock.message } }
   }
 
-  package func findFileLock(
-    request: Blocktree_V1_FindFileLockRequest, context: ServerContext
-  ) async throws -> Blocktree_V1_FindFileLockResponse {
-    try await self.performCall(request, context, self.findFileLock(_:_:))
-  }
-
   func closeFiles(
-    _ request: Blocktree_V1_CloseFilesRequest, _ caller: CallerIdentity
+    _ request: Blocktree_V1_CloseFilesRequest, _ call: Invocation
   ) async throws(FilesystemError) -> Blocktree_V1_CloseFilesResponse {
     try Self.checkCount(request.openFiles)
-    try await self.openFiles.close(request.openFiles, for: caller)
+    try await self.openFiles.close(request.openFiles, for: call.caller)
     return Blocktree_V1_CloseFilesResponse()
-  }
-
-  package func closeFiles(
-    request: Blocktree_V1_CloseFilesRequest, context: ServerContext
-  ) async throws -> Blocktree_V1_CloseFilesResponse {
-    try await self.performCall(request, context, self.closeFiles(_:_:))
   }
 
   private static func checkCount(_ files: [String]) throws(FilesystemError) {

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package import BlocktreeSchema
+internal import BlocktreeSchema
 internal import Foundation
-package import GRPCCore
+internal import GRPCCore
 internal import Inodes
 internal import Sectors
 internal import SwiftProtobuf
@@ -10,35 +10,27 @@ internal import Transport
 internal import Trust
 
 extension FilesystemServiceHandler {
-  package func upload(
-    request: RPCAsyncSequence<Blocktree_V1_UploadRequest, any Error>, response: RPCWriter<Blocktree_V1_UploadResponse>,
-    context: ServerContext
+  func upload(
+    _ request: RPCAsyncSequence<Blocktree_V1_UploadRequest, any Error>,
+    _ response: RPCWriter<Blocktree_V1_UploadResponse>, _ invocation: Invocation
   ) async throws {
-    let paced: PacedUpload<Blocktree_V1_UploadRequest> = PacedUpload(request, context, self.parts.uploadStarts)
-    defer { paced.end() }
-    try await self.performStreamedWrite(context) { caller in
-      try await self.upload(
-        paced.messages, by: .init(caller, context), isForLeader: self.isStreamForLeader,
-        droppable: self.droppableChange(context)
-      ) {
-        // An error here would cancel the receiving task, which may be committing a batch for other callers. That task
-        // notices a broken stream itself.
-        try? await response.write($0)
-      }
+    try await self.upload(request, by: ResumeToken.Uploader(invocation), droppable: invocation.droppable) {
+      // An error here would cancel the receiving task, which may be committing a batch for other callers. That task
+      // notices a broken stream itself.
+      try? await response.write($0)
     }
   }
 
   func upload(
     _ request: RPCAsyncSequence<Blocktree_V1_UploadRequest, any Error>, by uploader: ResumeToken.Uploader,
-    isForLeader: Bool, droppable: DroppableChange? = nil,
-    respond: @escaping @Sendable (Blocktree_V1_UploadResponse) async throws -> Void
+    droppable: DroppableChange? = nil, respond: @escaping @Sendable (Blocktree_V1_UploadResponse) async throws -> Void
   ) async throws {
     let (calls, begun) = AsyncStream.makeStream(of: (UploadProgress, ResumeToken.Cipher).self)
     // A failed piece must end the call even while the client sends nothing, because it may wait for a confirmation.
     let info: FileInfo? = try await withThrowingTaskGroup(of: FileInfo?.self) { group in
       group.addTask {
         defer { begun.finish() }
-        return try await self.receiveUpload(request, by: uploader, isForLeader: isForLeader, droppable) {
+        return try await self.receiveUpload(request, by: uploader, droppable) {
           begun.yield(($0.progress, $0.cipher))
         }
       }
@@ -64,7 +56,7 @@ extension FilesystemServiceHandler {
 
   private func receiveUpload(
     _ request: RPCAsyncSequence<Blocktree_V1_UploadRequest, any Error>, by uploader: ResumeToken.Uploader,
-    isForLeader: Bool, _ droppable: DroppableChange?,
+    _ droppable: DroppableChange?,
     didBegin: (UploadCall) -> Void
   ) async throws -> FileInfo {
     var messages: RPCAsyncSequence<Blocktree_V1_UploadRequest, any Error>.AsyncIterator = request.makeAsyncIterator()
@@ -77,7 +69,7 @@ extension FilesystemServiceHandler {
     let asked: OperationContext = try OperationContext(uploader.caller, header, content: nil, droppable: droppable)
     var call: UploadCall
     do throws(FilesystemError) {
-      var upload: Upload = try await self.parts.uploads.beginUpload(header, asked, isForLeader: isForLeader)
+      var upload: Upload = try await self.parts.uploads.beginStream(header, asked)
       if first.hasTotalByteCount, !first.resumesUpload { upload.announceSize(ofOnly: first) }
       call = try await UploadCall(upload, first, by: uploader)
     } catch {
@@ -102,7 +94,7 @@ extension FilesystemServiceHandler {
       try await call.receive(first)
       while let message = try await messages.next(isolation: #isolation) { try await call.receive(message) }
       try Task.checkCancellation()
-      return try await call.finish(isForLeader: isForLeader)
+      return try await call.finish()
     } catch {
       // A broken stream cancels this task. That causes errors, which say nothing about the upload.
       let failure: FilesystemError? = Task.isCancelled ? nil : error as? FilesystemError
@@ -111,28 +103,27 @@ extension FilesystemServiceHandler {
     }
   }
 
-  package func copy(
-    request: Blocktree_V1_CopyRequest, response: RPCWriter<Blocktree_V1_CopyResponse>, context: ServerContext
+  func copy(
+    _ request: Blocktree_V1_CopyRequest, _ response: RPCWriter<Blocktree_V1_CopyResponse>, _ invocation: Invocation,
+    _ context: ServerContext
   ) async throws {
-    let info: FileInfo = try await self.performStreamedWrite(context) { caller in
-      let call: CopyCall = try CopyCall(self, request, by: caller, droppable: self.droppableChange(context))
-      return try await call.run(isForLeader: self.isStreamForLeader) { position in
-        // The deadline has passed, or this node is stopping.
-        if context.cancellation.isCancelled { throw FilesystemError.sector(.notServing) }
-        try await response.write(.with { $0.copiedByteCount = position })
-      }
+    let call: CopyCall = try CopyCall(self, request, by: invocation.caller, droppable: invocation.droppable)
+    let info: FileInfo = try await call.run { position in
+      // The deadline has passed, or this node is stopping.
+      if context.cancellation.isCancelled { throw FilesystemError.sector(.notServing) }
+      try await response.write(.with { $0.copiedByteCount = position })
     }
     try await response.write(.with { $0.info = info.message })
   }
 
-  package func cancelUpload(
-    request: Blocktree_V1_CancelUploadRequest, context: ServerContext
-  ) async throws -> Blocktree_V1_CancelUploadResponse {
-    try await self.performStreamedWrite(context) { try await self.cancelUpload(request, by: .init($0, context)) }
-    return .init()
+  func cancelUpload(_ request: Blocktree_V1_CancelUploadRequest, _ invocation: Invocation)
+    async throws(FilesystemError) -> Blocktree_V1_CancelUploadResponse
+  {
+    try await self.deleteUpload(request, by: ResumeToken.Uploader(invocation))
+    return Blocktree_V1_CancelUploadResponse()
   }
 
-  func cancelUpload(_ request: Blocktree_V1_CancelUploadRequest, by uploader: ResumeToken.Uploader)
+  func deleteUpload(_ request: Blocktree_V1_CancelUploadRequest, by uploader: ResumeToken.Uploader)
     async throws(FilesystemError)
   {
     let claim: ResumeToken.Claim = try ResumeToken.Claim(token: request.resumeToken)
@@ -152,8 +143,8 @@ extension FilesystemServiceHandler {
 }
 
 extension ResumeToken.Uploader {
-  fileprivate init(_ caller: CallerIdentity, _ context: ServerContext) throws(FilesystemError) {
-    guard let credential = context.caller.credential else { throw .permissionDenied }
-    self.init(caller: caller, keyID: credential.keyID)
+  fileprivate init(_ invocation: Invocation) throws(FilesystemError) {
+    guard let credential = invocation.credential else { throw .permissionDenied }
+    self.init(caller: invocation.caller, keyID: credential.keyID)
   }
 }

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package import BlocktreeSchema
+internal import BlocktreeSchema
 internal import Foundation
-package import GRPCCore
+internal import GRPCCore
 internal import Inodes
 internal import Sectors
 internal import Support
@@ -11,20 +11,20 @@ internal import Transport
 internal import Trust
 
 extension FilesystemServiceHandler {
-  package func watch(
-    request: Blocktree_V1_WatchRequest, response: RPCWriter<Blocktree_V1_WatchResponse>, context: ServerContext
+  func watch(
+    _ request: Blocktree_V1_WatchRequest, _ response: RPCWriter<Blocktree_V1_WatchResponse>, _ call: Invocation,
+    _ context: ServerContext
   ) async throws {
-    let caller = try self.caller(context)
     let path = try TreePath(request: request.path)
     let wait = Duration.milliseconds(Int64(request.waitMs))
     guard wait <= WatchLimits.waitMax else { throw FilesystemError.invalid(field: "wait_ms") }
     // Our client library watches at the leader, which learns of changes first. Plain gRPC clients may call any member.
-    if self.sendsToLeader(context), !request.anyMember { try await self.filesystem.role.refuseIfFollowing() }
+    if self.runner.sendsToLeader(call), !request.anyMember { try await self.filesystem.role.refuseIfFollowing() }
     let options = WatchRequest(
       path, isRecursive: request.recursive, after: Array(request.position), wait: request.waitMs == 0 ? nil : wait)
     try await race {
       try await self.parts.watches.watch(
-        options, for: caller, confirm: { _ = try self.caller(context) },
+        options, for: call.caller, confirm: { try self.runner.confirmCaller(call) },
         report: { try await response.write($0.message) })
     } against: {
       // The client has ended the call, the connection is lost, or the server is shutting down. This error makes a

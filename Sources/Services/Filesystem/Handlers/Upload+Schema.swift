@@ -10,28 +10,28 @@ extension Uploads {
   ///
   /// - Parameter checkCaller: runs first. A short file shares the confirmation of its reads.
   func write(
-    _ messages: inout WriteMessages, _ request: OperationContext, isForLeader: Bool,
+    _ messages: inout WriteMessages, _ request: OperationContext,
     checkCaller: () async throws -> Void
   ) async throws -> FileInfo {
     guard messages.hasEndMessage, self.core.role.stores(self.core.sectors.generation) else {
       try await checkCaller()
-      return try await self.receive(&messages, request, isForLeader: isForLeader)
+      return try await self.receive(&messages, request)
     }
     _ = try await messages.next()
     // A single message can be handled again. So its commit can confirm its reads, which saves a round trip for each.
     return try await self.core.role.confirmingReads {
       try await checkCaller()
-      return try await self.receive(&messages, request, isForLeader: isForLeader)
+      return try await self.receive(&messages, request)
     }
   }
 
-  private func receive(_ messages: inout WriteMessages, _ request: OperationContext, isForLeader: Bool) async throws
+  private func receive(_ messages: inout WriteMessages, _ request: OperationContext) async throws
     -> FileInfo
   {
     let first: Blocktree_V1_WriteRequest = messages.first
     var upload: Upload
     do throws(FilesystemError) {
-      upload = try await self.beginUpload(first.header, request, isForLeader: isForLeader)
+      upload = try await self.beginStream(first.header, request)
     } catch {
       return try await self.answer(to: first.header, request, insteadOf: error) {
         while try await messages.next() != nil {}
@@ -42,7 +42,7 @@ extension Uploads {
     do {
       try await upload.receive(first.data, zeros: first.zeros)
       while let message = try await messages.next() { try await upload.receive(message.data, zeros: message.zeros) }
-      return try await upload.finish(first.header, messages.checksum, isForLeader: isForLeader)
+      return try await upload.finish(first.header, messages.checksum)
     } catch {
       await upload.abandon()
       throw error
@@ -66,16 +66,14 @@ extension Uploads {
   }
 
   /// Begins the upload of a stream.
-  ///
-  /// - Parameter isForLeader: whether the caller follows `NOT_LEADER`.
-  func beginUpload(
-    _ header: Blocktree_V1_WriteHeader, _ request: OperationContext, isForLeader: Bool
+  func beginStream(
+    _ header: Blocktree_V1_WriteHeader, _ request: OperationContext
   ) async throws(FilesystemError) -> Upload {
     let upload: Upload = try await self.core.confirmingStep { () async throws(FilesystemError) in
       try await self.beginUpload(header: header, request)
     }
     // A client that sent an operation id can resend the stream, so redirect it to the leader to save a hop.
-    if isForLeader, header.hasOperation { try await self.core.role.refuseIfFollowing() }
+    if !Call.current.waitsForLeader, header.hasOperation { try await self.core.role.refuseIfFollowing() }
     return upload
   }
 
@@ -118,7 +116,7 @@ extension Upload {
 
   /// Finishes the upload of a stream.
   mutating func finish(
-    _ header: Blocktree_V1_WriteHeader, _ checksum: ContentChecksum, isForLeader: Bool
+    _ header: Blocktree_V1_WriteHeader, _ checksum: ContentChecksum
   ) async throws -> FileInfo {
     let protectedFile: FileID? = self.request.protectedFile
     self.request = try OperationContext(
@@ -126,13 +124,9 @@ extension Upload {
     self.request.protectedFile = protectedFile
     // After an election, the client sends a short file to the new leader. Commits from here would keep losing against
     // the writes that the leader performs in the same directory.
-    let isSentAgain: Bool = isForLeader && header.hasOperation && !self.hasSealedPiece
-    return try await WriteForwardingVolume.$forwardsToLeader.withValue(
-      WriteForwardingVolume.forwardsToLeader && !isSentAgain
-    ) {
-      try await RetryBudget.begin { () async throws(FilesystemError) in
-        try await self.finish(modified: self.modificationTime)
-      }
+    let isSentAgain: Bool = !Call.current.waitsForLeader && header.hasOperation && !self.hasSealedPiece
+    return try await Call.step(forwarding: isSentAgain ? .never : nil) { () async throws(FilesystemError) in
+      try await self.finish(modified: self.modificationTime)
     }
   }
 }

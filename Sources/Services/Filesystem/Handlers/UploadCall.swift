@@ -8,7 +8,7 @@ internal import Inodes
 internal import Sectors
 internal import Trust
 
-/// One call of a resumable upload. The caller must end it with ``finish(isForLeader:)`` or ``end(after:)``.
+/// One call of a resumable upload. The caller must end it with ``finish()`` or ``end(after:)``.
 struct UploadCall: Sendable {
   let progress: UploadProgress
   let cipher: ResumeToken.Cipher
@@ -82,12 +82,12 @@ struct UploadCall: Sendable {
   }
 
   /// Gives the file its name, unless an earlier call has done so.
-  mutating func finish(isForLeader: Bool) async throws -> FileInfo {
+  mutating func finish() async throws -> FileInfo {
     guard self.validator.hasEndMessage else { throw FilesystemError.uploadIncomplete }
     guard self.overlap?.remainingByteCount ?? 0 == 0 else { throw FilesystemError.uploadGone }
     if self.wasCommitted { return try await self.earlierResult() }
     let info: FileInfo = try await self.upload.finish(
-      self.validator.header, self.validator.checksum, isForLeader: isForLeader)
+      self.validator.header, self.validator.checksum)
     // An earlier call whose token never reached the client has completed the operation with its own inode.
     if info.fileID != self.upload.fileID { try? await self.inode.delete(markVersion: self.markVersion) }
     return info

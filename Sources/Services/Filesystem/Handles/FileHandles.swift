@@ -121,8 +121,10 @@ struct FileHandles: Sendable {
   // MARK: Keeping
 
   /// Tells a file's cluster that the file is open, so that the cluster does not delete it.
-  func keepOpen(_ opened: [OpenInode], in generation: Generation) async throws(FilesystemError) {
-    let volume = try await self.core.volumes.volume(of: generation)
+  func keepOpen(_ opened: [OpenInode], in generation: Generation, forwards: Bool = Call.current.forwardsCommits)
+    async throws(FilesystemError)
+  {
+    let volume = try await self.core.volumes.volume(of: generation, forwardsCommits: forwards)
     do { try await volume.keepOpen(opened, closed: []) } catch {
       throw FilesystemError(error, sectorSize: volume.sectorSize)
     }
@@ -130,7 +132,7 @@ struct FileHandles: Sendable {
 
   /// Tells a file's cluster that the file is open; false if the cluster refuses that because the file was removed.
   func keepOpenUnlessRemoved(_ open: OpenInode) async throws(FilesystemError) -> Bool {
-    do throws(FilesystemError) { try await self.keepOpen([open], in: open.fileID.generation) } catch {
+    do throws(FilesystemError) { try await self.keepOpen([open], in: open.fileID.generation, forwards: true) } catch {
       // Another cluster also answers `permissionDenied` for files that do not exist.
       guard case .permissionDenied = error, try await self.core.newestRecord(open.fileID) == nil else { throw error }
       return false
@@ -277,7 +279,7 @@ struct FileHandles: Sendable {
   /// The lock that conflicts with a request; nil when none does, or the file was removed.
   func conflictingLock(against request: LockRequest, on file: FileID) async throws(FilesystemError) -> ConflictingLock?
   {
-    let volume = try await self.core.volumes.volume(of: file)
+    let volume = try await self.core.volumes.volume(of: file.generation, forwardsCommits: true)
     do { return try await volume.conflictingLock(against: request, on: file) } catch {
       if try await self.core.volumes.isCausedByRemoval(error, of: file, in: volume) { return nil }
       throw FilesystemError(error, sectorSize: volume.sectorSize)

@@ -41,33 +41,31 @@ struct OpenFileActor: ActorBehaviour {
   var headroom: DiskHeadroom = DiskHeadroom()
 
   mutating func receive(_ message: OpenFileActorMessage, in context: ActorContext<OpenFileActorMessage>) async {
+    let client: String? = if case .write(let ask) = message { ask.request.request.client } else { nil }
+    await Call.worker(client: client) { await self.handle(message) }
+    if case .close = message { context.stop() }
+  }
+
+  private mutating func handle(_ message: OpenFileActorMessage) async {
     switch message {
     case .write(let ask):
       // The caller no longer waits, so it may have given up its lock.
       if ask.isAnsweredOrAbandoned { return }
-      ask.reply(await Self.runForwardingToLeader { () throws(FilesystemError) in try await self.write(ask.request) })
+      do throws(FilesystemError) { ask.reply(.success(try await self.write(ask.request))) } catch {
+        ask.reply(.failure(error))
+      }
     case .lock(let ask):
       if ask.isAnsweredOrAbandoned { return }
-      let answer: Result<Bool, FilesystemError> = await Self.runForwardingToLeader { () throws(FilesystemError) in
-        try await self.changeLockReturningLoss(ask.request)
+      let answer: Result<Bool, FilesystemError>
+      do throws(FilesystemError) { answer = .success(try await self.changeLockReturningLoss(ask.request)) } catch {
+        answer = .failure(error)
       }
       if ask.request.queues { self.mayBeQueued = (try? answer.get()) == nil }
       ask.reply(answer)
-    case .releaseUnconfirmedLocks:
-      await WriteForwardingVolume.$forwardsToLeader.withValue(true) { await self.releaseUnconfirmedLocks() }
+    case .releaseUnconfirmedLocks: await self.releaseUnconfirmedLocks()
     case .close(let ask):
-      await WriteForwardingVolume.$forwardsToLeader.withValue(true) { await self.releaseLocksAndHandle() }
+      await self.releaseLocksAndHandle()
       ask.reply(())
-      context.stop()
-    }
-  }
-
-  /// Runs `body`, and forwards its changes to the leader of the cluster.
-  private static func runForwardingToLeader<Value>(
-    _ body: () async throws(FilesystemError) -> Value
-  ) async -> Result<Value, FilesystemError> {
-    do throws(FilesystemError) { return .success(try await WriteForwardingVolume.withLeaderForwarding(body)) } catch {
-      return .failure(error)
     }
   }
 
@@ -105,12 +103,6 @@ struct OpenFileActor: ActorBehaviour {
   }
 
   private mutating func write(_ write: OpenFileWrite) async throws(FilesystemError) -> FileInfo {
-    try await CommitPacing.working(for: write.request.client) { () async throws(FilesystemError) in
-      try await self.store(write)
-    }
-  }
-
-  private mutating func store(_ write: OpenFileWrite) async throws(FilesystemError) -> FileInfo {
     try self.requireOpen()
     guard self.file.permitted.contains(.write) else { throw .permissionDenied }
     if let former = write.precedingOperation, !self.file.writes.permits(write.request.operation, after: former) {

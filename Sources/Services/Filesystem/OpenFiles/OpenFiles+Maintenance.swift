@@ -93,7 +93,7 @@ extension OpenFiles {
       await self.keepOpen(files, in: generation)
     case .checkShares(let generation, let files):
       (subject, began) = (.shares(generation), self.now())
-      await WriteForwardingVolume.$forwardsToLeader.withValue(true) {
+      await Call.worker {
         await ShareReview.restrict(files, in: self.filesystem)
       }
     case .checkOwners(let process, let files):
@@ -153,9 +153,7 @@ extension OpenFiles {
   }
 
   private func leaderForwardingVolume(of generation: Generation) async -> (any Volume)? {
-    await WriteForwardingVolume.$forwardsToLeader.withValue(true) {
-      try? await self.filesystem.volumes.volume(of: generation)
-    }
+    try? await self.filesystem.volumes.volume(of: generation, forwardsCommits: true)
   }
 
   /// Tells the cluster that files are still open, and updates their keys. A new key cannot be found any more after a

@@ -130,9 +130,8 @@ extension OpenFiles {
     _ address: String, _ change: AttributeChange, _ request: OperationContext
   ) async throws(FilesystemError) -> FileInfo {
     let file = try self.findOpenFile(address, for: request.caller).file
-    return try await WriteForwardingVolume.withLeaderForwarding { () async throws(FilesystemError) in
-      try await self.parts.attributes.setAttributes(of: file, change, request.about(file.fileID))
-    }.seen(by: file.caller, file.access)
+    return try await self.parts.attributes.setAttributes(of: file, change, request.about(file.fileID)).seen(
+      by: file.caller, file.access)
   }
 
   package func extendedAttributes(
@@ -145,9 +144,8 @@ extension OpenFiles {
     _ name: String, of address: String, _ change: ExtendedAttributes.Change, _ request: OperationContext
   ) async throws(FilesystemError) -> FileInfo {
     let file = try self.findOpenFile(address, for: request.caller).file
-    return try await WriteForwardingVolume.withLeaderForwarding { () async throws(FilesystemError) in
-      try await self.parts.attributes.changeExtendedAttribute(name, of: file, change, request.about(file.fileID))
-    }.seen(by: file.caller, file.access)
+    return try await self.parts.attributes.changeExtendedAttribute(name, of: file, change, request.about(file.fileID))
+      .seen(by: file.caller, file.access)
   }
 
   private func changeContent(
@@ -205,10 +203,7 @@ extension OpenFiles {
   ) async throws(FilesystemError) -> ConflictingLock? {
     let file = try self.findOpenFile(address, for: caller).file
     let request = LockRequest(holder: file.holder, kind: kind, range: range, owner: file.principal)
-    return try await WriteForwardingVolume.withLeaderForwarding {
-      () async throws(FilesystemError) -> ConflictingLock? in
-      try await self.parts.handles.conflictingLock(against: request, on: file.fileID)
-    }
+    return try await self.parts.handles.conflictingLock(against: request, on: file.fileID)
   }
 
   static func ask<Asked: Sendable, Value: Sendable>(

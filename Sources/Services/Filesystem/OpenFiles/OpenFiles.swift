@@ -303,10 +303,7 @@ package final class OpenFiles: Sendable {
     let file = found.inode.fileID
     let open = OpenInode(file, opening: .random())
     let filesystem = self.filesystem
-    let isKept = try await WriteForwardingVolume.withLeaderForwarding { () async throws(FilesystemError) in
-      try await self.parts.handles.keepOpenUnlessRemoved(open)
-    }
-    guard isKept else { return nil }
+    guard try await self.parts.handles.keepOpenUnlessRemoved(open) else { return nil }
     if try await filesystem.newestRecord(file) != nil { return ClusterRegisteredFile(open: open, found: found) }
     await self.releaseHandle(of: open)
     return nil
@@ -352,7 +349,7 @@ package final class OpenFiles: Sendable {
   }
 
   private func releaseHandle(of open: OpenInode) async {
-    await WriteForwardingVolume.$forwardsToLeader.withValue(true) { await self.parts.handles.releaseHandle(of: open) }
+    await Call.worker { await self.parts.handles.releaseHandle(of: open) }
   }
 
   /// The owner must already exist. So an open file cannot own itself, even indirectly, which would keep it open

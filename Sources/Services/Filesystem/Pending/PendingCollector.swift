@@ -110,7 +110,7 @@ package struct PendingCollector: Sendable {
       if mark.directory.generation == self.core.sectors.generation {
         guard member.freeze == .open else { continue }
         // The leader may have no filesystem service, so do not leave this to the leader.
-        let isRemoved = try await WriteForwardingVolume.withLeaderForwarding { () async throws(FilesystemError) in
+        let isRemoved = try await Call.worker { () async throws(FilesystemError) in
           try await self.removeNameless(record)
         }
         guard isRemoved else { continue }

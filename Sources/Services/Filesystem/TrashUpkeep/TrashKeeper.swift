@@ -23,7 +23,7 @@ package struct TrashKeeper: Sendable {
     func couldNotKeepFile(_ error: FilesystemError, writer: TreePath?, in filesystem: Filesystem) async {
       let deletion: EarlyDeletion = EarlyDeletion(
         itemCount: 1, limit: nil, writer: writer, refusal: error.status.message)
-      await WriteForwardingVolume.$forwardsToLeader.withValue(true) {
+      await Call.worker {
         await self.earlyDeletions.add(deletion, in: filesystem)
       }
     }

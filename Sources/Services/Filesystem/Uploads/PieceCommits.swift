@@ -100,7 +100,7 @@ final class PieceCommits: Sendable {
         failure = error
       }
       ReadConfirmation.requireNewConfirmation()
-      let newest = try await WriteForwardingVolume.withLeaderForwarding(waitsForLeader: true) {
+      let newest = try await Call.worker(forwarding: .commitsAndWaitsForLeader) {
         () async throws(FilesystemError) in try await self.filesystem.newestRecord(self.file)
       }
       guard let newest, self.signedDigests.withLock({ $0.contains(newest.acceptanceDigest) }) else { throw failure }

@@ -372,7 +372,7 @@ private struct Watch {
   private func withConfirmedReads<Value>(
     _ body: () async throws(FilesystemError) -> Value
   ) async throws(FilesystemError) -> Value {
-    try await WriteForwardingVolume.withLeaderForwarding(waitsForLeader: true) { () async throws(FilesystemError) in
+    try await Call.worker(forwarding: .commitsAndWaitsForLeader) { () async throws(FilesystemError) in
       try await self.filesystem.role.confirmingReads(body)
     }
   }
@@ -381,7 +381,7 @@ private struct Watch {
   private mutating func checkPath() async throws(FilesystemError) -> [WatchEvent] {
     let (path, caller) = (self.request.path, self.caller)
     do throws(FilesystemError) {
-      return try await WriteForwardingVolume.withLeaderForwarding(waitsForLeader: true) {
+      return try await Call.worker(forwarding: .commitsAndWaitsForLeader) {
         () async throws(FilesystemError) -> [WatchEvent] in
         if var watch = self.file {
           let events = try await watch.events()

@@ -60,7 +60,7 @@ extension Node {
       remotePrincipals: RemotePrincipalCheck(principals: discovery.principals, lookup: discovery.lookup),
       removal: member?.removal, protocolCheck: ProtocolCheck(context, servicesOfCaller: marks))
     var tables: [Trust.Service: any CallTable] = [.discovery: discovery.handler]
-    tables[.filesystem] = files
+    tables[.filesystem] = files.map(OperationTable.files)
     tables[.sector] = member?.sectorHandler
     let messages = MessageRelayServiceHandler(
       hub, judge, own: BuiltInMessageServices(tables) { try await admission.admit($0) },

@@ -5,6 +5,7 @@ internal import GRPCProtobuf
 package import Logging
 internal import NIOCore
 internal import Support
+internal import Traces
 internal import Transport
 internal import Trust
 
@@ -46,8 +47,14 @@ package struct FailureInterceptor: ServerInterceptor {
     return response
   }
 
-  /// Logs an error, and returns the status that the caller gets for it.
+  /// Records an error in the log and in the call's span, and returns the status that the caller gets for it.
   func report(_ error: any Error, _ context: ServerContext) -> RPCError {
+    let failure: RPCError = self.log(error, context)
+    RecordedSpan.current?.fail(failure)
+    return failure
+  }
+
+  private func log(_ error: any Error, _ context: ServerContext) -> RPCError {
     let failure: RPCError =
       switch error {
       case let error as RPCError where error.isWrongRequestMessageCount:

@@ -8,6 +8,7 @@ internal import Inodes
 internal import Links
 internal import Relay
 internal import Sectors
+internal import Traces
 internal import Transport
 internal import Trust
 
@@ -61,7 +62,6 @@ extension Node {
     var handlers = components.memberHandlers
     if let router { handlers.append(router.handler) }
     if let carrier { handlers.append(carrier.messageServiceHandler) }
-    if let files = components.clients?.files { handlers += [files, WebLinkServiceHandler(files)] }
     if let sectors = components.member?.sectorHandler { handlers.append(sectors) }
     if let clients = components.clients {
       handlers += [
@@ -73,14 +73,14 @@ extension Node {
     handlers.append(
       links.handler(outboundLinks, transport, components.clients?.discovery.operators, pool: context.network.pool))
     handlers += try self.standardHandlers(describing: handlers, components, context)
-    var interceptors: [any ServerInterceptor] = [FailureInterceptor(logger: self.logger)]
-    if components.clients != nil {
-      interceptors = self.traceInterceptors + interceptors
-      self.serveWithoutRuntime(handlers, transport)
-    }
+    let tables: [OperationTable] = components.clients?.files.map { [.files($0), .webLinks($0)] } ?? []
+    transport.serveWithoutRuntime(
+      (handlers as [Any] + tables).flatMap { ($0 as? any SingleRequestMethodProvider)?.singleRequestMethods ?? [] },
+      tables.flatMap(\.clientStreamingCalls))
     return NodeServer(
       context: context, components: components, transport: transport,
-      server: GRPCServer(transport: transport, services: handlers, interceptors: interceptors),
+      server: GRPCServer(
+        transport: transport, services: handlers, interceptors: [FailureInterceptor(logger: self.logger)]),
       outboundLinks: outboundLinks,
       dialableAddresses: addresses)
   }
@@ -99,7 +99,7 @@ extension Node {
       group: context.eventLoops, limits: self.configuration.limits, prefaced: links.incomingLinkRouter,
       links: links.registry,
       directMethods: MessageRelayServiceHandler.directMethods + MemberServiceHandler.directMethods
-        + FilesystemServiceHandler.directMethods + SectorServiceHandler.directMethods,
+        + OperationTable.directMethods + SectorServiceHandler.directMethods,
       policy: policy, countFields: MessageFieldCounter.countFields(_:to:limit:),
       serves: components.mayConnect, needs: needs, logger: self.logger)
   }
@@ -108,6 +108,9 @@ extension Node {
   private func callPolicy(_ components: ServerComponents, _ context: NodeContext) -> ServerCallHooks {
     var policy = ServerCallHooks()
     policy.observer = CallMetrics(context.metrics)
+    if let traces, components.clients != nil {
+      policy.beginSpan = { CallSpans(recorder: traces).begin($0, by: $1, $2) }
+    }
     policy.methodsWithFewFields = [
       Blocktree_V1_FilesystemService.Method.Write.descriptor, Blocktree_V1_InvitationService.Method.Invite.descriptor,
       Blocktree_V1_FilesystemService.Method.Upload.descriptor, Blocktree_V1_ExposureService.Method.Expose.descriptor,
@@ -139,7 +142,7 @@ extension Node {
     let node: String = String(path.description.prefix(200))
     var messages: [String: String] = [:]
     if components.member != nil, components.filesystem == nil {
-      for service in [Blocktree_V1_FilesystemService.descriptor, Blocktree_V1_WebLinkService.descriptor] {
+      for service in OperationTable.services {
         messages[service.fullyQualifiedService] =
           "The node \(node) only stores data, and lacks the service 'filesystem'."
       }
@@ -171,20 +174,12 @@ extension Node {
     }
     var router: RPCRouter<NodeServerTransport> = RPCRouter()
     for handler in handlers { handler.registerMethods(with: &router) }
-    let names: Set<String> = Set(router.methods.map(\.service.fullyQualifiedService))
+    var names: Set<String> = Set(router.methods.map(\.service.fullyQualifiedService))
+    if components.clients?.files != nil { names.formUnion(OperationTable.services.map(\.fullyQualifiedService)) }
     let reflection = ReflectionService(reflection: try SchemaReflection(hosted: Array(names)))
     return [
       HealthService(state: components.health, services: names), reflection,
       AlphaReflectionService(service: reflection),
     ]
-  }
-
-  /// Lets the transport serve the calls in the services' tables without the gRPC runtime. Does nothing if requests are
-  /// traced, because only the runtime runs the interceptors for that.
-  private func serveWithoutRuntime(_ services: [any RegistrableRPCService], _ transport: NodeServerTransport) {
-    guard self.traces == nil else { return }
-    transport.serveWithoutRuntime(
-      services.flatMap { ($0 as? any SingleRequestMethodProvider)?.singleRequestMethods ?? [] },
-      services.flatMap { ($0 as? any CallTable)?.clientStreamingCalls ?? [] })
   }
 }

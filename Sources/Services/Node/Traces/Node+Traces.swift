@@ -40,9 +40,6 @@ extension Node {
       processAttributes: about.sorted { $0.key < $1.key }, logger: self.logger
     ).run()
   }
-
-  /// The interceptors for traces. They must come before those that read a call.
-  var traceInterceptors: [any ServerInterceptor] { self.traces.map { [RequestTracingInterceptor(recorder: $0)] } ?? [] }
 }
 
 extension TraceRecorder {

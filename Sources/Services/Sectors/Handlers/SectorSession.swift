@@ -118,9 +118,8 @@ struct SectorSession: SessionService {
     _ operations: [Blocktree_V1_SectorOperation], _ answers: SessionAnswerSender<Answer>,
     recordedBy traces: SessionTraces
   ) async -> Bool {
-    let service = Blocktree_V1_SectorService.descriptor.fullyQualifiedService
     let spans = operations.map { operation in
-      operation.operation.flatMap { traces.begin($0, operation.id, of: service) }
+      operation.method.flatMap { traces.begin($0.fullyQualifiedMethod, operation.id) }
     }
     guard spans.contains(where: { $0 != nil }) else { return false }
     let answers = answers.observing { answer, index in

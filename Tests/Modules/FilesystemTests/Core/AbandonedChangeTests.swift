@@ -114,7 +114,7 @@ struct AbandonedChangeTests {
         ($0.source, $0.header.path, $0.header.writeMode) = ("/f", "/c", .create)
       }
       let call = try CopyCall(gone.handler, copy, by: gone.caller, droppable: gone.droppable)
-      await #expect(throws: self.dropped) { try await call.run(isForLeader: true) { _ in } }
+      await #expect(throws: self.dropped) { try await call.run { _ in } }
       #expect(try await versions() == before)
       #expect(self.dropCount(filesystem) == changes.count + 4)
     }

@@ -55,14 +55,14 @@ struct FollowerTests {
       let own = scene.own
       own.refuse(.notLeader(nil))
       own.interrupt(after: 3) { own.open() }
-      let record = try await WriteForwardingVolume.withLeaderForwarding(waitsForLeader: true) {
+      let record = try await Call.worker(forwarding: .commitsAndWaitsForLeader) {
         () async throws(SectorError) in
         try await scene.volume.record(.rootDirectory)
       }
       #expect(record != nil && own.endInterruption())
       own.refuse(.notLeader(nil))
       await #expect(throws: SectorError.notLeader(nil)) {
-        try await WriteForwardingVolume.withLeaderForwarding { () async throws(SectorError) in
+        try await Call.worker { () async throws(SectorError) in
           try await scene.volume.record(.rootDirectory)
         }
       }

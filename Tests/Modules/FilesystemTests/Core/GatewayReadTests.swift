@@ -45,7 +45,8 @@ struct GatewayReadTests {
       for moment in 0... {
         try await member.put("/f", old)
         gate.interrupt(after: moment) { await #expect(throws: Never.self) { try await member.put("/f", new) } }
-        let response = try await handler.readInOneMessage(.with { $0.path = "/f" }, InProcessDomain.owner)
+        let response = try await handler.readInOneMessage(
+          .with { $0.path = "/f" }, Invocation(caller: InProcessDomain.owner))
         #expect([old, new].contains(Array(response.data)), "at moment \(moment)")
         guard gate.endInterruption() else { return #expect(moment > 1) }
       }

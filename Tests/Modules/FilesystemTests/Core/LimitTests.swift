@@ -138,17 +138,19 @@ struct RequestTests {
       let ann = try domain.principal(.user, "/ann")
       try await filesystem.add(ann)
       let credential = ann.credential
-      let session = try FilesystemSession(self.handler(filesystem), .credential(credential))
+      let call = Invocation(caller: credential.identity, credential: credential)
+      let session = FilesystemSession(self.handler(filesystem), [], call)
       let request = Blocktree_V1_FilesystemServiceSessionRequest.with {
         $0.operations = [.with { $0.stat = .with { $0.path = "/" } }]
       }
       #expect(try session.operations(in: request).count == 1)
       try await filesystem.removeCredential("/ann")
       #expect(throws: FilesystemError.permissionDenied) { try session.operations(in: request) }
-      #expect(throws: FilesystemError.permissionDenied) {
-        try FilesystemSession(self.handler(filesystem), .credential(credential))
+      await #expect(throws: FilesystemError.permissionDenied) {
+        try await self.handler(filesystem).runner.reading(call) { _ in }
       }
-      #expect(try FilesystemSession(self.handler(filesystem), .anonymous).operations(in: request).count == 1)
+      let anonymous = FilesystemSession(self.handler(filesystem), [], Invocation(caller: .anonymous))
+      #expect(try anonymous.operations(in: request).count == 1)
     }
   }
 
@@ -171,7 +173,7 @@ struct RequestTests {
         descriptor: Blocktree_V1_FilesystemService.Method.Write.descriptor, remotePeer: "", localPeer: "",
         cancellation: .init())
       await #expect(throws: FilesystemError.invalidWrite(.operationOfSeveralSteps)) {
-        try await self.handler(filesystem).write(request: RPCAsyncSequence(wrapping: messages), context: context)
+        try await self.handler(filesystem).write(RPCAsyncSequence(wrapping: messages), Invocation(context))
       }
     }
   }

@@ -44,15 +44,21 @@ struct ReadTurnTests {
       var search = try await EntrySearch(request, handler.parts.listings, for: Self.owner, abandonment: abandonment)
       abandonment.abandon()
       await #expect(throws: Self.notServing) { try await search.page() }
-      await #expect(throws: Self.notServing) { try await handler.list(Self.listing, Self.owner, abandonment) }
       await #expect(throws: Self.notServing) {
-        try await handler.readInOneMessage(.with { $0.path = "/large" }, Self.owner, abandonment)
+        try await handler.list(Self.listing, Invocation(caller: Self.owner, abandonment: abandonment))
+      }
+      await #expect(throws: Self.notServing) {
+        try await handler.readInOneMessage(
+          .with { $0.path = "/large" }, Invocation(caller: Self.owner, abandonment: abandonment))
       }
       var short = Self.listing
       short.pageSize = 5
-      #expect(try await handler.list(short, Self.owner, abandonment).entries.count == 5)
       #expect(
-        try await handler.readInOneMessage(.with { $0.path = "/many/0" }, Self.owner, abandonment).data == Data([1]))
+        try await handler.list(short, Invocation(caller: Self.owner, abandonment: abandonment)).entries.count == 5)
+      #expect(
+        try await handler.readInOneMessage(
+          .with { $0.path = "/many/0" }, Invocation(caller: Self.owner, abandonment: abandonment)
+        ).data == Data([1]))
       let dropped = handler.filesystem.overload.droppedReads.load(ordering: .relaxed)
       #expect(dropped == 3)
     }
@@ -68,7 +74,8 @@ struct ReadTurnTests {
         let step = ReadStep(of: nil, hasBegun: false, abandonment: nil, computesOnEventLoop: false, poolThreadCount: 1)
         let blocking = [step.turnIfFree(), step.turnIfFree()]
         let abandonment = CallAbandonment()
-        async let dropped = try? handler.list(Self.listing, Self.owner, abandonment).entries.count
+        async let dropped = try? handler.list(Self.listing, Invocation(caller: Self.owner, abandonment: abandonment))
+          .entries.count
         // Yielding sees the listing wait even if this thread is too slow for a timer.
         let end = ContinuousClock.now + .seconds(30)
         while counts.waitingReads.load(ordering: .relaxed) == 0, ContinuousClock.now < end { await Task.yield() }
@@ -76,7 +83,9 @@ struct ReadTurnTests {
         for turn in blocking { turn?.end() }
         var entryCounts: [Int?] = [await dropped]
         await withTaskGroup(of: Int?.self) { tasks in
-          for _ in 0..<50 { tasks.addTask { try? await handler.list(Self.listing, Self.owner, nil).entries.count } }
+          for _ in 0..<50 {
+            tasks.addTask { try? await handler.list(Self.listing, Invocation(caller: Self.owner)).entries.count }
+          }
           for await count in tasks { entryCounts.append(count) }
         }
         return entryCounts

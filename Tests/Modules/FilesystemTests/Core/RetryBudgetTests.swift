@@ -16,7 +16,7 @@ struct RetryBudgetTests {
     try await InProcessDomain.withFilesystem { (_: InProcessDomain, filesystem: Filesystem) async throws in
       var attemptCount = 0
       do throws(FilesystemError) {
-        try await RetryBudget.begin { () async throws(FilesystemError) in
+        try await Call.step { () async throws(FilesystemError) in
           try await Retry.onConflict { () async throws(FilesystemError) -> Void? in
             try await filesystem.retryingPathLookup { () async throws(FilesystemError) -> Void? in
               try await Retry.onConflict { () async throws(FilesystemError) -> Void? in
@@ -68,7 +68,7 @@ struct RetryBudgetTests {
     try await Self.withGateway { gateway, gate in
       gate.refuseCommits(.conflict(.rootDirectory, current: 1))
       await #expect(throws: FilesystemError.contended) {
-        try await RetryBudget.begin { () async throws(FilesystemError) in try await request.perform(by: gateway) }
+        try await Call.step { () async throws(FilesystemError) in try await request.perform(by: gateway) }
       }
       #expect(gate.refusedCommitCount == 1 + RetryBudget.retriesMax)
       gate.open()
@@ -134,14 +134,14 @@ struct RetryBudgetTests {
   /// Uses up the budget of the present operation, and returns the number of retries that were left.
   private static func takeRemainingRetries() async -> Int {
     var count = 0
-    while await RetryBudget.current?.beginRetry() ?? false { count += 1 }
+    while await Call.current.retryBudget?.beginRetry() ?? false { count += 1 }
     return count
   }
 
   /// Reads for a plain client while the first attempts find no leader. Returns the number of attempts.
   private static func readDuringElection(refusalCount: Int) async throws(SectorError) -> Int {
     var attemptCount = 0
-    return try await WriteForwardingVolume.withLeaderForwarding(waitsForLeader: true) {
+    return try await Call.worker(forwarding: .commitsAndWaitsForLeader) {
       () async throws(SectorError) -> Int in
       try await Retry.duringElection { () async throws(SectorError) -> Int in
         attemptCount += 1
@@ -153,7 +153,7 @@ struct RetryBudgetTests {
 
   @Test("A wait for an election takes one retry, however often it polls", arguments: [0, 1, 2])
   func election(refusalCount: Int) async throws {
-    let (attemptCount, remaining) = try await RetryBudget.begin(retriesMax: 3) {
+    let (attemptCount, remaining) = try await Call.step(RetryBudget(retriesMax: 3)) {
       () async throws(SectorError) -> (Int, Int) in
       let attemptCount = try await Self.readDuringElection(refusalCount: refusalCount)
       return (attemptCount, await Self.takeRemainingRetries())
@@ -165,7 +165,7 @@ struct RetryBudgetTests {
   @Test("An operation without retries left does not wait for an election")
   func electionWithoutRetries() async {
     await #expect(throws: SectorError.notLeader(nil)) {
-      try await RetryBudget.begin(retriesMax: 0) { () async throws(SectorError) -> Int in
+      try await Call.step(RetryBudget(retriesMax: 0)) { () async throws(SectorError) -> Int in
         try await Self.readDuringElection(refusalCount: 1)
       }
     }
@@ -178,7 +178,7 @@ struct RetryBudgetTests {
       let refusal = FilesystemError.sector(.quotaExceeded(quota))
       var attemptCount = 0
       do throws(FilesystemError) {
-        try await RetryBudget.begin(retriesMax: 3) { () async throws(FilesystemError) in
+        try await Call.step(RetryBudget(retriesMax: 3)) { () async throws(FilesystemError) in
           try await Retry.withRoom { () async throws(FilesystemError) -> Void in
             attemptCount += 1
             throw refusal
@@ -198,7 +198,7 @@ struct RetryBudgetTests {
   func lockWait() async {
     let start = ContinuousClock.now
     var attemptCount = 0
-    let remaining = await RetryBudget.begin(retriesMax: 1) { () async -> Int in
+    let remaining = await Call.step(RetryBudget(retriesMax: 1)) { () async -> Int in
       // Each attempt takes a second.
       try? await Retry.waiting(
         with: .whileLocked(timeout: .seconds(4)), now: { start + .seconds(attemptCount) }
@@ -217,11 +217,11 @@ struct RetryBudgetTests {
   @Test("Work that outlives its operation does not use the operation's budget")
   func backgroundWork() async {
     let (operation, end) = AsyncStream.makeStream(of: Void.self)
-    let work = await RetryBudget.begin {
-      #expect(RetryBudget.current != nil)
+    let work = await Call.step {
+      #expect(Call.current.retryBudget != nil)
       return Task {
         for await _ in operation {}
-        return RetryBudget.current == nil
+        return Call.current.retryBudget == nil
       }
     }
     end.finish()

@@ -72,7 +72,9 @@ struct TopDirectoryRetryTests {
       var write = request.write
       write.header.operation = .with { ($0.session, $0.sequence) = (Data(sender.session), 1) }
       let call = sender.droppable
-      for _ in 1...2 { _ = try await sender.handler.writeInOneMessage(write, sender.caller, call) }
+      for _ in 1...2 {
+        _ = try await sender.handler.writeInOneMessage(write, Invocation(caller: sender.caller, droppable: call))
+      }
       #expect(try await sender.filesystem.get("/site/new") == [97])
     }
   }

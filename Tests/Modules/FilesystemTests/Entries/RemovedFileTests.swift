@@ -160,18 +160,18 @@ struct RemovedFileTests {
       removal.path = "/f"
       removal.kind = .unchanged
       await #expect(throws: FilesystemError.invalid(field: "expected")) {
-        _ = try await handler.remove(removal, InProcessDomain.owner)
+        _ = try await handler.remove(removal, Invocation(caller: InProcessDomain.owner))
       }
       removal.expected.fileID = read.fileID.message
       removal.expected.version = read.version.rawValue
       for kind in [Blocktree_V1_RemoveKind.unspecified, .file, .any] {
         removal.kind = kind
         await #expect(throws: FilesystemError.invalid(field: "expected")) {
-          _ = try await handler.remove(removal, InProcessDomain.owner)
+          _ = try await handler.remove(removal, Invocation(caller: InProcessDomain.owner))
         }
       }
       removal.kind = .unchanged
-      _ = try await handler.remove(removal, InProcessDomain.owner)
+      _ = try await handler.remove(removal, Invocation(caller: InProcessDomain.owner))
       #expect(try await filesystem.names("/").contains("f") == false)
     }
   }

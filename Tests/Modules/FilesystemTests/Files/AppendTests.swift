@@ -27,7 +27,7 @@ struct AppendTests {
           for _ in 0..<4 {
             group.addTask {
               for _ in 0..<25 {
-                let info = try await handler.writeInOneMessage(request, InProcessDomain.owner)
+                let info = try await handler.writeInOneMessage(request, Invocation(caller: InProcessDomain.owner))
                 #expect(info.size > 0)
               }
             }

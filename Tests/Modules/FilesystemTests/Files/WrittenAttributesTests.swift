@@ -140,7 +140,8 @@ struct WrittenAttributesTests {
         stream.yield(.with { $0.totalByteCount = UInt64(byteCount) })
         stream.finish()
       }
-      let answer = try await Self.handler(process).write(RPCAsyncSequence(wrapping: messages), InProcessDomain.owner)
+      let answer = try await Self.handler(process).write(
+        RPCAsyncSequence(wrapping: messages), Invocation(caller: InProcessDomain.owner))
       #expect(answer.info.size == UInt64(byteCount) && answer.info.mode == 0o600 && answer.info.modifiedNs == 7)
     }
   }
@@ -154,7 +155,7 @@ struct WrittenAttributesTests {
         var request = Blocktree_V1_WriteRequest()
         request.header = Self.header(.atOffset)
         body(&request.header)
-        return try await Self.handler(process).writeInOneMessage(request, InProcessDomain.owner)
+        return try await Self.handler(process).writeInOneMessage(request, Invocation(caller: InProcessDomain.owner))
       }
       await #expect(throws: FilesystemError.invalid(field: "attributes")) { try await write { $0.path = "/file" } }
       await #expect(throws: FilesystemError.invalid(field: "mode")) {

@@ -26,7 +26,7 @@ struct CopyCallTests {
       ($0.source, $0.sourceToken, $0.header.path, $0.header.writeMode) = (source, token, "/copy", .create)
       ($0.header.operation.session, $0.header.operation.sequence) = (Data(sender.session), 1)
     }
-    return try await CopyCall(sender.handler, request, by: InProcessDomain.owner).run(isForLeader: true, report: report)
+    return try await CopyCall(sender.handler, request, by: InProcessDomain.owner).run(report: report)
   }
 
   @Test("A copy has one version of its source, and a retry returns the first result")
@@ -88,7 +88,7 @@ struct CopyCallTests {
           ($0.source, $0.header.path, $0.header.writeMode, $0.header.mode) = (source, name, .replace, mode)
         }
         let call = try CopyCall(one.handler, request, by: InProcessDomain.owner)
-        return try await call.run(isForLeader: true, report: { _ in }).rules
+        return try await call.run(report: { _ in }).rules
       }
       try await filesystem.put("/secret", [1], mode: 0o600)
       try await filesystem.put("/readable", [2], mode: 0o644)
@@ -139,7 +139,7 @@ struct CopyCallTests {
         let request = Blocktree_V1_CopyRequest.with {
           ($0.source, $0.header.path, $0.header.writeMode) = (source, "/site/d/copy", .create)
         }
-        _ = try await CopyCall(sender.handler, request, by: .principal(path("/ann"))).run(isForLeader: true) { _ in
+        _ = try await CopyCall(sender.handler, request, by: .principal(path("/ann"))).run { _ in
           var change = AttributeChange()
           change.mode = Mode(truncating: 0o600)
           _ = try await filesystem.setAttributes(path(source), follow: true, change, filesystem.asOwner)

@@ -31,7 +31,7 @@ struct DefaultTrashTests {
 
   private func trash(of directory: String = "/", _ sender: RequestSender) async throws -> [String] {
     let request = Blocktree_V1_ListRequest.with { ($0.path, $0.trash) = (directory, true) }
-    return try await sender.handler.list(request, sender.caller, nil).entries.map(\.name)
+    return try await sender.handler.list(request, sender.invocation).entries.map(\.name)
   }
 
   @Test("A plain request keeps the content, and a retry cannot make it permanent", arguments: changes)
@@ -60,7 +60,7 @@ struct DefaultTrashTests {
       let request = Blocktree_V1_CopyRequest.with {
         ($0.source, $0.header.path, $0.header.writeMode, $0.header.permanent) = ("/other", "/f", .replace, isPermanent)
       }
-      _ = try await CopyCall(sender.handler, request, by: sender.caller).run(isForLeader: true) { _ in }
+      _ = try await CopyCall(sender.handler, request, by: sender.caller).run { _ in }
       #expect(try await self.trash(sender).count == (isPermanent ? 0 : 1))
     }
   }

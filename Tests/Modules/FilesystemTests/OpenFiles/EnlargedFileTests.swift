@@ -26,7 +26,8 @@ struct EnlargedFileTests {
       let file = try await process.open("/file")
       func enlarge(to size: UInt64) async throws -> FileInfo {
         try await WrittenAttributesTests.handler(process).writeInOneMessage(
-          Self.request { ($0.header.openFile, $0.header.offset) = (file, size) }, InProcessDomain.owner)
+          Self.request { ($0.header.openFile, $0.header.offset) = (file, size) },
+          Invocation(caller: InProcessDomain.owner))
       }
       let former = try await enlarge(to: 3)
       #expect(former.size == 4)
@@ -49,7 +50,8 @@ struct EnlargedFileTests {
       ]
       for (field, request) in refused {
         await #expect(throws: FilesystemError.invalid(field: field)) {
-          try await WrittenAttributesTests.handler(process).writeInOneMessage(request, InProcessDomain.owner)
+          try await WrittenAttributesTests.handler(process).writeInOneMessage(
+            request, Invocation(caller: InProcessDomain.owner))
         }
       }
     }

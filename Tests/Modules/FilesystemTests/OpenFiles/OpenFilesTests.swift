@@ -674,8 +674,8 @@ struct OpenFilesTests {
       // The process's clock stands still, so the request would wait forever.
       await withServerContextRPCCancellationHandle { call in
         let waiting = Task {
-          try await FilesystemServiceHandler.cancellingWithCall {
-            try await process.lock(other, .exclusive, within: .seconds(10))
+          try await FilesystemServiceHandler.cancellingWithCall { () async throws(FilesystemError) in
+            try await process.files.lock(other, .exclusive, 0..<UInt64.max, within: .seconds(10), for: InProcessDomain.owner)
           }
         }
         call.cancel()

@@ -8,6 +8,7 @@ import Sectors
 import SwiftProtobuf
 import TestClusters
 import TestDomains
+import Testing
 import Transport
 import Trust
 
@@ -21,6 +22,12 @@ struct RequestSender {
   var abandonment: CallAbandonment?
 
   var droppable: DroppableChange? { DroppableChange(self.abandonment, in: self.filesystem) }
+
+  var invocation: Invocation {
+    Invocation(
+      caller: self.caller, requiresLeader: true, isInSession: true, abandonment: self.abandonment,
+      droppable: self.droppable)
+  }
 
   var filesystem: Filesystem { self.process.filesystem }
 
@@ -46,9 +53,9 @@ struct RequestSender {
   @discardableResult
   func send(_ text: String, id: UInt64 = 1) async throws -> Blocktree_V1_FileInfo {
     let message = try Blocktree_V1_FilesystemOperation(textFormatString: self.numbered(text, id))
-    var method: MethodDescriptor?
-    let result = try await self.handler.performOperation(
-      message.operation, self.caller, with: nil, droppable: self.droppable, method: &method)
+    let operation = try #require(message.operation)
+    let row = try #require(OperationTable.files(self.handler).sessionOperations.first { $0.matches(operation) })
+    let result = try await row.run(operation, self.invocation)
     return if case .info(let info) = result { info } else { .init() }
   }
 
@@ -57,8 +64,7 @@ struct RequestSender {
     let (messages, writer) = AsyncThrowingStream<Blocktree_V1_WriteRequest, any Error>.makeStream()
     for text in texts { writer.yield(try .init(textFormatString: self.numbered(text, id))) }
     writer.finish()
-    return try await self.handler.write(RPCAsyncSequence(wrapping: messages), self.caller, droppable: self.droppable)
-      .info
+    return try await self.handler.write(RPCAsyncSequence(wrapping: messages), self.invocation).info
   }
 
   private func numbered(_ text: String, _ sequence: UInt64) -> String {

@@ -178,7 +178,7 @@ struct LargeWriteTests {
       let (filesystem, data) = (site.rootFilesystem, Self.bytes(20 << 20))
       var upload = try await Self.begin("/site/file", filesystem)
       let write: @Sendable () async -> Void = {
-        _ = try? await CommitPacing.working(for: "editor") { try await filesystem.put("/small", [1]) }
+        _ = try? await Call.stream(forwarding: .never, client: "editor") { try await filesystem.put("/small", [1]) }
       }
       site.siteGate.beforeAnswer.withLock { $0 = write }
       try await upload.append(data)

@@ -46,7 +46,7 @@ struct ResumedUploadTests {
         })
       self.task = Task { [handler = sender.handler] in
         defer { reports.continuation.finish() }
-        try await handler.upload(RPCAsyncSequence(wrapping: requests.stream), by: uploader, isForLeader: true) {
+        try await handler.upload(RPCAsyncSequence(wrapping: requests.stream), by: uploader) {
           reports.continuation.yield($0)
         }
       }
@@ -103,7 +103,7 @@ struct ResumedUploadTests {
   private static func cancel(_ report: Report, _ sender: RequestSender, by uploader: ResumeToken.Uploader = uploader)
     async throws
   {
-    try await sender.handler.cancelUpload(.with { $0.resumeToken = report.resumeToken }, by: uploader)
+    try await sender.handler.deleteUpload(.with { $0.resumeToken = report.resumeToken }, by: uploader)
   }
 
   @Test("Another service continues, and a retry after a lost answer commits nothing")

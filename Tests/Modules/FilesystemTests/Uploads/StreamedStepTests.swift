@@ -60,7 +60,8 @@ struct StreamedStepTests {
       process.wait(pause)
       return .with { $0.data = Data(bytes[start..<min(start + pieceByteCount, bytes.count)]) }
     }
-    return try await handler.write(RPCAsyncSequence(wrapping: messages), InProcessDomain.owner).info.size
+    return try await handler.write(RPCAsyncSequence(wrapping: messages), Invocation(caller: InProcessDomain.owner)).info
+      .size
   }
 
   @Test(
@@ -136,7 +137,7 @@ struct StreamedStepTests {
         }
       }
       await #expect(throws: FilesystemError.fileChanged) {
-        _ = try await handler.write(RPCAsyncSequence(wrapping: messages), InProcessDomain.owner)
+        _ = try await handler.write(RPCAsyncSequence(wrapping: messages), Invocation(caller: InProcessDomain.owner))
       }
       let content = try await filesystem.get("/file")
       #expect(content == [9])

@@ -39,8 +39,8 @@ package struct OperationContext: Sendable {
   var preparedFile: PreparedFile?
   /// Nil unless this is a client's change by path.
   var droppable: DroppableChange?
-  /// For work that another task does for this operation; see `CommitPacing.client`.
-  let client: String? = CommitPacing.client
+  /// For work that another task does for this operation; see ``Call/client``.
+  let client: String? = Call.current.client
 
   package init(caller: CallerIdentity, operation: OperationID? = nil) {
     self.caller = caller

@@ -78,7 +78,8 @@ struct OperationResults: Sendable {
   ///
   /// - Returns: whether the operation was applied before it could be cancelled.
   func cancel(_ operation: OperationID, of principal: TreePath) async throws(FilesystemError) -> Bool {
-    let volume: any Volume = try await self.filesystem.volumes.volume(of: self.filesystem.sectors.generation)
+    let volume: any Volume = try await self.filesystem.volumes.volume(
+      of: self.filesystem.sectors.generation, forwardsCommits: true)
     var commit = Commit()
     commit.operations = [.init(id: operation, result: Self.cancelled)]
     commit.isForOtherCallers = true
@@ -98,7 +99,8 @@ struct OperationResults: Sendable {
   /// Stores a result in this process's own cluster, unless the operation has one there.
   func store(_ operation: IdentifiedOperation, about file: FileID) async throws(FilesystemError) {
     let digest: [UInt8] = try await RequestDigests(filesystem: self.filesystem).digest(of: operation, changing: [file])
-    let volume: any Volume = try await self.filesystem.volumes.volume(of: self.filesystem.sectors.generation)
+    let volume: any Volume = try await self.filesystem.volumes.volume(
+      of: self.filesystem.sectors.generation, forwardsCommits: true)
     var commit: Commit = Commit()
     commit.operations = [.init(id: operation.id, result: Self.encode(file), requestDigest: digest)]
     commit.isForOtherCallers = true

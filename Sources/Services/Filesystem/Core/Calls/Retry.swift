@@ -15,7 +15,7 @@ enum Retry {
   ) async throws(FilesystemError) -> Result {
     // Nearly all operations end here, and need no budget.
     if let result = try await body() { return result }
-    return try await RetryBudget.share { budget async throws(FilesystemError) -> Result in
+    return try await Self.sharingBudget { budget async throws(FilesystemError) -> Result in
       while await budget.beginRetry() {
         if let result = try await body() { return result }
       }
@@ -44,7 +44,7 @@ enum Retry {
   static func whileBusy<Value>(
     _ body: () async throws(FilesystemError) -> Value
   ) async throws(FilesystemError) -> Value {
-    try await RetryBudget.begin(retriesMax: RetryBudget.openFileRetriesMax) { () async throws(FilesystemError) in
+    try await Call.step(RetryBudget(retriesMax: RetryBudget.openFileRetriesMax)) { () async throws(FilesystemError) in
       try await Self.retrying(with: .whileBusy, body) { $0.isTemporary }
     }
   }
@@ -70,7 +70,7 @@ enum Retry {
   static func withRoom<Value>(
     _ body: () async throws(FilesystemError) -> Value, makeRoom: (FilesystemError) async -> Bool
   ) async throws(FilesystemError) -> Value {
-    try await RetryBudget.share { budget async throws(FilesystemError) in
+    try await Self.sharingBudget { budget async throws(FilesystemError) in
       try await Self.repeating(body) { error in
         guard await makeRoom(error) else { return false }
         return await budget.beginRetry()
@@ -92,11 +92,11 @@ enum Retry {
       // A distant member needs seconds to notice that its leader is gone.
       let start: ContinuousClock.Instant = firstFailure ?? .now
       firstFailure = start
-      guard case .notLeader = error, WriteForwardingVolume.waitsForLeader,
+      guard case .notLeader = error, Call.current.waitsForLeader,
         let pause = pauses.next(elapsed: .now - start)
       else { return false }
       defer { hasTakenRetry = true }
-      if !hasTakenRetry, let budget = RetryBudget.current { return await budget.beginRetry(after: pause) }
+      if !hasTakenRetry, let budget = Call.current.retryBudget { return await budget.beginRetry(after: pause) }
       return (try? await Task.sleep(for: pause)) != nil
     }
   }
@@ -140,7 +140,7 @@ enum Retry {
     with pauses: RetryPauses, _ body: () async throws(FilesystemError) -> Value,
     while isTemporary: (FilesystemError) -> Bool
   ) async throws(FilesystemError) -> Value {
-    try await RetryBudget.share { budget async throws(FilesystemError) in
+    try await Self.sharingBudget { budget async throws(FilesystemError) in
       var pauses = pauses
       let start = ContinuousClock.now
       return try await Self.repeating(body) { error in
@@ -148,6 +148,15 @@ enum Retry {
         return await budget.beginRetry(after: pause)
       }
     }
+  }
+
+  /// Runs `body` with the budget of the present operation. Outside of one, `body` is a step of its own.
+  private static func sharingBudget<Value>(
+    _ body: (RetryBudget) async throws(FilesystemError) -> Value
+  ) async throws(FilesystemError) -> Value {
+    if let budget = Call.current.retryBudget { return try await body(budget) }
+    let budget: RetryBudget = RetryBudget()
+    return try await Call.step(budget) { () async throws(FilesystemError) in try await body(budget) }
   }
 
   /// Runs `body` until it succeeds, or until `prepareRetry` returns false for its error. Throws that error.

@@ -7,8 +7,6 @@ private import struct Synchronization.Atomic
 /// All loops of an operation share its budget, also a loop inside of another one. With a limit for each loop, the
 /// limits would multiply. The loops are in `Retry.swift`.
 final class RetryBudget: Sendable {
-  @TaskLocal private static var shared: RetryBudget?
-
   /// The most retries of one operation. After that, the client can repeat the operation.
   static let retriesMax = 64
   /// The most retries of a change to an open file. Programs treat an error there as final.
@@ -20,45 +18,13 @@ final class RetryBudget: Sendable {
 
   private let retriesMax: Int
   private let retryCount = Atomic(0)
-  private let hasEnded = Atomic(false)
+  private let isOver = Atomic(false)
 
-  private init(retriesMax: Int) { self.retriesMax = retriesMax }
+  init(retriesMax: Int = RetryBudget.retriesMax) { self.retriesMax = retriesMax }
 
-  /// The budget of the present operation; nil outside of one. Background work that an operation has started does not
-  /// use the budget after the operation has ended.
-  static var current: RetryBudget? {
-    guard let shared, !shared.hasEnded.load(ordering: .relaxed) else { return nil }
-    return shared
-  }
+  var hasEnded: Bool { self.isOver.load(ordering: .relaxed) }
 
-  /// Runs an operation with a new budget.
-  static func begin<Value, Failure: Error>(
-    retriesMax: Int = RetryBudget.retriesMax, _ body: () async throws(Failure) -> Value
-  ) async throws(Failure) -> Value {
-    let budget = RetryBudget(retriesMax: retriesMax)
-    defer { budget.hasEnded.store(true, ordering: .relaxed) }
-    return try await Self.charging(budget, body)
-  }
-
-  /// Runs `body` with the budget of the present operation. Outside of one, `body` is an operation itself.
-  static func share<Value, Failure: Error>(
-    _ body: (RetryBudget) async throws(Failure) -> Value
-  ) async throws(Failure) -> Value {
-    if let current { return try await body(current) }
-    let budget = RetryBudget(retriesMax: Self.retriesMax)
-    defer { budget.hasEnded.store(true, ordering: .relaxed) }
-    return try await Self.charging(budget) { () async throws(Failure) in try await body(budget) }
-  }
-
-  /// Runs `body` with the budget of the operation that it works for, which can belong to another task.
-  static func charging<Value, Failure: Error>(
-    _ budget: RetryBudget?, _ body: () async throws(Failure) -> Value
-  ) async throws(Failure) -> Value {
-    func runBody() async -> Result<Value, Failure> {
-      do throws(Failure) { return .success(try await body()) } catch { return .failure(error) }
-    }
-    return try await Self.$shared.withValue(budget) { await runBody() }.get()
-  }
+  func end() { self.isOver.store(true, ordering: .relaxed) }
 
   /// Takes one retry from the budget, and waits until it may begin.
   ///

@@ -22,7 +22,7 @@ final class CommitCombiner: Sendable {
 
   private struct Batch: Sendable {
     var combined: CombinedCommit
-    var calls: [CallContext]
+    var calls: [BatchedCall]
     /// The task that began the batch sends it when this timer ends or is cancelled.
     let timer: Task<Void, Never>
     var waiters: [CheckedContinuation<Duty, Never>] = []
@@ -66,11 +66,11 @@ final class CommitCombiner: Sendable {
     _ commit: Commit, for caller: CallerIdentity, as role: Role, waitsForOne: Bool = false,
     send: (Commit) async throws(SectorError) -> CommitSuccess
   ) async throws(SectorError) -> CommitSuccess {
-    let call = CallContext()
+    let call = BatchedCall()
     guard !call.mayBeStale, let part = CombinedCommit(commit) else { return try await send(commit) }
     let key = Key(
       caller: caller, leaseHolder: commit.leaseHolder, hasOperations: commit.isForOtherCallers,
-      forwardsToLeader: WriteForwardingVolume.forwardsToLeader, unconfirmedTerm: call.confirmation?.unconfirmedTerm)
+      forwardsToLeader: call.call.forwardsCommits, unconfirmedTerm: call.confirmation?.unconfirmedTerm)
     let outcome: Outcome
     switch await self.enqueue(part, call, key, inFlightCountMax: waitsForOne ? 1 : Self.inFlightCountTarget) {
     case .answered(let shared): outcome = shared
@@ -81,7 +81,7 @@ final class CommitCombiner: Sendable {
       await timer.value
       defer { self.finish(key) }
       guard let batch = self.takeBatch(with: timer, key), !batch.waiters.isEmpty else { return try await send(commit) }
-      outcome = await CallContext.run(for: batch.calls, as: role) { () async -> Outcome in
+      outcome = await Call.batch(for: batch.calls, as: role) { () async -> Outcome in
         // The cancellation of this task must not fail the other parts. After `busy`, each is sent alone.
         if Task.isCancelled { return .failure(.busy) }
         do throws(SectorError) { return .success(try await send(batch.combined.commit)) } catch {
@@ -96,7 +96,7 @@ final class CommitCombiner: Sendable {
     return part.isAnswered(by: outcome) ? try outcome.get() : try await send(commit)
   }
 
-  private func enqueue(_ part: CombinedCommit, _ call: CallContext, _ key: Key, inFlightCountMax: Int) async -> Duty {
+  private func enqueue(_ part: CombinedCommit, _ call: BatchedCall, _ key: Key, inFlightCountMax: Int) async -> Duty {
     await withCheckedContinuation { (waiter: CheckedContinuation<Duty, Never>) in
       let role: Duty? = self.queues.withLock {
         self.add(part, call, waiter, inFlightCountMax, to: &$0[key, default: Queue()])
@@ -107,7 +107,7 @@ final class CommitCombiner: Sendable {
 
   /// Returns nil if another task will send the commit.
   private func add(
-    _ part: CombinedCommit, _ call: CallContext, _ waiter: CheckedContinuation<Duty, Never>, _ inFlightCountMax: Int,
+    _ part: CombinedCommit, _ call: BatchedCall, _ waiter: CheckedContinuation<Duty, Never>, _ inFlightCountMax: Int,
     to queue: inout Queue
   ) -> Duty? {
     if let last = queue.batches.indices.last, queue.batches[last].combined.add(part) {

@@ -7,9 +7,6 @@ private import Support
 
 /// Keeps the bulk commits of this process within the window of each cluster, so that small commits pass between them.
 final class CommitPacing: Sendable {
-  /// The address of the connection that the present task works for; nil for background work.
-  @TaskLocal static var client: String?
-
   /// A commit with at most this many bytes of blocks never waits.
   private static let unpacedByteCountMax: Int = LinkEstimate.windowByteCountMin / 2
   private static let clustersMax: Int = 256
@@ -20,20 +17,12 @@ final class CommitPacing: Sendable {
 
   init(_ smallWrites: SmallWrites) { self.smallWrites = smallWrites }
 
-  static func working<Value, Failure: Error>(for client: String?, _ body: () async throws(Failure) -> Value)
-    async throws(Failure) -> Value
-  {
-    func runBody() async -> Result<Value, Failure> {
-      do throws(Failure) { return .success(try await body()) } catch { return .failure(error) }
-    }
-    return try await Self.$client.withValue(client) { await runBody() }.get()
-  }
-
   /// The plan for the present task's writes to a volume. It can change at any time.
   func plan(for volume: any Volume) -> BulkPlan {
     BulkPlan(
       link: LinkEstimate(volume.roundTrips), linkWindowByteCount: self.pacer(of: volume).windowByteCount,
-      uploadCount: self.memory.uploadCount, hasSmallWrites: self.smallWrites.haveWaited(besides: Self.client, at: .now))
+      uploadCount: self.memory.uploadCount,
+      hasSmallWrites: self.smallWrites.haveWaited(besides: Call.current.client, at: .now))
   }
 
   /// Sends a commit in its turn, and measures it.
@@ -42,7 +31,7 @@ final class CommitPacing: Sendable {
   ) async throws(SectorError) -> CommitSuccess {
     let byteCount: Int = prepared.commit.blockByteCount
     let isSmall: Bool = prepared.commit.isSmall
-    func noteSmallWrite() { if let client = Self.client { self.smallWrites.note(by: client, at: .now) } }
+    func noteSmallWrite() { if let client = Call.current.client { self.smallWrites.note(by: client, at: .now) } }
     if isSmall { noteSmallWrite() } else { self.smallWrites.beginBulkCommit() }
     defer { if isSmall { noteSmallWrite() } else { self.smallWrites.endBulkCommit() } }
     guard byteCount > Self.unpacedByteCountMax else { return try await send() }

@@ -19,7 +19,7 @@ struct DirectoryChangeRequest: Sendable {
   /// The holder whose other requests alone may share a commit with this one. Otherwise the holder would get a recall
   /// for its own change, which could wait for that very change.
   var exclusiveLeaseHolder: LeaseHolderID? { self.onlyCreates ? nil : self.leaseHolder }
-  let call: CallContext = CallContext()
+  let call: BatchedCall = BatchedCall()
   /// Makes the change, and returns the inode that it is about. It is called again after a conflict, with newer data, so
   /// it must not keep state between calls.
   let work: @Sendable (inout Edit) async throws(FilesystemError) -> FileID?

@@ -117,7 +117,7 @@ package struct SiteEntryScan: Sendable {
 
     var outcomes: [FileID: EntryCopies.Outcome] = [:]
     if let directory = try await self.openDirectory(site.fileID) {
-      outcomes = try await WriteForwardingVolume.withLeaderForwarding { () async throws(FilesystemError) in
+      outcomes = try await Call.worker { () async throws(FilesystemError) in
         try await self.scan(directory, volume, sealer)
       }
     }

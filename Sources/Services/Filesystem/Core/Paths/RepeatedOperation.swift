@@ -103,9 +103,7 @@ struct RepeatedOperation: Sendable {
       let operation = self.request.identifiedOperation
     else { return }
     // The change is made, so a failure must not be reported.
-    try? await WriteForwardingVolume.withLeaderForwarding { () async throws(FilesystemError) in
-      try await self.core.results.store(operation, about: file)
-    }
+    try? await self.core.results.store(operation, about: file)
   }
 
   /// The answer if the operation was applied; nil if not. The request's path need not exist.

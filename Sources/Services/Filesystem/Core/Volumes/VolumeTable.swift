@@ -70,9 +70,13 @@ final class VolumeTable: Sendable {
     try await self.volume(of: file.generation)
   }
 
-  func volume(of generation: Generation) async throws(FilesystemError) -> any Volume {
+  /// - Parameter forwardsCommits: whether changes of this node's own cluster go to its leader. By default, the present
+  ///   call decides.
+  func volume(of generation: Generation, forwardsCommits: Bool = Call.current.forwardsCommits)
+    async throws(FilesystemError) -> any Volume
+  {
     if generation == self.own.generation {
-      return WriteForwardingVolume.forwardsToLeader ? self.state.withLock { $0.forwardingVolume } ?? self.own : self.own
+      return forwardsCommits ? self.state.withLock { $0.forwardingVolume } ?? self.own : self.own
     }
     guard let others, let directory = self.state.withLock({ $0.directories[generation] }) else {
       throw .sector(.unreachable(generation))

@@ -17,26 +17,6 @@ internal import Trust
 /// `LeaderOnlyHeader`. But they cannot repeat changes to open files and some streamed writes there. So this process
 /// sends the commits of these to the leader.
 struct WriteForwardingVolume: Volume {
-  /// Whether this task forwards changes to the leader: see `VolumeTable.volume(of:)`.
-  @TaskLocal static var forwardsToLeader = false
-  /// Whether this task's reads wait for the end of an election, because the client knows no other process to ask.
-  @TaskLocal static var waitsForLeader = false
-
-  /// Runs `body`, and forwards its changes to the leader.
-  ///
-  /// - Parameter waitsForLeader: whether to wait up to three seconds for the end of an election.
-  static func withLeaderForwarding<Value, Failure: Error>(
-    waitsForLeader: Bool = false, _ body: () async throws(Failure) -> Value
-  ) async throws(Failure) -> Value {
-    func runBody() async -> Result<Value, Failure> {
-      do throws(Failure) { return .success(try await body()) } catch { return .failure(error) }
-    }
-    let waits = waitsForLeader || Self.waitsForLeader
-    return try await Self.$forwardsToLeader.withValue(true) {
-      await Self.$waitsForLeader.withValue(waits) { await runBody() }
-    }.get()
-  }
-
   let own: any Volume
   let remoteVolumes: any RemoteVolumeSource
   /// The directory that the cluster serves.

@@ -49,7 +49,7 @@ struct RoomMaker: Sendable {
     }
     guard request.reach != .nothing, self.mayFindItems else { return false }
     // A leader with a full disk hands over. Do not forward deletions then, because the new leader may have room.
-    return await WriteForwardingVolume.$forwardsToLeader.withValue(quota != nil) {
+    return await Call.worker(forwarding: quota == nil ? .never : .commits) {
       let deadline: ContinuousClock.Instant = .now + LockLimits.lease + .seconds(2)
       repeat {
         do throws(FilesystemError) { return try await self.makeRoom(for: commit, request, exceeding: quota) } catch {

@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package import GRPCCore
+package import GRPCProtobuf
+package import Traces
+
+/// The stages that every call passes, whether it arrives by itself, within a message, or in a session. Each stage
+/// wraps the ones below it:
+///
+/// 1. **Trace**, if the call is sampled.
+/// 2. **Map the error** to a status, and log faults.
+/// 3. **Admit** the caller.
+/// 4. **Confirm the caller** again, after the answer was read: see ``CallerCheck``.
+/// 5. **Run** the row of the service's ``CallTable``, which also confirms the state that it has read.
+enum CallPipeline {
+  /// Performs a call that has a stream of its own.
+  ///
+  /// - Parameter answers: confirms the caller before each message, and before the status.
+  static func perform(
+    _ context: ServerContext, _ hooks: ServerCallHooks, span: RecordedSpan?, answers: AnswerWriter,
+    run: (AnswerWriter, ServerContext) async throws -> Void
+  ) async {
+    await Self.tracing(in: span) {
+      do {
+        try await hooks.admit?(context)
+        try await run(answers, context)
+      } catch {
+        answers.fail(hooks.makeRPCError(error, context))
+      }
+    }
+  }
+
+  /// Performs a call that has arrived within a message. The message's own call traces it, and maps its error.
+  static func performNested(
+    _ context: ServerContext, admit: (ServerContext) async throws -> Void, run: () async throws -> [UInt8]
+  ) async throws -> [UInt8] {
+    try await admit(context)
+    let answer: [UInt8]
+    do { answer = try await run() } catch { throw context.callerCheck?.refusalOfFailure() ?? error }
+    if let refusal = context.callerCheck?.refusalOfAnswer() { throw refusal }
+    return answer
+  }
+
+  fileprivate static func tracing<Value>(in span: RecordedSpan?, _ body: () async -> Value) async -> Value {
+    guard let span else { return await body() }
+    defer { span.end() }
+    return await span.runAsCurrent(body)
+  }
+}
+
+/// The stages of ``CallPipeline`` for the operations of one session, whose stream was admitted as a call.
+package struct SessionPipeline: Sendable {
+  /// Nil if tracing is off.
+  package let traces: SessionTraces?
+  private let observer: (any OperationObserver)?
+  private let callerCheck: CallerCheck?
+  private let refusal: GoogleRPCStatus
+
+  /// - Parameter refusal: the answer for a caller that was removed.
+  package init(
+    traces: SessionTraces?, observer: (any OperationObserver)?, callerCheck: CallerCheck?, refusal: GoogleRPCStatus
+  ) {
+    (self.traces, self.observer, self.callerCheck, self.refusal) = (traces, observer, callerCheck, refusal)
+  }
+
+  /// - Parameters:
+  ///   - method: the call that does the same as the operation.
+  ///   - mayRemoveCaller: whether the operation can end its own caller's access. Its success is then always reported.
+  package func perform<Answer, Failure: StatusConvertible>(
+    _ method: MethodDescriptor, id: UInt64, mayRemoveCaller: Bool, run: () async throws(Failure) -> Answer
+  ) async -> Result<Answer, GoogleRPCStatus> {
+    let start: ContinuousClock.Instant? = self.observer?.observesSuccesses == true ? .now : nil
+    let span: RecordedSpan? = self.traces?.begin(method.fullyQualifiedMethod, id)
+    return await CallPipeline.tracing(in: span) {
+      var result: Result<Answer, GoogleRPCStatus>
+      do throws(Failure) { result = .success(try await run()) } catch { result = .failure(error.status) }
+      let isAlwaysReported: Bool = if case .success = result { mayRemoveCaller } else { false }
+      if !isAlwaysReported, self.callerCheck?.refusalOfAnswer() != nil { result = .failure(self.refusal) }
+      var failure: OperationFailure?
+      if case .failure(let status) = result { failure = OperationFailure(status) }
+      if let failure { span?.fail(failure.reason) }
+      if start != nil || failure != nil { self.observer?.operationEnded(method, failure, since: start) }
+      return result
+    }
+  }
+}
