@@ -28,6 +28,7 @@ final class CallDispatcher: Sendable {
     let descriptor: MethodDescriptor
     /// Whether a ``StreamReceiver`` handles the messages.
     let isDirect: Bool
+    let takesTurns: Bool
     let requestCheck: ServerCallHooks.RequestCheck?
     /// Serves the method's calls faster, without the gRPC runtime; nil if the runtime must serve them.
     var singleRequestMethod: SingleRequestMethod?
@@ -66,7 +67,7 @@ final class CallDispatcher: Sendable {
     for descriptor in descriptors + single.map(\.descriptor) + streamed.map(\.descriptor) {
       methods[path(descriptor)] = Method(
         descriptor: descriptor, isDirect: self.directMethods.contains(descriptor),
-        requestCheck: self.callHooks.makeRequestCheck?(descriptor))
+        takesTurns: self.callHooks.takesTurns(descriptor), requestCheck: self.callHooks.makeRequestCheck?(descriptor))
     }
     for method in single { methods[path(method.descriptor)]?.singleRequestMethod = method }
     for method in streamed { methods[path(method.descriptor)]?.streamedRequestMethod = method }
@@ -100,7 +101,7 @@ final class CallDispatcher: Sendable {
       }
       stream.requestCheck = method.requestCheck
       if let single = method.singleRequestMethod {
-        self.serveSingleRequest(stream, single, connection.identity, workers)
+        self.serveSingleRequest(stream, single, takesTurn: method.takesTurns, connection.identity, workers)
       } else {
         self.serveStream(stream, method, connection.identity, workers, handler)
       }
@@ -121,13 +122,15 @@ final class CallDispatcher: Sendable {
   }
 
   private func serveSingleRequest(
-    _ stream: HTTP2Stream, _ method: SingleRequestMethod, _ identity: ConnectionIdentity, _ workers: CallWorkers
+    _ stream: HTTP2Stream, _ method: SingleRequestMethod, takesTurn: Bool, _ identity: ConnectionIdentity,
+    _ workers: CallWorkers
   ) {
     let eventLoop = workers.executor.eventLoop
     let call = ServedCall(
       stream, method.descriptor, port: nil, observer: self.callHooks.observer,
       answerMetadata: self.callHooks.answerMetadata, on: eventLoop)
     stream.owningCall = call
+    if takesTurn { call.takeTurns(as: identity.caller) }
     call.whenRequestComplete {
       let request = stream.popMessage()
       // The request must consist of exactly one message.
@@ -165,6 +168,7 @@ final class CallDispatcher: Sendable {
       answerMetadata: self.callHooks.answerMetadata, on: eventLoop)
     call.learnsOfDraining = self.callHooks.announcesDraining
     stream.owningCall = call
+    if method.takesTurns { call.takeTurns(as: identity.caller) }
     let direct: DirectStream? = port.map { DirectStream($0) }
     if let streamed = method.streamedRequestMethod {
       return self.run(call, identity, direct: direct, on: workers, streamed.serve)
@@ -196,13 +200,14 @@ final class CallDispatcher: Sendable {
       abandonment: call.abandonment, deadline: call.stream.head.timeout.map { call.start + $0 },
       flow: RequestFlow(answers.access), callerCheck: callerCheck)
     let span: RecordedSpan? = self.callHooks.beginSpan?(method, identity.caller, call.stream.head.metadata)
+    let turn: CallTurn? = call.turn
     workers.run {
       await withServerContextRPCCancellationHandle { cancellation in
         bound.value.handlerBegan(cancellation)
         var context: ServerContext = ServerContext(
           descriptor: method, remotePeer: origin.connection.remoteAddress, localPeer: "", cancellation: cancellation)
         context.transportSpecific = origin
-        await CallPipeline.perform(context, self.callHooks, span: span, answers: answers, run: serve)
+        await CallPipeline.perform(context, self.callHooks, span: span, turn: turn, answers: answers, run: serve)
       }
       if eventLoop.inEventLoop { bound.value.handlerEnded() } else { eventLoop.execute { bound.value.handlerEnded() } }
     }

@@ -10,19 +10,23 @@ package import Traces
 /// 1. **Trace**, if the call is sampled.
 /// 2. **Map the error** to a status, and log faults.
 /// 3. **Admit** the caller.
-/// 4. **Confirm the caller** again, after the answer was read: see ``CallerCheck``.
-/// 5. **Run** the row of the service's ``CallTable``, which also confirms the state that it has read.
+/// 4. **Take a turn**, if the event loop is busy: see ``CallTurn``. A session also takes one for each message.
+/// 5. **Confirm the caller** again, after the answer was read: see ``CallerCheck``.
+/// 6. **Run** the row of the service's ``CallTable``, which also confirms the state that it has read.
 enum CallPipeline {
   /// Performs a call that has a stream of its own.
   ///
-  /// - Parameter answers: confirms the caller before each message, and before the status.
+  /// - Parameters:
+  ///   - turn: nil for a call that never waits.
+  ///   - answers: confirms the caller before each message, and before the status.
   static func perform(
-    _ context: ServerContext, _ hooks: ServerCallHooks, span: RecordedSpan?, answers: AnswerWriter,
+    _ context: ServerContext, _ hooks: ServerCallHooks, span: RecordedSpan?, turn: CallTurn?, answers: AnswerWriter,
     run: (AnswerWriter, ServerContext) async throws -> Void
   ) async {
     await Self.tracing(in: span) {
       do {
         try await hooks.admit?(context)
+        try await turn?.take()
         try await run(answers, context)
       } catch {
         answers.fail(hooks.makeRPCError(error, context))
@@ -30,7 +34,8 @@ enum CallPipeline {
     }
   }
 
-  /// Performs a call that has arrived within a message. The message's own call traces it, and maps its error.
+  /// Performs a call that has arrived within a message. The message's own call traces it, takes its turn, and maps its
+  /// error.
   static func performNested(
     _ context: ServerContext, admit: (ServerContext) async throws -> Void, run: () async throws -> [UInt8]
   ) async throws -> [UInt8] {

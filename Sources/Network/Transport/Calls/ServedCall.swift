@@ -2,6 +2,7 @@
 
 internal import GRPCCore
 internal import NIOCore
+internal import Trust
 
 /// A call that this server handles, from the first fields to the status. Belongs to the event loop of the connection.
 final class ServedCall: HTTP2Call {
@@ -25,6 +26,8 @@ final class ServedCall: HTTP2Call {
   let start = ContinuousClock.now
   /// False for a handler that cannot tell a shutdown from its caller's cancellation.
   var learnsOfDraining: Bool = true
+  /// Nil for a call that never waits.
+  private(set) var turn: CallTurn?
 
   init(
     _ stream: HTTP2Stream, _ method: MethodDescriptor, port: StreamPort?, observer: (any CallObserver)?,
@@ -42,6 +45,12 @@ final class ServedCall: HTTP2Call {
         self.abandon()
       }
     }
+  }
+
+  /// Makes the call wait while its event loop is busy, and so each message of a session.
+  func takeTurns(as caller: Caller) {
+    self.turn = CallTurn(principal: caller.credential?.actingPath, abandonment: self.abandonment)
+    self.port?.turn = self.turn
   }
 
   /// Called when the handler has begun.

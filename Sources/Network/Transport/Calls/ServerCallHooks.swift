@@ -19,6 +19,8 @@ package struct ServerCallHooks: Sendable {
   package var beginSpan: (@Sendable (MethodDescriptor, Caller, Metadata) -> RecordedSpan?)?
   /// Runs before the handler of a call, and refuses the call by throwing.
   package var admit: (@Sendable (ServerContext) async throws -> Void)?
+  /// Runs once for each method. Returns whether its calls wait for a `CallTurn`.
+  package var takesTurns: @Sendable (MethodDescriptor) -> Bool = { _ in false }
   /// Runs before ``admit`` for a caller with a certificate. Returns the check for the call's answers, if they need one.
   package var makeCallerCheck: (@Sendable (VerifiedCredential, MethodDescriptor) -> CallerCheck?)?
   /// Runs once for each method. Returns the check for each message of its calls, if they need one.

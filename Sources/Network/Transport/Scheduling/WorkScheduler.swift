@@ -4,8 +4,8 @@ private import Glibc
 internal import NIOCore
 private import NIOPosix
 
-/// Interleaves the long work of one thread with its sockets. Walks (``LongWork``) and reads (``ReadStep``) share one
-/// slice and one pause, because the event loop reads its sockets only while all of them wait.
+/// Interleaves the long work of one thread with its sockets. Walks (``LongWork``), reads (``ReadStep``) and calls
+/// (``CallTurn``) share one pause, because the event loop reads its sockets only while all of them wait.
 ///
 /// Belongs to its thread.
 final class WorkScheduler: @unchecked Sendable {
@@ -41,6 +41,10 @@ final class WorkScheduler: @unchecked Sendable {
   private var poolStepCountMax: Int = .max
   private var lastTurn: NIODeadline = .distantPast
   private var hasPoolTimer: Bool = false
+  /// Nil until a call begins in this round of the loop.
+  private var callSlice: CallSlice?
+  private var calls: TurnQueue<(abandonment: CallAbandonment?, begin: () -> Void)> = TurnQueue()
+  private var hasScheduledCall: Bool = false
 
   private init(_ eventLoop: (any EventLoop)?) { self.eventLoop = eventLoop }
 
@@ -98,9 +102,56 @@ final class WorkScheduler: @unchecked Sendable {
     let tasks: [UnsafeContinuation<Void, Never>] = exchange(&self.pausedTasks, with: [])
     for task in tasks.dropFirst() { task.resume() }
     tasks.first?.resume()
+    self.callSlice = nil
+    self.beginNextCall()
   }
 
-  // MARK: Turns
+  // MARK: Calls
+
+  /// Ends the slice of an earlier round, so that calls wait only if one round has too many.
+  func noteSocketRead() { if self.callSlice?.hasRunTasks == true { self.callSlice = nil } }
+
+  func mayBeginCall() -> Bool { self.isShutDown || self.calls.isEmpty && self.callSlice?.isOver(at: .now()) != true }
+
+  func noteBegunOperations(_ count: Int) {
+    guard let eventLoop else { return }
+    if self.callSlice == nil {
+      self.callSlice = CallSlice(at: .now())
+      eventLoop.execute { self.callSlice?.hasRunTasks = true }
+    }
+    self.callSlice?.operationCount += count
+  }
+
+  /// Runs `begin` in the call's turn, or when the call is abandoned. A principal's calls begin in their order.
+  func enqueue(_ turn: CallTurn, _ begin: @escaping () -> Void) {
+    guard self.hasEventLoop else { return begin() }
+    self.calls.add((turn.abandonment, begin), of: turn.principal, hasBegun: true)
+    self.scheduleCall()
+  }
+
+  /// Chooses the next call after the present one has run, so that its time counts.
+  private func scheduleCall() {
+    guard let eventLoop, !self.calls.isEmpty, !exchange(&self.hasScheduledCall, with: true) else { return }
+    eventLoop.execute {
+      self.hasScheduledCall = false
+      let mustPause: Bool = self.isPausing || self.callSlice?.isOver(at: .now()) == true
+      if mustPause, !self.isShutDown { self.beginPause(on: eventLoop) } else { self.beginNextCall() }
+    }
+  }
+
+  private func beginNextCall() {
+    guard !self.calls.isEmpty else { return }
+    let now: NIODeadline = .now()
+    for call in self.calls.removeAbandoned(at: now, where: { $0.abandonment?.isAbandoned == true }) { call.begin() }
+    // During a shutdown, all waiters run in one round of the loop.
+    while let call = self.calls.popNext(at: now) {
+      call.begin()
+      guard self.isShutDown else { break }
+    }
+    self.scheduleCall()
+  }
+
+  // MARK: Reads
 
   private var isPoolFull: Bool { !self.isShutDown && self.poolStepCount >= self.poolStepCountMax }
 

@@ -20,9 +20,18 @@ package protocol OperationReceiver: StreamReceiver {
 
   /// Answers operations with ``ServerStopping``. Report the answers as for ``startPerforming(_:)``.
   func decline(_ operations: [ReceivedOperations<Operation>.Item])
+
+  /// Whether an operation must begin without waiting for a turn, unless earlier ones wait.
+  func isRenewal(_ operation: Operation) -> Bool
+
+  /// Whether ``startPerforming(_:)`` leaves its work to tasks, so that a turn must count operations instead of time.
+  var startsTasks: Bool { get }
 }
 
 extension OperationReceiver {
+  package func isRenewal(_ operation: Operation) -> Bool { false }
+  package var startsTasks: Bool { false }
+
   package func received(_ message: [UInt8]) {
     guard !self.inProgress.isInputOver else { return }
     do { try self.decodeOperations(message) } catch { self.inProgress.end(error) }
@@ -47,11 +56,34 @@ extension OperationReceiver {
     self.startWaitingOperations()
   }
 
+  /// Whether the next operations may begin. If not, they begin in their turn, and later messages wait behind them.
+  private func takeTurn() -> Bool {
+    guard let turn = self.port.turn, !self.inProgress.isStopped else { return true }
+    guard !self.inProgress.waitsForTurn else { return false }
+    let scheduler: WorkScheduler = WorkScheduler.current
+    if scheduler.mayBeginCall() || self.inProgress.waiting.allSatisfy({ self.isRenewal($0.operation) }) { return true }
+    self.inProgress.waitsForTurn = true
+    scheduler.enqueue(turn) { [weak self] in
+      guard let self else { return }
+      self.inProgress.waitsForTurn = false
+      if turn.abandonment?.isAbandoned == true { self.inProgress.stop() }
+      self.startReadyOperations()
+      self.startWaitingOperations()
+    }
+    return false
+  }
+
+  private func startReadyOperations() {
+    let operations: [ReceivedOperations<Operation>.Item] = self.inProgress.takeReadyOperations()
+    if operations.isEmpty { return }
+    if self.inProgress.isStopped { return self.decline(operations) }
+    if self.port.turn != nil { WorkScheduler.current.noteBegunOperations(self.startsTasks ? operations.count : 1) }
+    self.startPerforming(operations)
+  }
+
   func startWaitingOperations() {
     // Some operations make room for others as soon as they begin, so check again.
-    while case let operations = self.inProgress.takeReadyOperations(), !operations.isEmpty {
-      if self.inProgress.isStopped { self.decline(operations) } else { self.startPerforming(operations) }
-    }
+    while self.inProgress.hasReadyOperation, self.takeTurn() { self.startReadyOperations() }
     // `resume()` may deliver the next message, and so call this function again, before it returns.
     if self.inProgress.hasWaitingOperations { self.port.pause() } else { self.port.resume() }
     if self.inProgress.isFinished { self.port.finishReceiver(throwing: self.inProgress.streamFailure) }
@@ -87,6 +119,7 @@ package struct ReceivedOperations<Operation> {
   package private(set) var isStopped = false
   /// Whether a message is being decoded on another thread. Its operations count as waiting.
   var isDecoding = false
+  var waitsForTurn: Bool = false
   /// The error with which the stream ends.
   package private(set) var streamFailure: (any Error)?
 
@@ -96,6 +129,8 @@ package struct ReceivedOperations<Operation> {
   }
 
   package var hasWaitingOperations: Bool { !self.waiting.isEmpty || self.isDecoding }
+
+  var hasReadyOperation: Bool { self.waiting.first.map { self.hasRoom(for: $0.byteCount) } ?? false }
 
   /// Whether all operations have been answered, and no more will begin.
   package var isFinished: Bool {

@@ -42,6 +42,10 @@ final class SessionReceiver<Service: SessionService>: OperationReceiver {
     answers.connect(to: port) { try self.write($0) }
   }
 
+  var startsTasks: Bool { true }
+
+  func isRenewal(_ operation: Operation) -> Bool { self.service.isRenewal(operation.request) }
+
   func becameWritable() { self.answers.becameWritable() }
 
   func decodeOperations(_ message: [UInt8]) throws {

@@ -23,6 +23,9 @@ package protocol SessionService: Sendable {
   /// The bytes that an operation holds until its answer is written: its request, and the maximum size of its answer.
   func heldByteCount(of operation: Operation) -> Int
 
+  /// Whether an operation renews a lease, so that it must not wait for other callers.
+  func isRenewal(_ operation: Operation) -> Bool
+
   /// Performs operations that arrived together. Each must be answered once, in any order. It may take any time: further
   /// operations are passed in concurrent calls.
   func perform(_ operations: [Operation], _ answers: SessionAnswerSender<Answer>) async
@@ -39,6 +42,7 @@ package protocol SessionService: Sendable {
 
 extension SessionService {
   package func refusedOperations(in message: [UInt8]) throws -> [Int: GoogleRPCStatus] { [:] }
+  package func isRenewal(_ operation: Operation) -> Bool { false }
 }
 
 /// Takes the answers to the operations that `SessionService.perform` was called with.

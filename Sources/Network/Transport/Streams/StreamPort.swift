@@ -72,6 +72,8 @@ package final class StreamPort {
   private var pendingOutcome: Result<Void, any Error>?
   /// Called after messages were delivered to the receiver.
   var onDelivery: (() -> Void)?
+  /// Nil if the operations in the messages never wait for the event loop.
+  var turn: CallTurn?
 
   package init(_ pipe: any StreamPipe, on eventLoop: any EventLoop) {
     self.eventLoop = eventLoop

@@ -67,6 +67,8 @@ struct FilesystemSession: SessionService {
     try Self.strictCall?.refusedOperations(in: message) ?? [:]
   }
 
+  func isRenewal(_ operation: Operation) -> Bool { if case .keepFiles? = operation.operation { true } else { false } }
+
   func heldByteCount(of operation: Blocktree_V1_FilesystemOperation) -> Int {
     switch operation.operation {
     case .write(let write): Self.overheadByteCount + write.data.count

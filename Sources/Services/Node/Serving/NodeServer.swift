@@ -117,6 +117,7 @@ extension Node {
       Grpc_Reflection_V1_ServerReflection.Method.ServerReflectionInfo.descriptor,
       Grpc_Reflection_V1alpha_ServerReflection.Method.ServerReflectionInfo.descriptor,
     ]
+    policy.takesTurns = TurnPolicy.takesTurns
     policy.makeRequestCheck = { StrictCall.check(for: $0) }
     policy.makeRPCError = { [failures = FailureInterceptor(logger: self.logger)] in failures.report($0, $1) }
     policy.admit = { [protocolCheck = ProtocolCheck(context) { _ in nil }] in

@@ -675,7 +675,8 @@ struct OpenFilesTests {
       await withServerContextRPCCancellationHandle { call in
         let waiting = Task {
           try await FilesystemServiceHandler.cancellingWithCall { () async throws(FilesystemError) in
-            try await process.files.lock(other, .exclusive, 0..<UInt64.max, within: .seconds(10), for: InProcessDomain.owner)
+            try await process.files.lock(
+              other, .exclusive, 0..<UInt64.max, within: .seconds(10), for: InProcessDomain.owner)
           }
         }
         call.cancel()

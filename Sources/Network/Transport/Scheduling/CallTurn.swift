@@ -1,0 +1,27 @@
+// SPDX-License-Identifier: Apache-2.0
+
+internal import Trust
+
+/// The claim of a call, or of a session's messages, on the event loop.
+///
+/// A call begins at once unless other calls have used up the loop's ``CallSlice``. Otherwise it waits while the loop
+/// reads its sockets, and principals take turns. So a flood of tiny calls delays another user's call, and every
+/// renewal, by about one slice. Unlike a ``ReadStep``, a call never waits for a download or a thread pool.
+struct CallTurn: Sendable {
+  /// Nil for anonymous callers.
+  let principal: TreePath?
+  let abandonment: CallAbandonment?
+
+  /// Returns when a call may begin.
+  ///
+  /// - Throws: `CancellationError` if the client has abandoned the call while it waited.
+  func take() async throws {
+    if !WorkScheduler.current.mayBeginCall() {
+      await withUnsafeContinuation { (task: UnsafeContinuation<Void, Never>) in
+        WorkScheduler.current.enqueue(self) { task.resume() }
+      }
+      if self.abandonment?.isAbandoned == true { throw CancellationError() }
+    }
+    WorkScheduler.current.noteBegunOperations(1)
+  }
+}
